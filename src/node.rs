@@ -72,7 +72,7 @@ pub struct Environment {
     pub seed: u64,
     /// The state read from the data directory. `None` if the node keeps no data on disk.
     pub recovered: Option<RecoveredState>,
-    /// The protocol versions that the node's links offer.
+    /// The protocol versions that the node speaks.
     pub versions: VersionRange,
 }
 
@@ -124,6 +124,7 @@ impl Node {
             view: settings.view.clone(),
             unreachable: Vec::new(),
             round_trips_ms: BTreeMap::new(),
+            versions: BTreeMap::new(),
             zones: BTreeMap::new(),
         });
         // Create the contexts first, so that every actor can get edges to all the others.
@@ -144,6 +145,7 @@ impl Node {
         let handle = NodeHandle::new(HandleParts {
             edges: graph.handle_edges(),
             identity: EnvelopeIdentity::new(cluster_name, settings.address),
+            versions: environment.versions,
             topology: topology.clone(),
             directory_id: initial.directory_id.map(Into::into),
             limits,

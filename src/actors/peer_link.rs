@@ -41,7 +41,9 @@ use crate::core::replication::link::{Link, LinkRules};
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::session::{Announcement, LinkSession};
 use crate::core::wire::link::VersionRange;
-use crate::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
+use crate::messages::causality::{
+    AcknowledgementRequested, DeliverBatch, PushAcknowledged, RepairFetched,
+};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
@@ -72,6 +74,8 @@ pub struct PeerLinkConfig {
 pub struct PeerLinkEdges {
     /// To `Causality`: a batch of writes that the peer has pushed and the link has accepted.
     pub deliver_batch: Edge<DeliverBatch>,
+    /// To `Causality`: the peer waits for the acknowledgement of its pushes.
+    pub acknowledgement_requested: Edge<AcknowledgementRequested>,
     /// To `Causality`: the peer has acknowledged pushes.
     pub push_acknowledged: Edge<PushAcknowledged>,
     /// To `Causality`: some of the peer's writes are delayed, or no longer are.
@@ -213,6 +217,7 @@ impl PeerLink {
         let round_trip_us = u64::try_from(established.round_trip.as_micros()).unwrap_or(u64::MAX);
         let (generation, now) = (established.generation, self.now());
         let change = self.link.record_connection(generation, round_trip_us, now);
+        self.link.record_version(established.version);
         self.reporter.report_connection(change);
         self.reporter.set_round_trip(round_trip_us);
         // The other actors must know that the link is up before they get its first heartbeat.

@@ -10,10 +10,13 @@
 //! | [`ForwardRequest`] | [`ForwardResponse`] | forward a client's request (protocol §9) |
 //! | `FeedPoll` | `PollResponse` | read the feeds of watches (protocol §19) |
 //!
-//! A call's message is one byte with the [`PROTOCOL`] version, followed by its fields in postcard
+//! A call's message is one byte with the protocol version, followed by its fields in postcard
 //! format, in an [`envelope`] that names its sender and receiver. Postcard encodes fields and
 //! variants by position, so changing their order or types requires a new version. A receiver
-//! rejects another version or malformed bytes without changing its state.
+//! rejects an unknown version or malformed bytes without changing its state.
+//!
+//! A call has the version of the link to its receiver, or [`PROTOCOL`] if there is no link. A
+//! response has the version of its request.
 
 pub mod envelope;
 pub mod forward;
@@ -37,9 +40,9 @@ use crate::core::sharding::slots::SlotSet;
 pub use crate::core::store::{RepairPage, RepairPart};
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
+use self::link::VersionRange;
 
-/// The oldest version of the peer protocol that this release speaks. Calls name this version, because
-/// the later ones differ only in the frames of a link.
+/// The oldest version of the peer protocol that this release speaks.
 pub const PROTOCOL: u8 = 7;
 
 /// The reason why received bytes were rejected; nothing was applied.
@@ -47,8 +50,9 @@ pub const PROTOCOL: u8 = 7;
 pub enum WireError {
     /// The message has another protocol version (`Some`) or is empty (`None`).
     #[error(
-        "protocol version {} is not understood, only {PROTOCOL}",
-        .0.map_or("(none)".to_owned(), |v| v.to_string())
+        "protocol version {} is not understood, only {}",
+        .0.map_or("(none)".to_owned(), |v| v.to_string()),
+        VersionRange::SUPPORTED
     )]
     Version(Option<u8>),
     /// The bytes do not decode as the expected message.
@@ -62,23 +66,26 @@ pub enum WireError {
     FromOwnAddress(Address),
 }
 
-/// Encodes a message, prefixed with the protocol version.
+/// Encodes a message in the oldest protocol version.
+pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
+    encode_in(PROTOCOL, message)
+}
+
+/// Encodes a message, prefixed with the protocol `version`.
 ///
 /// # Panics
 /// If `message` cannot be serialized, which never happens for the messages of this module.
-pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
-    postcard::to_io(message, vec![PROTOCOL]).expect("peer messages are always serializable")
+pub fn encode_in<M: Serialize>(version: u8, message: &M) -> Vec<u8> {
+    postcard::to_io(message, vec![version]).expect("peer messages are always serializable")
 }
 
-/// Decodes a message that [`encode`] produced.
+/// Decodes a message that [`encode_in`] produced.
 ///
 /// # Errors
-/// [`WireError`] if the version differs, the bytes are malformed, or bytes follow the message.
+/// [`WireError`] if the version is unknown, the bytes are malformed, or bytes follow the message.
 pub fn decode<'a, M: Deserialize<'a>>(bytes: &'a [u8]) -> Result<M, WireError> {
-    match bytes.split_first() {
-        Some((&PROTOCOL, fields)) => decode_exactly(fields),
-        other => Err(WireError::Version(other.map(|(version, _)| *version))),
-    }
+    VersionRange::SUPPORTED.check(bytes)?;
+    decode_exactly(&bytes[1..])
 }
 
 /// Decodes a postcard message that fills all of `bytes`.

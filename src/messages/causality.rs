@@ -38,6 +38,11 @@ pub struct DeliverBatch {
     pub reply: Reply<PushResponse>,
 }
 
+/// `PeerLink` → `Causality`: a peer waits for the responses to the batches delivered so far, so
+/// they must be persisted without delay.
+#[derive(Debug)]
+pub struct AcknowledgementRequested;
+
 /// `View` → `Causality`: passes on a heartbeat that came from the current run of a cluster member.
 #[derive(Debug)]
 pub struct PeerReported {

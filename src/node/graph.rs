@@ -133,6 +133,7 @@ impl Graph {
     pub(super) fn peer_link_edges(&self) -> PeerLinkEdges {
         PeerLinkEdges {
             deliver_batch: self.to_causality(),
+            acknowledgement_requested: self.to_causality(),
             push_acknowledged: self.to_causality(),
             repair_fetched: self.to_causality(),
             pushes_delayed: self.to_causality(),

@@ -83,7 +83,8 @@ async fn ask_peer(
 ) -> Result<NodeReport, CallError> {
     let timeout_ms = handle.forward_timeout_ms(handle.topology().distance_to(peer));
     let timeout = Duration::from_millis(timeout_ms);
-    let call = || transport.call(peer, Call::Report, wire::encode(&()).into(), timeout.into());
+    let body = || handle.encode_for(peer, &());
+    let call = || transport.call(peer, Call::Report, body(), timeout.into());
     let mut response = call().await;
     // A pooled connection may not have survived the outage from which this node is recovering.
     if response.as_ref().is_err_and(CallError::may_have_acted) {

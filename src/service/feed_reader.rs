@@ -188,11 +188,14 @@ async fn send_poll(
         return handle.poll_feeds(poll).await.ok();
     }
     let timeout_ms = handle.forward_timeout_ms(topology.distance_to(node)) + POLL_HOLD_MS;
-    let (body, timeout) = (wire::encode(&poll), Duration::from_millis(timeout_ms));
+    let (body, timeout) = (
+        handle.encode_for(node, &poll),
+        Duration::from_millis(timeout_ms),
+    );
     let is_cut_off = |topology: &Topology| topology.is_removed() || !topology.is_reachable(node);
     let response = tokio::select! {
         biased;
-        response = transport.call(node, Call::Feeds, body.into(), timeout.into()) => response,
+        response = transport.call(node, Call::Feeds, body, timeout.into()) => response,
         () = handle.await_topology(is_cut_off) => return None,
     };
     let response = response.inspect_err(|error| log::debug!("polling {node} failed: {error}"));

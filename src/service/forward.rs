@@ -31,10 +31,6 @@ use crate::transport::{Call, CallError, PeerTransport};
 /// How often one request may be routed again because the shard map changed. After that it fails.
 pub(super) const MAP_CHANGES_MAX: u32 = 4;
 
-/// How long one of several near owners is tried first. Concurrent requests then share one link's
-/// system calls, and the load still spreads.
-pub(super) const TURN: Duration = Duration::from_millis(50);
-
 /// How long a forwarded request may still wait for its response after shutdown has begun.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
 
@@ -115,17 +111,11 @@ enum Attempt {
 pub(super) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
-    /// The start of the first owner's turn.
-    started_at: Instant,
 }
 
 impl Forwarder {
     pub(super) fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
-        Self {
-            handle,
-            transport,
-            started_at: Instant::now(),
-        }
+        Self { handle, transport }
     }
 
     /// Forwards an operation that any owner may execute.
@@ -138,14 +128,14 @@ impl Forwarder {
         operation: &ForwardedOperation,
         deadline: Deadline,
     ) -> Result<ForwardResponse, ServiceError> {
-        let mut first = Round::new(self.rotate());
+        let mut first = Round::new(OwnerChoice::Nearest);
         let response = self
             .run_round(operation, &mut first, || Wait::NEVER)
             .await?;
         let second = match deadline.remaining() {
             _ if !response.is_transient_refusal() => None,
             Wait::NEVER => None,
-            Wait::Stated(_) => Some(Round::new(self.rotate())),
+            Wait::Stated(_) => Some(Round::new(OwnerChoice::Nearest)),
             // Even if failover has used up the time, the writes have probably arrived meanwhile.
             Wait::Short(_) => first.among_expecting(),
         };
@@ -167,7 +157,7 @@ impl Forwarder {
         &self,
         operation: &ForwardedOperation,
     ) -> Result<ForwardResponse, ServiceError> {
-        let mut round = Round::new(self.rotate());
+        let mut round = Round::new(OwnerChoice::Nearest);
         self.run_round(operation, &mut round, || Wait::NEVER).await
     }
 
@@ -181,11 +171,6 @@ impl Forwarder {
     ) -> Result<ForwardResponse, ServiceError> {
         let mut round = Round::new(OwnerChoice::First);
         self.run_round(operation, &mut round, wait).await
-    }
-
-    fn rotate(&self) -> OwnerChoice {
-        let turn = self.started_at.elapsed().as_millis() / TURN.as_millis();
-        OwnerChoice::Rotating(usize::try_from(turn).unwrap_or_default())
     }
 
     /// Runs [`Forwarder::try_owners`], and aborts it shortly after this node begins to shut down.
@@ -327,14 +312,15 @@ impl Forwarder {
         let timeout_ms = self.handle.forward_timeout_ms(distance);
         let timeout = Duration::from_millis(timeout_ms.saturating_add(owner_wait_ms(&operation)));
         let unreachable = self.await_unreachable(owner, distance, operation.is_repeatable());
-        let body = wire::encode(&ForwardRequest {
+        let request = ForwardRequest {
             from: topology.own_address,
             map: topology.map.id(),
             operation,
-        });
+        };
+        let body = self.handle.encode_for(owner, &request);
         let call = self
             .transport
-            .call(owner, Call::Forward, body.into(), timeout.into());
+            .call(owner, Call::Forward, body, timeout.into());
         let result = tokio::select! {
             biased;
             result = call => result,

@@ -4,7 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use prometheus::proto::MetricFamily;
+use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::error::ServiceError;
@@ -22,9 +24,9 @@ use crate::core::store::StoreSnapshot;
 use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::forward::{Wait, WriteConcern};
-use crate::core::wire::link::LinkRequest;
+use crate::core::wire::link::{LinkRequest, VersionRange};
 use crate::core::wire::{
-    ForwardResponse, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
+    self, ForwardResponse, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
 };
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
@@ -81,6 +83,8 @@ pub(crate) struct HandleParts {
     pub(crate) edges: HandleEdges,
     /// The cluster name and address that inbound peer messages must be addressed to.
     pub(crate) identity: EnvelopeIdentity,
+    /// The protocol versions in which the node accepts calls.
+    pub(crate) versions: VersionRange,
     /// The shard map and the list of live nodes. The `View` actor keeps both up to date.
     pub(crate) topology: SharedTopology,
     /// The ID of the node's data directory. Two directories have the same ID only if one was copied
@@ -347,6 +351,9 @@ impl NodeHandle {
         timeout_ms: u64,
         condition: impl Fn(&Topology) -> bool,
     ) -> bool {
+        if condition(&self.topology()) {
+            return true;
+        }
         let timeout = Duration::from_millis(timeout_ms);
         let satisfied = self.await_topology(condition);
         tokio::time::timeout(timeout, satisfied).await.is_ok()
@@ -440,6 +447,15 @@ impl NodeHandle {
 
     pub(super) fn identity(&self) -> &IdentityCheck {
         &self.identity
+    }
+
+    pub(super) fn versions(&self) -> VersionRange {
+        self.parts.versions
+    }
+
+    /// Encodes the message of a call to `peer`.
+    pub(super) fn encode_for(&self, peer: Address, message: &impl Serialize) -> Bytes {
+        wire::encode_in(self.topology().version_for(peer), message).into()
     }
 
     pub(crate) fn directory_id(&self) -> Option<Arc<str>> {

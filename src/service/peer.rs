@@ -41,29 +41,31 @@ pub async fn handle_call(
             handle.count_malformed(call);
         }
     })?;
+    let version = handle.versions().check(payload);
+    let version = version.inspect_err(|_| handle.count_malformed(call))?;
     let response = match call {
         Call::Write => {
             let request = decode(handle, call, payload)?;
             let write = handle.read_large_write(request).await?;
-            return Ok(wire::large_write::encode(write.as_ref()));
+            return Ok(wire::large_write::encode(version, write.as_ref()));
         }
         Call::Join => {
             let request = decode(handle, call, payload)?;
-            let response = wire::encode(&handle.read_repair(request).await?);
+            let response = wire::encode_in(version, &handle.read_repair(request).await?);
             handle.metrics().repair_bytes.inc_by(response.len() as u64);
             response
         }
         Call::Forward => {
             let request = decode(handle, call, payload)?;
-            wire::encode(&handle_forward(handle, request).await)
+            wire::encode_in(version, &handle_forward(handle, request).await)
         }
         Call::Feeds => {
             let poll = decode(handle, call, payload)?;
-            wire::encode(&handle.poll_feeds(poll).await?)
+            wire::encode_in(version, &handle.poll_feeds(poll).await?)
         }
         Call::Report => {
             decode::<()>(handle, call, payload)?;
-            wire::encode(&export::report(handle).await?)
+            wire::encode_in(version, &export::report(handle).await?)
         }
         Call::Inspect => {
             decode::<()>(handle, call, payload)?;
@@ -89,10 +91,6 @@ pub async fn handle_link_request(
     LinkRequest { map, request }: LinkRequest,
 ) -> ForwardResponse {
     handle.metrics().link_forwards_received.inc();
-    // Without this, the goodbye could overtake the refusal and leave the outcome unknown.
-    if handle.is_stopping() {
-        return ForwardResponse::NotServing;
-    }
     let timeout_ms = handle.forward_timeout_ms(handle.topology().distance_to(from));
     let request = ForwardRequest {
         from,
@@ -119,6 +117,10 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
 /// Returns the refusal to send if this node cannot execute the request, for example because it is
 /// not serving or uses a different shard map than the sender.
 async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<ForwardResponse> {
+    // Without this, a link's goodbye could overtake the refusal and leave the outcome unknown.
+    if handle.is_stopping() {
+        return Some(ForwardResponse::NotServing);
+    }
     let operation = &request.operation;
     // The sender's timeout is already running, so each wait uses at most half of it.
     let distance = handle.topology().distance_to(request.from);
@@ -146,15 +148,10 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
     if !shard.is_some_and(|shard| topology.owns(shard)) {
         return Some(ForwardResponse::NotOwner);
     }
-    match handle.status().await {
-        Ok(ServingStatus::Serving) => None,
-        // `NotServing` would send this write to the next owner while this node still accepts
-        // competing conditional writes.
-        Err(ServiceError::Overloaded) if operation.is_conditional() => {
-            Some(ForwardResponse::Failed(OwnerError::Overloaded))
-        }
-        Ok(_) | Err(_) => Some(ForwardResponse::NotServing),
-    }
+    // `Causality` refuses a client's request itself unless the node serves, but not a key count.
+    let is_count = matches!(operation, ForwardedOperation::KeyCount(_));
+    let is_refused = is_count && handle.status().await != Ok(ServingStatus::Serving);
+    is_refused.then_some(ForwardResponse::NotServing)
 }
 
 /// Executes an operation that the node `sender` has forwarded. Abandons an unfinished

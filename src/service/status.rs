@@ -14,7 +14,7 @@ use super::handle::NodeHandle;
 use super::probe::probe_shards;
 use crate::core::id::Address;
 use crate::core::id::writer::WriteId;
-use crate::core::wire::{self, ServingStatus};
+use crate::core::wire::ServingStatus;
 use crate::status::digest::Digest;
 use crate::status::gauges::Gauges;
 use crate::status::poll::{ClusterResponses, ReportSource, poll};
@@ -65,8 +65,8 @@ pub(super) struct PeerSource<'a> {
 
 impl PeerSource<'_> {
     async fn ask(&self, peer: Address, limit: Duration) -> Option<NodeReport> {
-        let call =
-            || (self.transport).call(peer, Call::Inspect, wire::encode(&()).into(), limit.into());
+        let body = || self.handle.encode_for(peer, &());
+        let call = || (self.transport).call(peer, Call::Inspect, body(), limit.into());
         let mut response = call().await;
         // A pooled connection does not survive a restart of the peer.
         if matches!(response, Err(CallError::BrokenOff(_))) {

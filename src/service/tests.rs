@@ -265,6 +265,7 @@ impl Fixture {
             view: (1..=6).map(address).collect(),
             unreachable: Vec::new(),
             round_trips_ms: std::collections::BTreeMap::new(),
+            versions: std::collections::BTreeMap::new(),
             zones: std::collections::BTreeMap::new(),
         });
         let actors = Rc::new(RefCell::new(Actors {
@@ -284,6 +285,7 @@ impl Fixture {
         let handle = NodeHandle::new(HandleParts {
             edges: edges(&actors),
             identity: EnvelopeIdentity::new(None, address(1)),
+            versions: wire::link::VersionRange::SUPPORTED,
             topology,
             directory_id: None,
             limits,

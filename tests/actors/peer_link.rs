@@ -25,7 +25,9 @@ use causet::core::wire::link::{
     Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest, VersionRange,
 };
 use causet::core::wire::{ForwardResponse, PushRefusal, PushResponse};
-use causet::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
+use causet::messages::causality::{
+    AcknowledgementRequested, DeliverBatch, PushAcknowledged, RepairFetched,
+};
 use causet::messages::mailbox::Reply;
 use causet::messages::peers::{
     HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, SetRole,
@@ -82,6 +84,7 @@ struct Fixture {
     /// The peer's end of the latest connection, if the test has kept it.
     remote: Option<RemoteEnd>,
     batches: Received<DeliverBatch>,
+    requests_to_acknowledge: Received<AcknowledgementRequested>,
     acknowledged: Received<PushAcknowledged>,
     delayed: Received<PushesDelayed>,
     repairs: Received<RepairFetched>,
@@ -98,6 +101,7 @@ impl Fixture {
     /// Starts the link to the guest `peer`.
     fn guest(peer: u8) -> Self {
         let (deliver_batch, batches) = probe();
+        let (acknowledgement_requested, requests_to_acknowledge) = probe();
         let (push_acknowledged, acknowledged) = probe();
         let (pushes_delayed, delayed) = probe();
         let (repair_fetched, repairs) = probe();
@@ -121,6 +125,7 @@ impl Fixture {
             config: CONFIG,
             edges: PeerLinkEdges {
                 deliver_batch,
+                acknowledgement_requested,
                 push_acknowledged,
                 pushes_delayed,
                 repair_fetched,
@@ -141,6 +146,7 @@ impl Fixture {
             sender,
             remote: None,
             batches,
+            requests_to_acknowledge,
             acknowledged,
             delayed,
             repairs,
@@ -261,6 +267,7 @@ impl Fixture {
             delivered.reply.send(PushResponse::Admitted(at(1))).unwrap();
         }
         self.send(Frame::AcknowledgementRequest).await;
+        assert_eq!(self.requests_to_acknowledge.take().len(), 1);
         match self.take_acknowledgements().pop().unwrap().response {
             PushResponse::Admitted(_) => None,
             PushResponse::Refused(refusal) => Some(refusal),

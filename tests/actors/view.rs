@@ -105,6 +105,7 @@ impl Fixture {
             view: Vec::new(),
             unreachable: Vec::new(),
             round_trips_ms: std::collections::BTreeMap::new(),
+            versions: std::collections::BTreeMap::new(),
             zones: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();

@@ -65,7 +65,7 @@ fn the_call_for_a_large_write_keeps_its_bytes() {
     assert_pinned(
         "write-response",
         &responses.collect::<Vec<_>>(),
-        |write| large_write::encode(write.as_ref()).concat(),
+        |write| large_write::encode(7, write.as_ref()).concat(),
         |bytes| large_write::decode(&Bytes::copy_from_slice(bytes)).unwrap(),
     );
 }

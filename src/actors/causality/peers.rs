@@ -59,11 +59,11 @@ impl Causality {
     }
 
     /// Sends peers' writes to `Store`, and then retries the client requests that waited for them.
+    /// The caller must see to a checkpoint.
     pub(super) fn apply(&mut self, writes: Vec<Write>) {
         if !writes.is_empty() {
             self.parts.edges.apply_writes.tell(ApplyWrites { writes });
         }
-        self.schedule_persist();
         // The clock can advance without any write to apply, because a repair omits overwritten
         // versions.
         self.release_parked();
@@ -80,11 +80,14 @@ impl Causality {
 impl Handler<Mail<DeliverBatch>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<DeliverBatch>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<DeliverBatch>, ctx: &mut Context<Self>) {
         let DeliverBatch { batch, reply } = mail.open();
         match self.push_refusal(&batch) {
             Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
-            None => self.deliver(batch, reply),
+            None => {
+                self.deliver(batch, reply);
+                self.gather_for_persist(ctx);
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::core::causality::write::Write;
 use crate::core::replication::persistence::{
     DISK_HUNG_AFTER_MS, PersistSchedule, SyncPolicy, ValueSource,
 };
-use crate::messages::causality::{ClientWrite, PersistTick, Persisted};
+use crate::messages::causality::{AcknowledgementRequested, ClientWrite, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
@@ -27,6 +27,26 @@ impl Causality {
             .is_some_and(PersistSchedule::mark_dirty)
         {
             // The tick queues behind the waiting messages, so one checkpoint covers them all.
+            self.parts.edges.persist_tick.tell(PersistTick);
+        }
+    }
+
+    /// Like [`schedule_persist`](Self::schedule_persist), for changes that no client waits for.
+    pub(super) fn gather_for_persist(&mut self, ctx: &mut Context<Self>) {
+        let now = self.now();
+        match self.persistence.as_mut().and_then(|it| it.gather(now)) {
+            None => {}
+            Some(0) => self.end_gathering(),
+            Some(delay_ms) => {
+                let delay = Duration::from_millis(delay_ms);
+                ctx.run_later(delay, |causality, _| causality.end_gathering());
+            }
+        }
+    }
+
+    fn end_gathering(&mut self) {
+        let schedule = self.persistence.as_mut();
+        if schedule.is_some_and(PersistSchedule::end_gathering) {
             self.parts.edges.persist_tick.tell(PersistTick);
         }
     }
@@ -154,5 +174,13 @@ impl Handler<Mail<PersistTick>> for Causality {
     fn handle(&mut self, mail: Mail<PersistTick>, _: &mut Context<Self>) {
         let PersistTick = mail.open();
         self.persist_if_due();
+    }
+}
+
+impl Handler<Mail<AcknowledgementRequested>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, _: Mail<AcknowledgementRequested>, _: &mut Context<Self>) {
+        self.end_gathering();
     }
 }

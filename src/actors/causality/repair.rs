@@ -115,6 +115,7 @@ impl Causality {
         metrics.repaired_keys.inc_by(page.writes.len() as u64);
         self.parts.edges.apply_page.tell(ApplyPage { page });
         self.apply(released);
+        self.schedule_persist();
         self.report_merge(false);
         self.report_bootstrap_state();
     }

@@ -30,7 +30,8 @@ impl PeerLink {
     ) -> impl Future<Output = Result<A, String>> + use<M, A> {
         self.update_call_timeout();
         let timeout = CallTimeout::Following(self.call_timeout.subscribe());
-        let body = wire::encode(message).into();
+        let version = self.link.status(self.now()).version;
+        let body = wire::encode_in(version.unwrap_or(wire::PROTOCOL), message).into();
         let response = self.parts.transport.call(self.peer, call, body, timeout);
         let metrics = self.parts.metrics.clone();
         async move {

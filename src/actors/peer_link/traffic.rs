@@ -10,7 +10,7 @@ use crate::core::replication::link::LinkState;
 use crate::core::replication::session::{LinkEffect, Reception};
 use crate::core::wire::link::Acknowledgement;
 use crate::core::wire::{PushRefusal, PushResponse};
-use crate::messages::causality::{DeliverBatch, PushAcknowledged};
+use crate::messages::causality::{AcknowledgementRequested, DeliverBatch, PushAcknowledged};
 use crate::messages::peers::{LinkRole, LivenessReported, PushesDelayed};
 use crate::messages::view::ReceiveHeartbeat;
 
@@ -98,6 +98,9 @@ impl PeerLink {
                 let _ = reply.send(PushResponse::Refused(refusal));
             }
             LinkEffect::Fetch(id) => connection.fetch(id, self.fetch_write(self.own_address(), id)),
+            LinkEffect::AcknowledgementRequested => {
+                (edges.acknowledgement_requested).tell(AcknowledgementRequested);
+            }
             LinkEffect::Acknowledged(acknowledgement) => self.pass_on(acknowledgement),
             LinkEffect::Delayed(arriving) => {
                 edges.pushes_delayed.tell(PushesDelayed { peer, arriving });

@@ -1,7 +1,7 @@
 //! Node addresses: an IP address or a host name, and a port.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::num::NonZeroU16;
 use std::str::FromStr;
 
@@ -61,6 +61,12 @@ impl Address {
     /// Parses an address from a client, accepting only the form that nodes print. Does not add the
     /// host name to the process-wide table of names, so clients cannot fill that table.
     pub(super) fn parse_canonical(text: &str) -> Result<Self, ParseIdError> {
+        // The usual case is not printed again: the parser allows leading zeros only in the port.
+        if let Ok(socket) = text.parse::<SocketAddrV4>()
+            && !text.contains(":0")
+        {
+            return Self::try_from(SocketAddr::V4(socket));
+        }
         let error = || ParseIdError::new(text, EXPECTED_ADDRESS);
         let parsed = match text.strip_prefix(HOST_ID_PREFIX) {
             Some(parts) => Self::parse_numeric_host(parts).ok_or_else(error)?,
@@ -275,6 +281,7 @@ mod tests {
             ("[::ffff:a0a:2]:80", "10.10.0.2:80"),
             ("[FE80:0::1]:80", "[fe80::1]:80"),
             ("Alice:80", "alice:80"),
+            ("10.10.0.2:080", "10.10.0.2:80"),
         ] {
             assert_eq!(address(spelling).to_string(), canonical);
             assert!(Address::parse_canonical(spelling).is_err(), "{spelling}");

@@ -134,7 +134,8 @@ impl FromStr for Generation {
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
         let error = || ParseIdError::new(text, EXPECTED_GENERATION);
         let value = u64::from_str_radix(text, 16).map_err(|_| error())?;
-        if value != 0 && prints_as(&Self(value), text) {
+        let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        if !text.starts_with('0') && text.bytes().all(is_digit) {
             Self::try_from(value)
         } else {
             Err(error())

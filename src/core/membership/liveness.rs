@@ -52,14 +52,16 @@ pub struct LinkStatus {
     /// How long the peer may be silent before the link breaks, in milliseconds. It follows the
     /// round trip and the interval of the peer's heartbeats. 0 until the peer is first heard.
     pub silence_ms: u64,
+    /// The protocol version of the link's connection; `None` while the peer is not heard.
+    pub version: Option<u8>,
 }
 
 impl LinkStatus {
-    /// True if the contact is the same, and each time differs by at most an eighth or 4 ms. Smaller
-    /// changes are noise, and are not worth a message.
+    /// True if the contact and the version are the same, and each time differs by at most an eighth
+    /// or 4 ms. Smaller changes are noise, and are not worth a message.
     pub fn resembles(&self, other: &Self) -> bool {
         let is_close = |one: u64, other: u64| one.abs_diff(other) <= (one.min(other) / 8).max(4);
-        self.contact == other.contact
+        (self.contact, self.version) == (other.contact, other.version)
             && is_close(self.round_trip_ms, other.round_trip_ms)
             && is_close(self.silence_ms, other.silence_ms)
     }

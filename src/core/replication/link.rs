@@ -74,6 +74,8 @@ pub enum LinkChange {
 pub struct Link {
     rules: LinkRules,
     peer_generation: Generation,
+    /// The protocol version of the latest connection.
+    version: Option<u8>,
     /// Why the link has no connection, and since when; `None` while it has one.
     absence: Option<(Contact, Millis)>,
     /// When the last byte from the peer arrived; `None` if the peer was never heard.
@@ -98,6 +100,7 @@ impl Link {
         Self {
             rules,
             peer_generation: Generation::UNKNOWN,
+            version: None,
             absence: Some((Contact::Pending, now)),
             last_heard: None,
             connection_heard: now,
@@ -189,6 +192,11 @@ impl Link {
         }
     }
 
+    /// Records the protocol version that the latest handshake has negotiated.
+    pub fn record_version(&mut self, version: u8) {
+        self.version = Some(version);
+    }
+
     /// Returns the state of the link at `now`.
     pub fn state(&self, now: Millis) -> LinkState {
         if self.is_silent(now) {
@@ -202,8 +210,10 @@ impl Link {
 
     /// Returns the state and the timing of the link, as the other actors need them.
     pub fn status(&self, now: Millis) -> LinkStatus {
+        let contact = self.contact(now);
         LinkStatus {
-            contact: self.contact(now),
+            contact,
+            version: self.version.filter(|_| contact.is_heard()),
             round_trip_ms: self.round_trip.median_us() / 1_000,
             silence_ms: self.last_heard.map_or(0, |_| self.silence_ms()),
         }

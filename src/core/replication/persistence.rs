@@ -20,6 +20,10 @@ pub enum SyncPolicy {
 /// progress timestamps, which change too often to write a checkpoint for each change.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
+/// The least time from one checkpoint to the next if no client waits for it. A checkpoint costs far
+/// more than a write within it, so a peer's stream of pushes shares few checkpoints.
+const GATHER_MS: Millis = 10;
+
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
@@ -73,6 +77,8 @@ pub struct PersistSchedule {
     is_requested: bool,
     /// True if data has changed since the last checkpoint began.
     is_dirty: bool,
+    /// True if changes since the last checkpoint began wait for further ones to join them.
+    is_gathering: bool,
     /// True if the last checkpoint was not synced.
     is_unsynced: bool,
     started_at: Millis,
@@ -95,6 +101,7 @@ impl PersistSchedule {
             in_progress: None,
             is_requested: false,
             is_dirty: true,
+            is_gathering: false,
             is_unsynced: false,
             started_at: now,
             synced_at: now,
@@ -144,6 +151,18 @@ impl PersistSchedule {
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
+    /// Records changes for which no client waits. Returns the time after which the caller must
+    /// [end the gathering](Self::end_gathering), or `None` if earlier changes have begun it.
+    pub fn gather(&mut self, now: Millis) -> Option<Millis> {
+        let is_first = !std::mem::replace(&mut self.is_gathering, true);
+        is_first.then(|| (self.started_at + GATHER_MS).saturating_sub(now))
+    }
+
+    /// Like [`mark_dirty`](Self::mark_dirty) if changes are being gathered; otherwise false.
+    pub fn end_gathering(&mut self) -> bool {
+        self.is_gathering && self.mark_dirty()
+    }
+
     /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
     /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
     pub fn begin(&mut self, now: Millis) -> Option<bool> {
@@ -162,6 +181,7 @@ impl PersistSchedule {
         }
         (self.is_dirty, self.started_at, self.in_progress) = (false, now, Some(sync));
         self.promised_in_progress = std::mem::take(&mut self.promised);
+        self.is_gathering = false;
         Some(sync)
     }
 
@@ -212,6 +232,20 @@ mod tests {
         assert_eq!(schedule.begin(4), Some(true));
         assert_eq!(schedule.finish(), (true, false));
         assert_eq!(schedule.begin(5), None);
+    }
+
+    #[test]
+    fn changes_that_no_client_awaits_are_gathered_only_after_a_recent_checkpoint() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+        schedule.begin(100);
+        assert_eq!(schedule.gather(101), Some(GATHER_MS - 1));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!((schedule.gather(102), schedule.begin(102)), (None, None));
+        assert!(schedule.end_gathering());
+        assert_eq!(schedule.begin(103), Some(false));
+        schedule.finish();
+        assert!(!schedule.end_gathering(), "nothing has changed since");
+        assert_eq!(schedule.gather(103 + GATHER_MS), Some(0));
     }
 
     #[test]

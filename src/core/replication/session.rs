@@ -68,6 +68,8 @@ pub enum LinkEffect {
     Push(Released),
     /// Fetch a large write, and give the result to the [inbox](LinkSession::inbox).
     Fetch(WriteId),
+    /// The peer waits for the responses to its pushes so far.
+    AcknowledgementRequested,
     /// The peer has responded to pushes of this node.
     Acknowledged(Acknowledgement),
     /// The peer's writes that are delayed have changed.
@@ -273,7 +275,10 @@ impl LinkSession {
                     Some(refusal) => self.inbox.add_refused(announced.first.writer, refusal)?,
                 }
             }
-            Frame::AcknowledgementRequest => self.inbox.request_acknowledgement(),
+            Frame::AcknowledgementRequest => {
+                self.inbox.request_acknowledgement();
+                self.effects.push_back(LinkEffect::AcknowledgementRequested);
+            }
             Frame::Acknowledgement(acknowledgement) => {
                 self.outbox.acknowledge(acknowledgement.pushes)?;
                 let effect = LinkEffect::Acknowledged(acknowledgement);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
+use crate::core::wire::PROTOCOL;
 
 use super::map::ShardMap;
 
@@ -22,6 +23,8 @@ pub struct Topology {
     pub unreachable: Vec<Address>,
     /// The round trip to each peer in milliseconds. A peer without an entry has not been measured.
     pub round_trips_ms: BTreeMap<Address, u64>,
+    /// The protocol version of the link to each peer that is heard.
+    pub versions: BTreeMap<Address, u8>,
     /// The last known zone of each member, also of those that are down or away.
     pub zones: BTreeMap<Address, Zone>,
 }
@@ -55,9 +58,10 @@ impl Distance {
 /// The order in which a node tries the owners of a shard when it forwards a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnerChoice {
-    /// Any owner is acceptable, and nearer owners come first. The number selects the first among
-    /// those that are about as near as the nearest, so varying it spreads the load.
-    Rotating(usize),
+    /// Any owner is acceptable, and nearer owners come first. Among those that are about as near as
+    /// the nearest, each sender has its own first choice. The senders together spread the load,
+    /// while the requests of one sender share a link and add one writer to a client's metadata.
+    Nearest,
     /// The first reachable owner in address order. An owner checks a conditional write only against
     /// its own store, so racing conditional writes must all reach the same owner. Otherwise more
     /// than one could succeed.
@@ -68,7 +72,7 @@ impl OwnerChoice {
     /// True if the forwarding node tries the next owner after a refusal for unmet dependencies or
     /// overload. It always skips an owner that is unreachable or serves no clients.
     pub fn fails_over_on_refusal(self) -> bool {
-        matches!(self, Self::Rotating(_))
+        self == Self::Nearest
     }
 }
 
@@ -93,16 +97,17 @@ impl Topology {
 
     /// Returns the reachable owners of `shard` other than this node, in the order to try them.
     pub fn candidates(&self, shard: ShardId, choice: OwnerChoice) -> Vec<Address> {
-        let members = self.members(shard).unwrap_or_default().into_iter();
-        let others = members.filter(|node| *node != self.own_address && self.is_reachable(*node));
-        let mut candidates: Vec<Address> = others.collect();
+        let mut candidates = self.members(shard).unwrap_or_default();
+        let below = |nodes: &[Address]| nodes.partition_point(|node| *node < self.own_address);
+        let rank_among_senders = below(&self.view) - below(&candidates);
+        candidates.retain(|node| *node != self.own_address && self.is_reachable(*node));
         let distances = candidates.iter().map(|node| self.distance_to(*node));
-        if let (OwnerChoice::Rotating(counter), Some(nearest)) = (choice, distances.min()) {
+        if let (OwnerChoice::Nearest, Some(nearest)) = (choice, distances.min()) {
             let is_near = |node: &Address| self.distance_to(*node).is_about(nearest);
-            // Near owners stay in address order, so that noise does not disturb the rotation.
+            // Near owners stay in address order, so that noise does not change the choice.
             candidates.sort_by_key(|node| (!is_near(node)).then(|| self.distance_to(*node)));
             let near = candidates.partition_point(is_near);
-            candidates[..near].rotate_left(counter % near);
+            candidates[..near].rotate_left(rank_among_senders % near);
         }
         candidates
     }
@@ -111,6 +116,11 @@ impl Topology {
     pub fn distance_to(&self, node: Address) -> Distance {
         let round_trip_ms = self.round_trips_ms.get(&node).copied().unwrap_or(0);
         Distance { round_trip_ms }
+    }
+
+    /// Returns the protocol version for a call to `node`.
+    pub fn version_for(&self, node: Address) -> u8 {
+        self.versions.get(&node).copied().unwrap_or(PROTOCOL)
     }
 
     /// Returns the distance to the farthest reachable peer.
@@ -144,8 +154,16 @@ mod tests {
             view: addresses(view),
             unreachable: addresses(unreachable),
             round_trips_ms: BTreeMap::new(),
+            versions: BTreeMap::new(),
             zones: BTreeMap::new(),
         }
+    }
+
+    /// Returns the order in which `sender` tries the owners of `s1`.
+    fn order_at(sender: u16, topology: &Topology) -> Vec<Address> {
+        let mut topology = topology.clone();
+        topology.own_address = member(sender).address();
+        topology.candidates(S1, OwnerChoice::Nearest)
     }
 
     const S0: ShardId = ShardId(0);
@@ -161,14 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn candidates_rotate_and_exclude_this_node_and_unreachable_owners() {
+    fn senders_prefer_different_owners_and_exclude_this_node_and_unreachable_owners() {
         let topology = topology(&[1, 2, 3, 4, 5, 6, 7], &[4]);
-        let candidates = |counter| topology.candidates(S1, OwnerChoice::Rotating(counter));
-        assert_eq!(candidates(0), addresses(&[2, 6]));
-        assert_eq!(candidates(1), addresses(&[6, 2]));
-        assert_eq!(candidates(2), candidates(0));
+        assert_eq!(order_at(1, &topology), addresses(&[2, 6]));
+        assert_eq!(order_at(3, &topology), addresses(&[6, 2]));
+        assert_eq!(order_at(5, &topology), addresses(&[2, 6]));
         assert_eq!(
-            topology.candidates(S0, OwnerChoice::Rotating(0)),
+            topology.candidates(S0, OwnerChoice::Nearest),
             addresses(&[3, 5, 7])
         );
         assert!(
@@ -187,17 +204,24 @@ mod tests {
     }
 
     #[test]
-    fn equally_near_owners_take_turns_and_farther_ones_follow_by_distance() {
-        for (round_trips_ms, first_turn, second_turn) in [
+    fn equally_near_owners_share_the_senders_and_farther_ones_follow_by_distance() {
+        for (round_trips_ms, at_first, at_second) in [
             ([9, 0, 4], [2, 4, 6], [4, 6, 2]),
             ([20, 3, 0], [4, 6, 2], [6, 4, 2]),
             ([250, 150, 80], [6, 4, 2], [6, 4, 2]),
             ([330, 600, 300], [2, 6, 4], [6, 2, 4]),
         ] {
             let topology = measured(round_trips_ms, &[]);
-            let candidates = |counter| topology.candidates(S1, OwnerChoice::Rotating(counter));
-            assert_eq!(candidates(0), addresses(&first_turn), "{round_trips_ms:?}");
-            assert_eq!(candidates(1), addresses(&second_turn), "{round_trips_ms:?}");
+            assert_eq!(
+                order_at(1, &topology),
+                addresses(&at_first),
+                "{round_trips_ms:?}"
+            );
+            assert_eq!(
+                order_at(3, &topology),
+                addresses(&at_second),
+                "{round_trips_ms:?}"
+            );
             let in_address_order = topology.candidates(S1, OwnerChoice::First);
             assert_eq!(in_address_order, addresses(&[2, 4, 6]));
         }
@@ -206,9 +230,8 @@ mod tests {
     #[test]
     fn the_next_nearest_owners_share_the_load_of_an_unreachable_one() {
         let topology = measured([0, 85, 80], &[2]);
-        let candidates = |counter| topology.candidates(S1, OwnerChoice::Rotating(counter));
-        assert_eq!(candidates(0), addresses(&[4, 6]));
-        assert_eq!(candidates(1), addresses(&[6, 4]));
+        assert_eq!(order_at(1, &topology), addresses(&[4, 6]));
+        assert_eq!(order_at(3, &topology), addresses(&[6, 4]));
     }
 
     #[test]
@@ -229,7 +252,7 @@ mod tests {
     #[test]
     fn a_shard_without_an_owner_in_the_view_has_no_candidates() {
         let topology = topology(&[1, 3], &[]);
-        assert!(topology.candidates(S1, OwnerChoice::Rotating(7)).is_empty());
+        assert!(topology.candidates(S1, OwnerChoice::Nearest).is_empty());
         assert!(!topology.is_reachable(member(2).address()));
     }
 }

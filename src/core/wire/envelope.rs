@@ -21,6 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::recent::{Direction, RecentRejections, RejectedPeer};
 use crate::core::id::Address;
+use crate::core::wire::link::VersionRange;
 use crate::core::wire::{PROTOCOL, WireError};
 
 const MESSAGE: u8 = 0;
@@ -94,17 +95,18 @@ impl EnvelopeIdentity {
         &self.address
     }
 
-    /// Wraps a payload that this node sends to `receiver`.
+    /// Wraps a payload that this node sends to `receiver`. The packet has the payload's version.
     pub fn seal(&self, receiver: Address, payload: &[u8]) -> Vec<u8> {
         let fields = [&self.cluster, &self.address, &receiver.to_string()];
-        packet(MESSAGE, &fields, payload)
+        let version = VersionRange::SUPPORTED.check(payload).unwrap_or(PROTOCOL);
+        packet([version, MESSAGE], &fields, payload)
     }
 
     /// Decodes the envelope of a received packet, and checks whether the packet is meant for this
     /// node.
     ///
     /// # Errors
-    /// [`WireError`] if the bytes are not a message of this protocol version.
+    /// [`WireError`] if the bytes are not a message of a known protocol version.
     pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<OpenedPacket<'a>, WireError> {
         let (MESSAGE, mut fields) = Fields::of(bytes)? else {
             return Err(malformed("a rejection in place of a message"));
@@ -163,7 +165,7 @@ impl Rejection {
         }
     }
 
-    /// Returns the packet that reports this rejection to the sender.
+    /// Returns the packet that reports this rejection to the sender, in the oldest version.
     pub fn encode(&self) -> Vec<u8> {
         let fields = [
             &self.sender.cluster,
@@ -172,7 +174,7 @@ impl Rejection {
             &self.reached.cluster,
             &self.reached.address,
         ];
-        packet(REJECTION, &fields, &[])
+        packet([PROTOCOL, REJECTION], &fields, &[])
     }
 
     /// Reads a packet made by [`Rejection::encode`].
@@ -229,10 +231,10 @@ fn shortened(cluster: &str) -> String {
     [&cluster[..end.last().unwrap_or(0)], &hash].concat()
 }
 
-fn packet(kind: u8, fields: &[&String], payload: &[u8]) -> Vec<u8> {
+fn packet(version_and_kind: [u8; 2], fields: &[&String], payload: &[u8]) -> Vec<u8> {
     let header: usize = fields.iter().map(|field| 2 + field.len()).sum();
     let mut bytes = Vec::with_capacity(2 + header + payload.len());
-    bytes.extend([PROTOCOL, kind]);
+    bytes.extend(version_and_kind);
     for field in fields {
         debug_assert!(field.len() <= ADDRESS_MAX_BYTES);
         let length = u16::try_from(field.len()).unwrap_or(u16::MAX);
@@ -249,10 +251,10 @@ struct Fields<'a>(&'a [u8]);
 impl<'a> Fields<'a> {
     /// Checks the protocol version, and returns the packet's kind byte and the bytes after it.
     fn of(bytes: &'a [u8]) -> Result<(u8, Self), WireError> {
+        VersionRange::SUPPORTED.check(bytes)?;
         match bytes {
-            [PROTOCOL, kind @ (MESSAGE | REJECTION), rest @ ..] => Ok((*kind, Self(rest))),
-            [PROTOCOL, ..] => Err(malformed("no envelope")),
-            _ => Err(WireError::Version(bytes.first().copied())),
+            [_, kind @ (MESSAGE | REJECTION), rest @ ..] => Ok((*kind, Self(rest))),
+            _ => Err(malformed("no envelope")),
         }
     }
 

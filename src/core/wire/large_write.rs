@@ -7,19 +7,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::{PROTOCOL, WireError};
+use super::WireError;
 use crate::core::causality::write::{BorrowedVersion, Value, Write};
 use crate::core::id::Key;
 
-/// Returns the parts whose concatenation is [`encode`](super::encode) of `write`.
+/// Returns the parts whose concatenation is [`encode_in`](super::encode_in) of `write`.
 ///
 /// # Panics
 /// Never: every write is serializable.
-pub fn encode(write: Option<&Write>) -> Vec<Bytes> {
+pub fn encode(version: u8, write: Option<&Write>) -> Vec<Bytes> {
     let mut parts = Parts {
         value: write.and_then(|write| write.version.content.value()),
         finished: Vec::new(),
-        current: vec![PROTOCOL],
+        current: vec![version],
     };
     postcard::to_io(&write, &mut parts).expect("a write is serializable");
     parts.finished.push(parts.current.into());
@@ -29,7 +29,7 @@ pub fn encode(write: Option<&Write>) -> Vec<Bytes> {
 /// Like [`decode`](super::decode), but the value may keep the buffer of `message`.
 ///
 /// # Errors
-/// [`WireError`] if the version differs, the bytes are malformed, or bytes follow the message.
+/// [`WireError`] if the version is unknown, the bytes are malformed, or bytes follow the message.
 pub fn decode(message: &Bytes) -> Result<Option<Write>, WireError> {
     let Some(BorrowedWrite { key, version }) = super::decode(message)? else {
         return Ok(None);
@@ -100,7 +100,7 @@ mod tests {
             Content::Expired(deadline),
         ];
         for write in contents.map(write_of).map(Some).into_iter().chain([None]) {
-            let message = Bytes::from(encode(write.as_ref()).concat());
+            let message = Bytes::from(encode(wire::PROTOCOL, write.as_ref()).concat());
             assert!(message == wire::encode(&write));
             assert_eq!(decode(&message), Ok(write));
         }
@@ -109,7 +109,10 @@ mod tests {
     #[test]
     fn a_large_value_is_copied_in_neither_direction() {
         let value = large_value();
-        let parts = encode(Some(&write_of(Content::Value(value.clone()))));
+        let parts = encode(
+            wire::PROTOCOL,
+            Some(&write_of(Content::Value(value.clone()))),
+        );
         assert!(
             parts
                 .iter()
@@ -124,7 +127,7 @@ mod tests {
     #[test]
     fn a_large_text_that_is_not_json_is_rejected() {
         let write = write_of(Content::Value(large_value()));
-        let mut message = encode(Some(&write)).concat();
+        let mut message = encode(wire::PROTOCOL, Some(&write)).concat();
         *message.last_mut().unwrap() = b'x';
         let decoded = decode(&message.into());
         assert!(matches!(decoded, Err(WireError::Malformed(_))));

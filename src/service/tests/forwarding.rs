@@ -6,7 +6,6 @@ use tokio::time::Instant;
 use super::*;
 use crate::core::wire::forward::{InvalidRequest, KvsMethod};
 use crate::service::ServiceError;
-use crate::service::forward::TURN;
 
 fn unreachable() -> CallError {
     CallError::Unreachable("connection refused".to_owned())
@@ -17,11 +16,11 @@ fn reset() -> CallError {
 }
 
 #[actix_rt::test]
-async fn the_reachable_owners_take_turns_by_time() {
+async fn a_node_keeps_to_one_owner_while_it_is_reachable() {
     let node = Fixture::new();
-    node.actors().set_unreachable(&[4]);
-    for pause in [Duration::ZERO, TURN / 2, TURN / 2, TURN] {
-        tokio::time::advance(pause).await;
+    for unreachable in [&[4][..], &[], &[2, 4], &[4]] {
+        node.actors().set_unreachable(unreachable);
+        tokio::time::advance(Duration::from_secs(1)).await;
         node.peers_will([Ok(executed(KvsOutcome::Absent))]);
         let response = node.router.kvs(get(REMOTE)).await;
         assert_eq!(response, Ok(kvs_response(KvsOutcome::Absent)));

@@ -1,19 +1,27 @@
 //! Requests that node 2 forwards to the node under test.
 
 use super::*;
+use crate::core::id::ShardId;
 use crate::core::wire::forward::ForwardedOperation;
 use crate::messages::causality::ClientRefusal;
 use crate::service::{PeerError, peer};
 
-pub(super) async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
-    let payload = wire::encode(&ForwardRequest {
+/// Returns the encoded response to a call in this protocol version.
+async fn receive_in(node: &Fixture, version: u8, operation: ForwardedOperation) -> Vec<u8> {
+    let request = ForwardRequest {
         from: address(2),
         map: first_map().id(),
-        operation: ForwardedOperation::Kvs(request),
-    });
+        operation,
+    };
+    let payload = wire::encode_in(version, &request);
     let packet = EnvelopeIdentity::new(None, address(2)).seal(address(1), &payload);
+    assert_eq!(packet[0], version);
     let response = peer::handle_call(node.handle(), Call::Forward, &packet).await;
-    wire::decode(&response.unwrap().concat()).unwrap()
+    response.unwrap().concat()
+}
+
+pub(super) async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
+    wire::decode(&receive_in(node, 7, ForwardedOperation::Kvs(request)).await).unwrap()
 }
 
 #[actix_rt::test]
@@ -44,6 +52,7 @@ async fn a_refusal_by_the_actors_becomes_a_typed_response() {
             ClientRefusal::StoreFull,
             ForwardResponse::Failed(OwnerError::StoreFull),
         ),
+        (ClientRefusal::Starting, ForwardResponse::NotServing),
         (ClientRefusal::Stopping, ForwardResponse::NotServing),
         (ClientRefusal::Removed, ForwardResponse::NotServing),
     ] {
@@ -57,14 +66,25 @@ async fn a_refusal_by_the_actors_becomes_a_typed_response() {
 #[actix_rt::test]
 async fn a_node_that_is_starting_or_has_stopped_executes_nothing() {
     let node = Fixture::new();
-    for status in [Some(ServingStatus::Starting), None] {
-        node.actors().status = status;
+    node.actors().status = Some(ServingStatus::Starting);
+    let count = receive_in(&node, 7, ForwardedOperation::KeyCount(ShardId(0))).await;
+    assert_eq!(count, wire::encode(&ForwardResponse::NotServing));
+    node.handle().begin_shutdown();
+    let response = receive(&node, put(LOCAL)).await;
+    assert_eq!(response, ForwardResponse::NotServing);
+    assert!(node.actors().operations.is_empty());
+}
+
+#[actix_rt::test]
+async fn a_response_has_the_version_of_its_request() {
+    let node = Fixture::new();
+    for version in [7, 8] {
+        let response = receive_in(&node, version, ForwardedOperation::Kvs(get(REMOTE))).await;
         assert_eq!(
-            receive(&node, put(LOCAL)).await,
-            ForwardResponse::NotServing
+            response,
+            wire::encode_in(version, &ForwardResponse::NotOwner)
         );
     }
-    assert!(node.actors().operations.is_empty());
 }
 
 #[actix_rt::test]

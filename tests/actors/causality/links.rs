@@ -16,6 +16,7 @@ async fn connect(node: &Harness, n: u8, contact: Contact, round_trip_ms: u64) {
         contact,
         round_trip_ms,
         silence_ms: 500 + 8 * round_trip_ms,
+        version: None,
     });
     let peer = address(n);
     node.send(LinkChanged { peer, status }).await;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use causet::core::id::writer::WriteId;
 use causet::core::replication::persistence::{DiskRoom, SyncPolicy};
 use causet::core::wire::{ProgressReport, PushRefusal, PushResponse, ServingStatus};
-use causet::messages::causality::{ClientRefusal, PersistTick, Persisted, ReadStatus};
+use causet::messages::causality::{
+    AcknowledgementRequested, ClientRefusal, PersistTick, Persisted, ReadStatus,
+};
 use causet::messages::store::Persist;
 
 use super::fixtures::{
@@ -82,6 +84,29 @@ fn writes_that_arrive_before_the_tick_share_one_checkpoint() {
         assert!(persist.sync);
         let report = &persist.checkpoint.report;
         assert!(covers(report, local) && covers(report, id(2, 1)));
+    });
+}
+
+#[test]
+fn a_stream_of_pushes_shares_checkpoints_unless_its_sender_waits() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        pass(20).await;
+        node.push(write(id(2, 1), &[])).await;
+        complete(&node, &tick(&node).await).await;
+
+        node.push(write(id(3, 1), &[])).await;
+        assert!(node.persist_ticks.borrow().is_empty());
+        pass(10).await;
+        let gathered = tick(&node).await;
+        assert!(covers(&gathered.checkpoint.report, id(3, 1)));
+        complete(&node, &gathered).await;
+
+        node.send(AcknowledgementRequested).await;
+        assert!(node.persist_ticks.borrow().is_empty(), "nothing is new");
+        node.push(write(id(4, 1), &[])).await;
+        node.send(AcknowledgementRequested).await;
+        assert!(covers(&tick(&node).await.checkpoint.report, id(4, 1)));
     });
 }
 

@@ -15,6 +15,7 @@ pub(super) async fn report_link(node: &Harness, peer: u8, contact: Contact, roun
         contact,
         round_trip_ms,
         silence_ms: 500,
+        version: None,
     });
     let peer = address(peer);
     node.send(LinkChanged { peer, status }).await;

@@ -89,12 +89,19 @@ fn a_new_round_trip_changes_only_the_topology_and_a_strangers_link_changes_nothi
             contact: Contact::Steady,
             round_trip_ms: 80,
             silence_ms: 1_140,
+            version: Some(8),
         };
         view.set_link(2, Some(status)).await;
         view.set_link(9, Some(status)).await;
         pass(1_000).await;
         let round_trips_ms = &view.topology.get().round_trips_ms;
         assert_eq!(*round_trips_ms, [(address(2), 80)].into());
+        let versions = [2, 3].map(|n| view.topology.get().version_for(address(n)));
+        assert_eq!(
+            versions,
+            [8, 7],
+            "a call without a link has the oldest version"
+        );
         assert!(view.changes.borrow().is_empty() && view.announcements.borrow().is_empty());
     });
 }

@@ -74,6 +74,8 @@ impl Membership {
             let is_measured = link.contact.is_heard() || link.round_trip_ms > 0;
             is_measured.then_some((address, link.round_trip_ms))
         });
+        let versions = self.known_peers();
+        let versions = versions.filter_map(|(at, peer)| Some((at, peer.link()?.version?)));
         let members = self.cluster.members().chain(self.cluster.away_members());
         let zones = members
             .map(Member::address)
@@ -84,6 +86,7 @@ impl Membership {
             unreachable: view.iter().copied().filter(is_unreachable).collect(),
             view,
             round_trips_ms: round_trips.collect(),
+            versions: versions.collect(),
             zones: zones.collect(),
         }
     }

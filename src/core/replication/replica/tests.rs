@@ -171,6 +171,7 @@ fn connect(replica: &mut Replica, n: u16, contact: Contact, round_trip_ms: u64) 
         contact,
         round_trip_ms,
         silence_ms: 10 * round_trip_ms,
+        version: None,
     };
     replica.set_link(member(n), Some(status));
 }

@@ -44,6 +44,16 @@ impl VersionRange {
         latest: PROTOCOL,
     };
 
+    /// Returns the version with which a message or an envelope begins.
+    ///
+    /// # Errors
+    /// [`WireError::Version`] if `bytes` is empty, or the version is outside this range.
+    pub fn check(self, bytes: &[u8]) -> Result<u8, WireError> {
+        let version = bytes.first().copied();
+        let known = version.filter(|it| (self.oldest..=self.latest).contains(it));
+        known.ok_or(WireError::Version(version))
+    }
+
     /// Returns the latest version in both ranges, if there is one.
     pub fn negotiate(self, other: Self) -> Option<u8> {
         let latest = self.latest.min(other.latest);

@@ -20,6 +20,7 @@ fn set_link(replica: &mut Replica, peer: u16, contact: Contact, round_trip_ms: u
         contact,
         round_trip_ms,
         silence_ms: 500,
+        version: None,
     };
     replica.set_link(member(peer), Some(status));
 }
