@@ -11,15 +11,13 @@ from .markdown import number
 
 WIDTH, MARGIN, ROW, BAR, TOP = 880, 18, 26, 16, 76
 CHARACTER_WIDTH, VALUE_WIDTH = 7.4, 66
-# A peer's bar that is this many times as long as causet's longest is cut, so the others stay readable.
-OUTLIER = 3
 STYLE = """
 text { font: 13px system-ui, -apple-system, "Segoe UI", Helvetica, Arial, sans-serif; fill: #1f2328 }
 .title { font-size: 16px } .title, .strong { font-weight: 600 } .note { font-size: 12px; fill: #59636e }
-.card { fill: #fff; stroke: #d1d9e0 } .gap { stroke: #fff; stroke-width: 4 } .range { stroke: #1f2328; fill: none }
+.card { fill: #fff; stroke: #d1d9e0 } .range { stroke: #1f2328; fill: none }
 .ours { fill: #4c9aff } .other { fill: #afb8c1 }
 @media (prefers-color-scheme: dark) {
-  text { fill: #e6edf3 } .note { fill: #9ea7b3 } .card { fill: #0d1117; stroke: #3d444d } .gap { stroke: #0d1117 }
+  text { fill: #e6edf3 } .note { fill: #9ea7b3 } .card { fill: #0d1117; stroke: #3d444d }
   .range { stroke: #e6edf3 } .ours { fill: #2f74d8 } .other { fill: #59636e }
 }
 """
@@ -44,24 +42,14 @@ def text(x: float, y: float, content: str, style: str = "") -> str:
 
 
 def draw_panel(bars: dict[str, Spread], left: float, width: float) -> list[str]:
-    cutoff = OUTLIER * max(bar.median for subject, bar in bars.items() if is_ours(subject))
-    whole = [bar for bar in bars.values() if bar.median <= cutoff]
-    longest = max(min(bar.high, 1.5 * bar.median) for bar in whole) * (1.15 if len(whole) < len(bars) else 1)
-
-    def place(value: float) -> float:
-        return left + width * min(value / longest, 1)
-
+    scale = width / max(bar.high for bar in bars.values())
     shapes = []
     for row, (subject, bar) in enumerate(bars.items()):
-        y, is_cut = TOP + row * ROW, bar.median > cutoff
-        end = left + width if is_cut else place(bar.median)
+        y, end = TOP + row * ROW, left + scale * bar.high
         style = "ours" if is_ours(subject) else "other"
-        shapes.append(f'<rect x="{left:.0f}" y="{y}" width="{end - left:.1f}" height="{BAR}" rx="2" class="{style}"/>')
-        if is_cut:
-            shapes.append(f'<path d="M{end - 18:.1f} {y + BAR + 1}l6 -{BAR + 2}" class="gap"/>')
-        elif bar.low < bar.high:
-            end = place(bar.high)
-            shapes.append(f'<path d="M{place(bar.low):.1f} {y + BAR // 2 - 3}v6m0 -3H{end:.1f}m0 -3v6" class="range"/>')
+        shapes.append(f'<rect x="{left:.0f}" y="{y}" width="{scale * bar.median:.1f}" height="{BAR}" rx="2" class="{style}"/>')
+        if bar.low < bar.high:
+            shapes.append(f'<path d="M{left + scale * bar.low:.1f} {y + BAR // 2 - 3}v6m0 -3H{end:.1f}m0 -3v6" class="range"/>')
         shapes.append(text(end + 5, y + BAR - 3, number(bar.median), "strong" * is_ours(subject)))
     return shapes
 

@@ -1,53 +1,49 @@
-"""Measures causet beside a bare handler, Redis and etcd, and writes the benchmark page.
+"""Measures causet beside Redis and etcd, and writes the performance page.
 
-  requests    CPU, throughput and latency of GET and PUT, beside the peers
-  clusters    the same for 1, 3 and 5 replicas and for two shards, in memory and on disk
-  visibility  time from a write's acknowledgement until a peer returns it
-  keys        resident bytes for each key, and CPU of a PUT among a million keys
-  values      CPU of a PUT as the value grows from 100 bytes to 1 MB
-  overload    more than the sustainable rate of writes, with and without load shedding
+  costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
+  scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
+  visibility  time until a write is acknowledged, and until a peer returns it
+  footprint   memory, files and start time of one server with a million keys
 
-A run takes about 15 minutes after the build, and needs Linux and a quiet machine. Peers that are not
-installed (redis-server, redis-benchmark, webdis, etcd) are left out. All traffic stays on 127.0.0.1.
+Each section makes two runs, and extends both until they agree within a tenth. That takes 15 to 45
+minutes after the build, and needs Linux and a quiet machine. Peers that are not installed
+(redis-server, webdis, nutcracker, etcd) are left out. All traffic stays on 127.0.0.1.
 
 New results replace those of the same sections in target/benchmark/results.json. Once that file has all
-sections, the run rewrites docs/reference/performance.md, its charts, and the headline in README.md.
+sections, the script rewrites docs/reference/performance.md, the chart, and the headline in README.md.
 """
 
 # mypy: allow-untyped-calls
 
 import argparse
+import os
 import resource
 import signal
-import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from local_cluster import REPOSITORY, TARGET, Violation, binary, run
+from local_cluster import REPOSITORY, TARGET, binary, run
 
 from . import (
     costs,
+    footprint,
+    instructions,
     machine,
-    overload,
     page,
     results,
-    scaling,
-    sections,
-    summary,
+    scale_out,
     visibility,
 )
 from .plan import Plan, progress
-from .results import SECTIONS, Results
+from .results import SECTIONS, Results, Section
 
-MEASUREMENTS: dict[str, Callable[[Plan], Results]] = {
-    "requests": lambda plan: {"requests": costs.requests(plan)},
-    "clusters": lambda plan: {"clusters": costs.clusters(plan)},
-    "visibility": lambda plan: {"visibility": visibility.measure(plan)},
-    "keys": lambda plan: {"keys": scaling.keys(plan)},
-    "values": lambda plan: {"values": scaling.values(plan)},
-    "overload": lambda plan: {"overload": overload.measure(plan)},
+MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
+    "costs": costs.measure,
+    "scale-out": scale_out.measure,
+    "visibility": visibility.measure,
+    "footprint": footprint.measure,
 }
 
 
@@ -56,60 +52,61 @@ def parse_arguments() -> argparse.Namespace:
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--only", nargs="+", choices=SECTIONS, metavar="SECTION", help="measure only these sections")
     what.add_argument("--render", action="store_true", help="measure nothing, and write the page from the saved results")
+    what.add_argument("--against", metavar="PROGRAM", help="only compare the CPU time of three replicas with another build's")
+    parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
     parser.add_argument("--binary", help="the causet to run (default: built from this tree)")
-    parser.add_argument("--bare", help="the bare handler to run (default: built from examples/bare.rs)")
-    parser.add_argument("--rounds", type=int, help="of each section (default: 3 to 7, by section)")
+    parser.add_argument("--passes", type=int, default=4, help="the most passes of a run (default 4)")
     parser.add_argument("--output", type=Path, metavar="DIR", help="keep the results and write the pages in DIR, not in the repository")
     parser.add_argument("--quick", action="store_true", help="try the script with a tenth of the durations and keys; needs --output")
     options = parser.parse_args()
-    if options.rounds is not None and options.rounds < 1:
-        parser.error("--rounds must be at least 1")
-    if options.quick and not options.output:
+    if options.passes < 1:
+        parser.error("--passes must be at least 1")
+    if options.instructions and not options.against:
+        parser.error("--instructions needs --against")
+    if options.quick and not (options.output or options.against):
         parser.error("--quick needs --output, because its figures are too rough for the page")
     return options
-
-
-def bare_handler(given: str | None) -> Path:
-    if given:
-        if not Path(given).is_file():
-            raise Violation(f"{given}: no such program; give --bare the path of a build of examples/bare.rs")
-        return Path(given).resolve()
-    if subprocess.run(["cargo", "build", "--release", "--locked", "--example", "bare"], cwd=REPOSITORY, check=False).returncode:
-        raise Violation("the build of the bare handler has failed")
-    return TARGET / "release" / "examples" / "bare"
 
 
 def prepare_process() -> None:
     # An exception ends the servers, and the default action of SIGTERM would leave them running.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    # Debian installs nutcracker there.
+    os.environ["PATH"] += os.pathsep + "/usr/sbin"
     # The usual temporary directory may be in memory, where syncs cost nothing.
     scratch = TARGET / "benchmark"
     scratch.mkdir(parents=True, exist_ok=True)
     tempfile.tempdir = str(scratch.resolve())
 
 
+def planner(options: argparse.Namespace) -> Callable[[str], Plan]:
+    """Builds causet if necessary. Returns a function that gives the plan of a section."""
+    prepare_process()
+    causet, scale = binary(options.binary).resolve(), 0.1 if options.quick else 1
+    return lambda section: Plan(section, causet, scale, options.passes, machine.describe(causet, is_built_here=not options.binary))
+
+
 def measure(options: argparse.Namespace, file: Path) -> Results:
     """Saves the results after each section, so that a failure does not lose the earlier ones."""
-    prepare_process()
-    causet, bare = binary(options.binary).resolve(), bare_handler(options.bare)
-    saved = results.read(file) if options.only and file.exists() else Results()
+    plan_of = planner(options)
+    saved = results.read(file) if options.only and file.exists() else {}
     for section in options.only or SECTIONS:
-        setup = machine.describe(causet, is_built_here=not options.binary)
-        saved.update(MEASUREMENTS[section](Plan(section, causet, bare, 0.1 if options.quick else 1, options.rounds, setup)))
-        saved.setdefault("setups", {})[section] = setup
+        saved[section] = MEASUREMENTS[section](plan_of(section))
         results.save(file, saved)
+        print(page.section_text(saved[section]), end="\n\n", flush=True)
     progress(f"saved {file}")
     return saved
 
 
 def benchmark() -> None:
     options = parse_arguments()
+    if options.against:
+        compare, other = instructions.against if options.instructions else costs.against, binary(options.against).resolve()
+        print(page.section_text(compare(planner(options)("comparison"), other)))
+        return
     file = (options.output or TARGET / "benchmark") / "results.json"
     saved = results.read(file) if options.render else measure(options, file)
-    for section in options.only or ():
-        print(sections.render(section, saved), end="\n\n")
-    print(summary.targets_table(saved))
     if absent := [section for section in SECTIONS if section not in saved]:
         progress(f"the page is unchanged until these sections are measured too: {' '.join(absent)}")
         return

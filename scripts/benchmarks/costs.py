@@ -1,55 +1,56 @@
-"""Measures the CPU time, throughput and latency of requests, for subjects that take turns."""
+"""Measures the CPU time for a request, summed over all processes of a subject."""
 
+import contextlib
 import time
-from collections.abc import Callable
+from pathlib import Path
 
 from . import subjects
 from .load import Generator, Load
-from .plan import Plan
+from .plan import Plan, turns
 from .processes import Servers
-from .results import GET_64, LOADS, PUT_1, PUT_64, Costs, Sample
+from .results import GET_64, PUT_1, PUT_64, Run, Section, record
 from .subjects import Subject
 
+ROUNDS, SECONDS = 4, 2
+# Peers apply and persist the last writes of a load within this time.
+SETTLE_SECONDS = 0.03
 
-def let_peers_finish() -> None:
-    time.sleep(0.03)
+
+def loads(seconds: float) -> dict[str, Load]:
+    return {GET_64: Load(seconds, is_read=True), PUT_64: Load(seconds), PUT_1: Load(seconds, connections=1)}
 
 
-def sample(servers: Servers, generator: Generator, load: Load, finish: Callable[[], object] = let_peers_finish) -> Sample:
-    """Sends a load. The CPU time includes the work that the servers do until `finish` returns."""
+def cpu_us(servers: Servers, generator: Generator, load: Load) -> float:
     before = servers.cpu_seconds()
     outcome = generator.run(load)
-    finish()
-    cpu_us = 1e6 * (servers.cpu_seconds() - before) / outcome.requests
-    return Sample(cpu_us=cpu_us, rate=outcome.rate, p50_us=outcome.p50_us, p99_us=outcome.p99_us)
+    time.sleep(SETTLE_SECONDS)
+    return 1e6 * (servers.cpu_seconds() - before) / outcome.requests
 
 
-def compare(plan: Plan, candidates: list[Subject], rounds: int, seconds: float) -> Costs:
-    present, seconds = plan.available(*candidates), seconds * plan.scale
-    loads = {PUT_64: Load(seconds), GET_64: Load(seconds, is_read=True), PUT_1: Load(seconds, connections=1)}
-    costs = Costs(seconds=seconds, samples={subject.name: {name: [] for name in LOADS} for subject in present})
-    # Each turn starts its subject anew. Idle servers would take CPU time from the measured one, and
-    # stopped ones would come back with elections and repairs.
-    for subject in plan.turns(present, rounds):
-        with subject.start() as servers:
-            generator = Generator(plan.causet, f"http://{servers.addresses[0]}", subject.api)
-            generator.fill(loads[PUT_64])
-            let_peers_finish()
-            samples = {name: sample(servers, generator, load) for name, load in loads.items()}
-        for name, measured in samples.items():
-            costs["samples"][subject.name][name].append(measured)
-        plan.report(f"  {subject.name}: {' / '.join(format(samples[name]['cpu_us'], '.1f') for name in LOADS)} µs of CPU")
-    return costs
+def compare(plan: Plan, candidates: list[Subject]) -> Section:
+    """All subjects run during the whole pass, so that their turns can follow each other closely."""
+    present, columns = plan.available(*candidates), loads(SECONDS * plan.scale)
+
+    def measure_pass() -> Run:
+        run: Run = {}
+        with contextlib.ExitStack() as stack:
+            started = [(it, stack.enter_context(it.start())) for it in present]
+            sides = [(it.name, servers, Generator.filled(plan.causet, servers, it.api)) for it, servers in started]
+            for column, load in columns.items():
+                plan.report(f"  {column}")
+                for name, servers, generator in turns(sides, ROUNDS):
+                    record(run, name, column, cpu_us(servers, generator, load))
+        return run
+
+    return plan.until_agreed(dict.fromkeys(columns, "µs"), measure_pass)
 
 
-def requests(plan: Plan) -> Costs:
-    peers = [subjects.webdis(), subjects.plain_redis(), subjects.etcd_gateway()]
-    return compare(plan, [subjects.bare(plan.bare), subjects.causet(plan.causet), *peers], rounds=5, seconds=0.8)
+def measure(plan: Plan) -> Section:
+    ours = [subjects.causet(plan.causet, *shape) for shape in ((3, None), (3, None, "interval"), (6, 2), (12, 4))]
+    theirs = [subjects.webdis(), subjects.webdis(on_disk=True), subjects.plain_redis(), subjects.sharded_redis()]
+    return compare(plan, [*ours, subjects.secured_causet(plan.causet), *theirs])
 
 
-def clusters(plan: Plan) -> Costs:
-    shapes = (1, None), (3, None), (5, None), (6, 2)
-    candidates = [subjects.bare(plan.bare), subjects.bare_with_actor(plan.bare)]
-    candidates += [subjects.causet(plan.causet, nodes, shards, sync) for sync in (None, "interval") for nodes, shards in shapes]
-    candidates += [subjects.causet(plan.causet, sync="always"), subjects.webdis(on_disk=True)]
-    return compare(plan, candidates, rounds=3, seconds=0.5)
+def against(plan: Plan, other: Path) -> Section:
+    """Compares three replicas in memory with those of another build."""
+    return compare(plan, subjects.two_builds(other, plan.causet))

@@ -6,54 +6,59 @@ import os
 import subprocess
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from local_cluster import VALUE, Violation
 
+from .processes import Servers
+
 KEYS = 10_000
-# The JSON that `causet bench --json` prints.
-Report = dict[str, Any]
 
 
 @dataclass(frozen=True)
 class Load:
-    """Only reads or only writes, in a closed loop unless there is a `rate`."""
+    """Only reads or only writes, in a closed loop."""
 
     seconds: float
     is_read: bool = False
     connections: int = 64
     keys: int = KEYS
-    value_bytes: int = len(VALUE)
-    rate: int | None = None
 
     def flags(self) -> list[str]:
         flags = [f"--duration={self.seconds}", f"--reads={100 * self.is_read}", f"--connections={self.connections}"]
-        flags += [f"--keys={self.keys}", f"--value-bytes={self.value_bytes}"]
-        return flags + ([f"--rate={self.rate}"] if self.rate else [])
+        return [*flags, f"--keys={self.keys}", f"--value-bytes={len(VALUE)}"]
 
 
 @dataclass(frozen=True)
 class Outcome:
     requests: int
     rate: float
-    p50_us: float
-    p99_us: float
 
 
 @dataclass(frozen=True)
 class Generator:
-    """Sends load to one server. `api` is that of a subject, and `credentials` are those of a cluster."""
+    """Sends load to `url`. `api` is that of a subject, and `credentials` are those of a cluster."""
 
     program: Path
     url: str
     api: str = "causet"
     credentials: dict[str, str] | None = None
 
+    @classmethod
+    def filled(cls, program: Path, servers: Servers, api: str) -> "Generator":
+        """A generator for the first of the servers, which has been given the usual keys."""
+        scheme = "https" if "CAUSET_CA_FILE" in servers.credentials else "http"
+        generator = cls(program, f"{scheme}://{servers.addresses[0]}", api, servers.credentials)
+        generator.fill(Load(0))
+        return generator
+
+    @classmethod
+    def spread(cls, program: Path, servers: Servers) -> "Generator":
+        """A generator that spreads its connections evenly over the nodes of a cluster."""
+        return cls(program, ",".join(f"http://{address}" for address in servers.addresses))
+
     def fill(self, load: Load) -> None:
         """Writes all keys of `load`, which also warms up the server."""
-        if self.api == "bare":
-            self.run(replace(load, is_read=False, seconds=0.2))
-        elif self.api == "redis":
+        if self.api == "redis":
             # The keys are random. After this many writes, one in 20,000 is still absent.
             self._redis_benchmark(replace(load, is_read=False), 10 * load.keys, "-P", "16")
         else:
@@ -63,25 +68,18 @@ class Generator:
         """Sends a load, all of whose requests must succeed."""
         if self.api == "redis":
             # redis-benchmark takes a count in place of a duration.
-            return self._redis_benchmark(load, int(load.seconds * (80_000 if load.connections > 1 else 15_000)))
-        report = self.offer(load)
+            return self._redis_benchmark(load, int(load.seconds * (50_000 if load.connections > 1 else 10_000)))
+        report = json.loads(self._bench("--no-fill", *load.flags()))
         if not report["requests"] or report["succeeded"] != report["requests"]:
             raise Violation(f"requests to {self.url} have failed: {report}")
-        latency = report["reads" if load.is_read else "writes"]["latency-us"]
-        return Outcome(report["requests"], report["requests-per-second"], latency["p50"], latency["p99"])
+        return Outcome(report["requests"], report["requests-per-second"])
 
-    def offer(self, load: Load) -> Report:
-        """Sends a load whose requests may be refused or fail."""
-        report: Report = json.loads(self._bench("--no-fill", *load.flags(), may_fail=True))
-        return report
-
-    def _bench(self, *flags: str, may_fail: bool = False) -> str:
-        api = "causet" if self.api == "bare" else self.api
-        command = [str(self.program), "bench", f"--node={self.url}", f"--api={api}", "--prefix=key-", "--keep", "--warmup=0", "--json"]
+    def _bench(self, *flags: str) -> str:
+        command = [str(self.program), "bench", f"--node={self.url}", f"--api={self.api}", "--prefix=key-", "--keep", "--warmup=0", "--json"]
         environment = os.environ | (self.credentials or {})
         done = subprocess.run([*command, *flags], env=environment, text=True, capture_output=True, check=False)
-        if done.returncode and not (may_fail and done.stdout):
-            raise Violation(f"causet bench has failed: {done.stderr.strip()}")
+        if done.returncode:
+            raise Violation(f"causet bench has failed: {done.stderr.strip() or done.stdout}")
         return done.stdout
 
     def _redis_benchmark(self, load: Load, requests: int, *flags: str) -> Outcome:
@@ -90,9 +88,9 @@ class Generator:
         key = "key-0000__rand_int__"
         command = ["redis-benchmark", "-h", host, "-p", port, "--csv", *flags]
         command += ["-c", str(load.connections), "-n", str(requests), "-r", str(load.keys)]
-        command += ["GET", key] if load.is_read else ["SET", key, "v" * load.value_bytes]
+        command += ["GET", key] if load.is_read else ["SET", key, VALUE]
         done = subprocess.run(command, text=True, capture_output=True, check=False)
         if done.returncode:
             raise Violation(f"redis-benchmark has failed: {done.stderr.strip()}")
         [row] = csv.DictReader(done.stdout.splitlines())
-        return Outcome(requests, float(row["rps"]), 1e3 * float(row["p50_latency_ms"]), 1e3 * float(row["p99_latency_ms"]))
+        return Outcome(requests, float(row["rps"]))

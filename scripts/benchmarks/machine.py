@@ -42,6 +42,7 @@ def versions(causet: Path, is_built_here: bool) -> list[str]:
         "Redis": output("redis-server", "--version"),
         # webdis has no flag that prints its version.
         "webdis": output("dpkg-query", "--show", "--showformat=${Version}", "webdis"),
+        "nutcracker": output("dpkg-query", "--show", "--showformat=${Version}", "nutcracker"),
         "etcd": output("etcd", "--version"),
     }
     return found + [f"{name} {match[0]}" for name, text in peers.items() if (match := re.search(r"\d+\.\d+\.\d+", text))]

@@ -4,32 +4,12 @@ import re
 import textwrap
 from collections.abc import Iterable, Sequence
 
-from .figures import Spread
-
 END_MARKER = "<!-- /benchmark -->"
 
 
 def number(value: float) -> str:
     """Three significant digits, or all digits before the point."""
     return f"{value:,.{0 if abs(value) >= 99.95 else 1 if abs(value) >= 9.995 else 2}f}"
-
-
-def with_range(spread: Spread) -> str:
-    return f"{number(spread.median)} ({number(spread.low)}–{number(spread.high)})"
-
-
-def duration(microseconds: float) -> str:
-    if microseconds < 10_000:
-        return f"{microseconds:,.0f} µs"
-    return f"{number(microseconds / 1e3)} ms" if microseconds < 1e6 else f"{number(microseconds / 1e6)} s"
-
-
-def percent(share: float) -> str:
-    return f"{100 * share:.1f} %"
-
-
-def mebibytes(count: float) -> str:
-    return f"{count / 2**20:,.0f} MiB"
 
 
 def listing(items: Sequence[str]) -> str:

@@ -1,50 +1,78 @@
-"""Writes the benchmark page, its charts, and the headline in the README."""
+"""Writes the figures of the performance page, its chart, and the headline in the README."""
 
+import statistics
 from pathlib import Path
 
-from . import charts, figures, sections, summary
-from .charts import Chart
-from .figures import Spread
-from .markdown import blocks, replace_block
-from .results import LOADS, SECTIONS, Costs, Delays, Results
+from . import charts, figures
+from .markdown import blocks, listing, number, paragraph, replace_block, table
+from .results import (
+    CAUSET,
+    PUT_64,
+    PUT_RATE,
+    SECTIONS,
+    SHARDED,
+    WEBDIS,
+    Results,
+    Section,
+)
 
-PAGE, README = "docs/reference/performance.md", "README.md"
+PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
 
 
-def cost_chart(costs: Costs) -> Chart:
-    panels = {load: {name: figures.cost(costs, name, load) for name in costs["samples"]} for load in LOADS}
-    note = "Summed over all server processes. Bars are medians, and lines span the rounds. Each panel has its own scale; a gap marks a cut bar."
-    return Chart("CPU time for a request, relative to a bare HTTP handler (less is better)", note, panels)
+def section_text(section: Section) -> str:
+    """The first subject has its absolute figures, and each other one its ratios to them."""
+    notes = [f"{name} is left out: {reason}." for name, reason in section["setup"]["missing"].items()]
+    run, units = figures.pooled(section), section["units"]
+    if not run:
+        return paragraph(" ".join(notes))
+    unit, *others = run
+    rows = [[unit, *(f"{number(statistics.median(run[unit][it]))} {units[it]}".strip() for it in units)]]
+    rows += [[name, *(f"× {figures.ratio(run, name, it):.2f}" for it in units)] for name in others]
+    rounds = max(map(len, run[unit].values()))
+    agreement = f"The two runs have {rounds} rounds together, and their ratios differ by at most {100 * figures.disagreement(section):.0f} %."
+    return blocks(table(["", *units], rows), paragraph(" ".join([agreement, *notes])))
 
 
-def visibility_chart(delays: dict[str, list[Delays]]) -> Chart:
-    def bars(rank: int) -> dict[str, Spread]:
-        return {name: figures.delay(it, rank) for name, it in delays.items()}
+def chart(costs: Section) -> charts.Chart:
+    panels = {load: {name: figures.spread(costs, name, load) for name in costs["runs"][0]} for load in costs["units"]}
+    note = "Summed over all server processes, with all load at one of them. Lines span the two runs. Each panel has its own scale."
+    return charts.Chart("CPU time for a request, relative to three replicas of causet in memory (less is better)", note, panels)
 
-    title = "Microseconds from a write's acknowledgement until a peer returns it (less is better)"
-    note = "The time includes the read at the peer. Lines span the rounds. Each panel has its own scale; a gap marks a cut bar."
-    return Chart(title, note, {"Median": bars(50), "99th percentile": bars(99)})
+
+def headline(results: Results) -> str:
+    """States only figures, so that the sentence holds whichever subject is ahead."""
+    costs, rates = figures.pooled(results["costs"]), figures.pooled(results["scale-out"])
+    claims = []
+    if WEBDIS in costs:
+        share = 100 / figures.ratio(costs, WEBDIS, PUT_64)
+        claims.append(f"A replicated PUT takes {share:.0f} % of the CPU that it takes in Redis behind an HTTP gateway")
+    if CAUSET in rates:
+        claims.append(f"twelve nodes serve {figures.ratio(rates, SHARDED, PUT_RATE):.1f} times as many PUTs as three")
+    sentence = ", and ".join(claims)
+    return paragraph(f"{sentence[0].upper()}{sentence[1:]}.") if claims else ""
+
+
+def setup_text(results: Results) -> str:
+    """Names the sections of each origin if the results come from several."""
+    origins: dict[str, list[str]] = {}
+    settings: dict[str, str] = {}
+    for name, section in results.items():
+        it = section["setup"]
+        origins.setdefault(f"on {it['date']} with {listing(it['versions'])}. The machine has {it['machine']}.", []).append(f"`{name}`")
+        settings |= it["settings"]
+    texts = [paragraph(f"Measured {f'({listing(names)}) ' * (len(origins) > 1)}{text}") for text, names in origins.items()]
+    ours = "causet", "Default settings. “On disk” adds `--data-dir`, which syncs every 100 ms"
+    return blocks(*texts, table(["subject", "settings"], [ours, *settings.items()]))
 
 
 def render(results: Results, page: str, readme: str) -> dict[str, str]:
     """The new content of each file, by its path in the repository. `results` must have all sections."""
-    drawn = {
-        "requests": cost_chart(results["requests"]),
-        "clusters": cost_chart(results["clusters"]),
-        "visibility": visibility_chart(results["visibility"]),
-    }
-
-    def image(section: str, docs: str) -> str:
-        return f"![{drawn[section].title}]({docs}/images/benchmark-{section}.svg)" if section in drawn else ""
-
-    contents = {section: blocks(image(section, ".."), sections.render(section, results)) for section in SECTIONS}
-    contents["targets"] = blocks(summary.targets_table(results), summary.against_webdis(results["requests"]))
-    contents["setup"] = summary.setup(results)
-    for name, content in contents.items():
-        page = replace_block(page, name, content)
-    readme = replace_block(readme, "headline", blocks(summary.headline(results["requests"]), image("requests", "docs")))
-    images = {f"docs/images/benchmark-{section}.svg": charts.draw(chart) for section, chart in drawn.items()}
-    return {PAGE: page, README: readme, **images}
+    drawn = chart(results["costs"])
+    for name in SECTIONS:
+        page = replace_block(page, name, section_text(results[name]))
+    page = replace_block(page, "setup", setup_text(results))
+    readme = replace_block(readme, "headline", blocks(headline(results), f"![{drawn.title}]({CHART})"))
+    return {PAGE: page, README: readme, CHART: charts.draw(drawn)}
 
 
 def write(results: Results, repository: Path, destination: Path) -> list[Path]:

@@ -1,13 +1,14 @@
-"""What the measurement of a section is given: the programs, the scale, and a record of its subjects."""
+"""Repeats a section's measurement until two runs agree."""
 
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from .results import Setup
+from . import figures
+from .results import Run, Section, Setup, extend
 from .subjects import Subject
 
 T = TypeVar("T")
@@ -21,13 +22,12 @@ def progress(text: str) -> None:
 
 @dataclass(frozen=True)
 class Plan:
-    """`scale` multiplies durations and large counts. `rounds` replaces each section's own number."""
+    """`scale` multiplies durations and large counts. A run has at most `passes_max` passes."""
 
     section: str
     causet: Path
-    bare: Path
     scale: float
-    rounds: int | None
+    passes_max: int
     setup: Setup
 
     def available(self, *subjects: Subject) -> list[Subject]:
@@ -40,12 +40,24 @@ class Plan:
                 self.setup["settings"][subject.name] = subject.settings
         return [subject for subject in subjects if subject.name not in self.setup["missing"]]
 
-    def turns(self, items: Sequence[T], rounds: int) -> Iterator[T]:
-        """Each item once in each round. Every other round is reversed, so that drift favours none."""
-        rounds = self.rounds or rounds
-        for number in range(rounds):
-            self.report(f"round {number + 1} of {rounds}")
-            yield from reversed(items) if number % 2 else items
+    def until_agreed(self, units: dict[str, str], measure_pass: Callable[[], Run]) -> Section:
+        """Adds a pass to each of two runs until they agree. A pass starts its own servers, and none is discarded."""
+        section = Section(setup=self.setup, units=units, runs=[{}, {}])
+        for number in range(self.passes_max):
+            for index, run in enumerate(section["runs"]):
+                self.report(f"run {index + 1}, pass {number + 1}")
+                extend(run, measure_pass())
+            difference = figures.disagreement(section)
+            self.report(f"the runs differ by up to {100 * difference:.0f} %")
+            if difference <= figures.TOLERANCE:
+                break
+        return section
 
     def report(self, text: str) -> None:
         progress(f"{self.section}: {text}")
+
+
+def turns(items: Sequence[T], rounds: int) -> Iterator[T]:
+    """Each item once in each round. Every other round is reversed, so that drift favours none."""
+    for number in range(rounds):
+        yield from reversed(items) if number % 2 else items

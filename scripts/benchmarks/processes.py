@@ -5,7 +5,7 @@
 import contextlib
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from local_cluster import cpu_seconds, free_port
@@ -13,10 +13,11 @@ from local_cluster import cpu_seconds, free_port
 
 @dataclass(frozen=True)
 class Servers:
-    """A running subject. The first of `pids` takes the load, and the next two are its peers."""
+    """A running subject. The first of `addresses` takes the load."""
 
     addresses: list[str]
     pids: list[int]
+    credentials: dict[str, str] = field(default_factory=dict)
 
     def cpu_seconds(self) -> float:
         return sum(map(cpu_seconds, self.pids))

@@ -1,4 +1,4 @@
-"""Runs Redis with two replicas, alone or behind webdis."""
+"""Runs Redis with two replicas, alone, behind webdis, or in shards behind nutcracker."""
 
 # mypy: allow-untyped-calls
 
@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from local_cluster import Client, wait_until
-from watchers import connect
 
 from .processes import Servers, free_addresses, running
+from .sockets import connect
 
 COMMON = "--save '' --loglevel warning --repl-diskless-sync-delay 0"
 IN_MEMORY = f"{COMMON} --appendonly no"
@@ -38,6 +38,14 @@ def ask(address: str, command: str) -> bytes:
         connection.sendall(f"{command}\r\n".encode())
         return connection.recv(1 << 16)
     return b""
+
+
+def is_at_rest(address: str) -> bool:
+    """True if the server does not rewrite its append-only file, and has no reason to."""
+    lines = ask(address, "INFO persistence").decode().splitlines()
+    info = dict(line.split(":", 1) for line in lines if ":" in line)
+    is_due = int(info["aof_current_size"]) > max(64 << 20, 2 * int(info["aof_base_size"]))
+    return info["aof_rewrite_in_progress"] == "0" and not is_due
 
 
 @contextlib.contextmanager
@@ -89,3 +97,24 @@ def redis_behind_webdis(flags: str, gateways: int = 1) -> Iterator[Servers]:
     with redis_cluster(flags) as redis, contextlib.ExitStack() as stack:
         fronts = [stack.enter_context(webdis(address)) for address in redis.addresses[:gateways]]
         yield Servers([it.addresses[0] for it in fronts], redis.pids + [it.pids[0] for it in fronts])
+
+
+@contextlib.contextmanager
+def redis_behind_nutcracker(shards: int) -> Iterator[Servers]:
+    """Yields the address of one proxy before several primaries, each with two replicas."""
+    with tempfile.TemporaryDirectory(prefix="nutcracker-") as directory, contextlib.ExitStack() as stack:
+        clusters = [stack.enter_context(redis_cluster(IN_MEMORY)) for _ in range(shards)]
+        address, statistics = free_addresses(2)
+        servers = "".join(f"    - {it.addresses[0]}:1\n" for it in clusters)
+        file = Path(directory, "nutcracker.yml")
+        file.write_text(f"pool:\n  listen: {address}\n  redis: true\n  distribution: modula\n  servers:\n{servers}")
+        host, port = statistics.split(":")
+        pid = stack.enter_context(running("nutcracker", "--conf-file", file, "--stats-addr", host, "--stats-port", port))
+        wait_until(10, "nutcracker listens", lambda: is_listening(address))
+        yield Servers([address], [pid, *(it for cluster in clusters for it in cluster.pids)])
+
+
+def is_listening(address: str) -> bool:
+    with contextlib.suppress(OSError), connect(address):
+        return True
+    return False

@@ -5,20 +5,22 @@
 import contextlib
 import shutil
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from local_cluster import Client, Cluster, wait_until
+from local_cluster import Cluster, secured
 
-from . import etcd, redis
-from .processes import Servers, free_addresses, running
-from .results import BARE, ETCD, REDIS, WEBDIS
+from . import containers, etcd, redis
+from .processes import Servers
+from .results import WEBDIS
+
+BUILDS = "The other build", "This build"
 
 
 @dataclass(frozen=True)
 class Subject:
-    """`api` is a value of `causet bench --api`, or `bare`, or `redis` for Redis' own protocol."""
+    """`api` is a value of `causet bench --api`, or `redis` for Redis' own protocol."""
 
     name: str
     api: str
@@ -33,41 +35,34 @@ class Subject:
 
 
 @contextlib.contextmanager
-def bare_handler(*command: object) -> Iterator[Servers]:
-    [address] = free_addresses(1)
-    with running(*command, "--listen", address) as pid:
-        with contextlib.closing(Client(address)) as client:
-            wait_until(10, "the bare handler responds", client.ready)
-        yield Servers([address], [pid])
-
-
-def servers_of(cluster: Cluster) -> Servers:
-    return Servers(cluster.addresses, [replica.process.pid for replica in cluster.replicas if replica.process])
-
-
-@contextlib.contextmanager
-def causet_cluster(program: Path, nodes: int, shards: int | None, sync: str | None) -> Iterator[Servers]:
-    with Cluster(program, nodes, shards, sync) as cluster:
-        yield servers_of(cluster)
-        # An orderly shutdown of every cluster would add a minute to the run.
+def running_cluster(cluster: Cluster) -> Iterator[Servers]:
+    with cluster:
+        yield Servers(cluster.addresses, [it.process.pid for it in cluster.replicas if it.process], cluster.credentials)
+        # An orderly shutdown of every cluster would take much longer.
         for replica in cluster.replicas:
             replica.kill()
 
 
-def bare(program: Path) -> Subject:
-    settings = "`examples/bare.rs`: actix-web with a worker for each core, and mimalloc. It reads the body and sends a fixed response of the size of causet's"
-    return Subject(BARE, "bare", partial(bare_handler, program), settings)
-
-
-def bare_with_actor(program: Path) -> Subject:
-    settings = "The bare handler with `--actor`: each request waits for an actor on another thread"
-    return Subject(f"{BARE} + one actor", "bare", partial(bare_handler, program, "--actor"), settings)
-
-
 def causet(program: Path, nodes: int = 3, shards: int | None = None, sync: str | None = None) -> Subject:
-    size = f"{nodes} nodes in {shards} shards" if shards else f"{nodes} replica{'s' * (nodes > 1)}"
-    name = f"causet, {size}" + (f", sync {sync}" if sync else "")
-    return Subject(name, "causet", partial(causet_cluster, program, nodes, shards, sync))
+    size = f"{nodes} nodes in {shards} shards" if shards else f"{nodes} replicas"
+    name = f"causet, {size}" + (" on disk" if sync else "")
+    return Subject(name, "causet", lambda: running_cluster(Cluster(program, nodes, shards, sync)))
+
+
+def secured_causet(program: Path) -> Subject:
+    def start() -> contextlib.AbstractContextManager[Servers]:
+        return running_cluster(secured(program, Cluster(program), tls=True))
+
+    return Subject("causet, 3 replicas, secured", "causet", start, "A cluster secret, tokens, and TLS for clients", ("openssl",))
+
+
+def limited_causet(program: Path, nodes: int, shards: int | None) -> Subject:
+    start = partial(containers.limited_cluster, program, nodes, shards)
+    return replace(causet(program, nodes, shards), start=start, programs=("docker",))
+
+
+def two_builds(other: Path, own: Path) -> list[Subject]:
+    return [replace(causet(program), name=name) for name, program in zip(BUILDS, (other, own))]
 
 
 def webdis(on_disk: bool = False, gateways: int = 1) -> Subject:
@@ -79,8 +74,15 @@ def webdis(on_disk: bool = False, gateways: int = 1) -> Subject:
 def plain_redis() -> Subject:
     settings = f"{redis.describe(redis.IN_MEMORY)}. The load comes from `redis-benchmark`, without pipelining"
     start = partial(redis.redis_cluster, redis.IN_MEMORY)
-    return Subject(REDIS, "redis", start, settings, ("redis-server", "redis-benchmark"))
+    return Subject("Redis, own protocol", "redis", start, settings, ("redis-server", "redis-benchmark"))
+
+
+def sharded_redis() -> Subject:
+    settings = "Four such primaries with their replicas, behind one nutcracker"
+    start = partial(redis.redis_behind_nutcracker, 4)
+    programs = "redis-server", "redis-benchmark", "nutcracker"
+    return Subject("Redis + nutcracker, 4 shards", "redis", start, settings, programs)
 
 
 def etcd_gateway() -> Subject:
-    return Subject(ETCD, "etcd", etcd.etcd_cluster, etcd.SETTINGS, ("etcd",))
+    return Subject("etcd, JSON gateway", "etcd", etcd.etcd_cluster, etcd.SETTINGS, ("etcd",))

@@ -1,18 +1,21 @@
-"""Measures the time from a write's acknowledgement until a read at a peer returns it."""
+"""Measures the time from a write's request until its acknowledgement, and until a peer returns it."""
 
 import base64
+import contextlib
 import re
 import socket
+import statistics
 import time
 
 from local_cluster import Violation
-from watchers import connect, receive, request
 
 from . import subjects
-from .plan import Plan
-from .results import Delays
+from .plan import Plan, turns
+from .results import Run, Section, record
+from .sockets import connect, receive, request
 
-WRITES = 400
+ACKNOWLEDGED, VISIBLE = "until the acknowledgement", "until a peer returns the value"
+ROUNDS, WRITES = 8, 100
 PAUSE_SECONDS = 0.005
 PATIENCE_NS = 10 * 10**9
 KEY = "timed"
@@ -46,38 +49,42 @@ def exchange(connection: socket.socket, message: bytes) -> tuple[bytes, int]:
             return response, arrived
 
 
-def time_writes(api: str, addresses: list[str], count: int) -> Delays:
-    """Writes at the first address and polls the second."""
-    delays = Delays(from_acknowledgement_us=[], from_request_us=[], reads=[])
+def time_writes(api: str, addresses: list[str], count: int) -> dict[str, list[float]]:
+    """Writes at the first address and polls the second. Returns microseconds for each column."""
+    delays: dict[str, list[float]] = {ACKNOWLEDGED: [], VISIBLE: []}
     poll = read_request(api, addresses[1])
     with connect(addresses[0]) as writer, connect(addresses[1]) as reader:
         # The writes with negative numbers warm up the servers.
         for number in range(-count // 10, count):
             # All stores return this text unchanged, because it is also valid base64.
-            value = f"{number + count:0100d}"
+            value = f"{time.time_ns():0100d}"
             write, expected = write_request(api, addresses[0], value), value.encode()
             time.sleep(PAUSE_SECONDS)
             sent = time.time_ns()
             response, acknowledged = exchange(writer, write)
             if not response.startswith(b"HTTP/1.1 20"):
                 raise Violation(f"a write to {api} has failed: {response!r}")
-            reads, response, seen = 0, b"", acknowledged
+            response, seen = b"", acknowledged
             while expected not in response:
                 if seen - acknowledged > PATIENCE_NS:
                     raise Violation(f"a write to {api} has not reached the peer: {response!r}")
                 response, seen = exchange(reader, poll)
-                reads += 1
             if number >= 0:
-                delays["from_acknowledgement_us"].append((seen - acknowledged) / 1e3)
-                delays["from_request_us"].append((seen - sent) / 1e3)
-                delays["reads"].append(reads)
+                delays[ACKNOWLEDGED].append((acknowledged - sent) / 1e3)
+                delays[VISIBLE].append((seen - sent) / 1e3)
     return delays
 
 
-def measure(plan: Plan) -> dict[str, list[Delays]]:
+def measure(plan: Plan) -> Section:
     present = plan.available(subjects.causet(plan.causet), subjects.webdis(gateways=2), subjects.etcd_gateway())
-    delays: dict[str, list[Delays]] = {subject.name: [] for subject in present}
-    for subject in plan.turns(present, rounds=3):
-        with subject.start() as servers:
-            delays[subject.name].append(time_writes(subject.api, servers.addresses, int(WRITES * plan.scale)))
-    return delays
+
+    def measure_pass() -> Run:
+        run: Run = {}
+        with contextlib.ExitStack() as stack:
+            started = [(it, stack.enter_context(it.start())) for it in present]
+            for subject, servers in turns(started, ROUNDS):
+                for column, delays in time_writes(subject.api, servers.addresses, int(WRITES * plan.scale)).items():
+                    record(run, subject.name, column, statistics.median(delays))
+        return run
+
+    return plan.until_agreed(dict.fromkeys([ACKNOWLEDGED, VISIBLE], "µs"), measure_pass)
