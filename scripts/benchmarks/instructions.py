@@ -35,6 +35,7 @@ def under_callgrind(program: Path) -> Cluster:
 def count(cluster: Cluster, generator: Generator, load: Load) -> float:
     def control(flag: str) -> None:
         for replica in cluster.replicas:
+            assert replica.process is not None
             subprocess.run(["callgrind_control", flag, str(replica.process.pid)], capture_output=True, check=True)
 
     control("--zero")

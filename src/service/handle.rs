@@ -455,7 +455,8 @@ impl NodeHandle {
 
     /// Encodes the message of a call to `peer`.
     pub(super) fn encode_for(&self, peer: Address, message: &impl Serialize) -> Bytes {
-        wire::encode_in(self.topology().version_for(peer), message).into()
+        let version = self.topology().version_for(peer);
+        wire::encode_in(version.unwrap_or(wire::PROTOCOL), message).into()
     }
 
     pub(crate) fn directory_id(&self) -> Option<Arc<str>> {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
-use crate::core::wire::PROTOCOL;
 
 use super::map::ShardMap;
 
@@ -118,9 +117,9 @@ impl Topology {
         Distance { round_trip_ms }
     }
 
-    /// Returns the protocol version for a call to `node`.
-    pub fn version_for(&self, node: Address) -> u8 {
-        self.versions.get(&node).copied().unwrap_or(PROTOCOL)
+    /// Returns the protocol version of the link to `node`, or `None` without a link.
+    pub fn version_for(&self, node: Address) -> Option<u8> {
+        self.versions.get(&node).copied()
     }
 
     /// Returns the distance to the farthest reachable peer.

@@ -128,7 +128,9 @@ fn a_heartbeat_that_overtakes_queued_writes_names_them_first() {
     else {
         panic!("{:?}", &effects[effects.len() - 3..]);
     };
-    assert_eq!(delayed.first, write_id(1, pushes.len() as u64 + 1));
+    let is_push = |effect: &&LinkEffect| matches!(effect, LinkEffect::Push(..));
+    let pushed = pushes.iter().filter(is_push).count() as u64;
+    assert_eq!(delayed.first, write_id(1, pushed + 1));
     let effects = other.receive(&one.beat(0), 0).unwrap();
     assert!(effects.contains(&LinkEffect::Delayed(None)));
 }
