@@ -82,12 +82,11 @@ impl Handler<Mail<DeliverBatch>> for Causality {
 
     fn handle(&mut self, mail: Mail<DeliverBatch>, ctx: &mut Context<Self>) {
         let DeliverBatch { batch, reply } = mail.open();
-        match self.push_refusal(&batch) {
-            Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
-            None => {
-                self.deliver(batch, reply);
-                self.gather_for_persist(ctx);
-            }
+        if let Some(refusal) = self.push_refusal(&batch) {
+            let _ = reply.send(PushResponse::Refused(refusal));
+        } else {
+            self.deliver(batch, reply);
+            self.gather_for_persist(ctx);
         }
     }
 }

@@ -67,6 +67,16 @@ fn log_bytes(value_bytes: usize) -> u64 {
     2 * (value_bytes as u64 + VALUE_OVERHEAD_BYTES)
 }
 
+/// The changes that no checkpoint holds yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Changes {
+    None,
+    /// They wait for further changes to join them.
+    Gathering,
+    /// They need a checkpoint as soon as one can begin.
+    Due,
+}
+
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
 #[derive(Debug)]
 pub struct PersistSchedule {
@@ -75,10 +85,7 @@ pub struct PersistSchedule {
     in_progress: Option<bool>,
     /// True if the caller has been asked to begin a checkpoint and has not done so yet.
     is_requested: bool,
-    /// True if data has changed since the last checkpoint began.
-    is_dirty: bool,
-    /// True if changes since the last checkpoint began wait for further ones to join them.
-    is_gathering: bool,
+    changes: Changes,
     /// True if the last checkpoint was not synced.
     is_unsynced: bool,
     started_at: Millis,
@@ -100,8 +107,7 @@ impl PersistSchedule {
             sync,
             in_progress: None,
             is_requested: false,
-            is_dirty: true,
-            is_gathering: false,
+            changes: Changes::Due,
             is_unsynced: false,
             started_at: now,
             synced_at: now,
@@ -147,20 +153,23 @@ impl PersistSchedule {
     /// Records that data has changed. Returns true if the caller must schedule a call of
     /// [`begin`](Self::begin). Returns false if a checkpoint is already in progress or requested.
     pub fn mark_dirty(&mut self) -> bool {
-        self.is_dirty = true;
+        self.changes = Changes::Due;
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
     /// Records changes for which no client waits. Returns the time after which the caller must
-    /// [end the gathering](Self::end_gathering), or `None` if earlier changes have begun it.
+    /// [end the gathering](Self::end_gathering), or `None` if they join earlier changes.
     pub fn gather(&mut self, now: Millis) -> Option<Millis> {
-        let is_first = !std::mem::replace(&mut self.is_gathering, true);
-        is_first.then(|| (self.started_at + GATHER_MS).saturating_sub(now))
+        if self.changes != Changes::None {
+            return None;
+        }
+        self.changes = Changes::Gathering;
+        Some((self.started_at + GATHER_MS).saturating_sub(now))
     }
 
     /// Like [`mark_dirty`](Self::mark_dirty) if changes are being gathered; otherwise false.
     pub fn end_gathering(&mut self) -> bool {
-        self.is_gathering && self.mark_dirty()
+        self.changes == Changes::Gathering && self.mark_dirty()
     }
 
     /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
@@ -175,13 +184,12 @@ impl PersistSchedule {
             SyncPolicy::Interval(every) => now - self.synced_at >= every,
             SyncPolicy::Never => false,
         };
-        let is_due = self.is_dirty || now - self.started_at >= PROGRESS_EVERY_MS;
+        let is_due = self.changes == Changes::Due || now - self.started_at >= PROGRESS_EVERY_MS;
         if !(is_due || sync && self.is_unsynced) {
             return None;
         }
-        (self.is_dirty, self.started_at, self.in_progress) = (false, now, Some(sync));
+        (self.changes, self.started_at, self.in_progress) = (Changes::None, now, Some(sync));
         self.promised_in_progress = std::mem::take(&mut self.promised);
-        self.is_gathering = false;
         Some(sync)
     }
 
@@ -208,7 +216,10 @@ impl PersistSchedule {
         if synced {
             self.synced_at = self.started_at;
         }
-        (synced || self.sync == SyncPolicy::Never, self.is_dirty)
+        (
+            synced || self.sync == SyncPolicy::Never,
+            self.changes == Changes::Due,
+        )
     }
 }
 

@@ -129,8 +129,8 @@ fn a_heartbeat_that_overtakes_queued_writes_names_them_first() {
         panic!("{:?}", &effects[effects.len() - 3..]);
     };
     let is_push = |effect: &&LinkEffect| matches!(effect, LinkEffect::Push(..));
-    let pushed = pushes.iter().filter(is_push).count() as u64;
-    assert_eq!(delayed.first, write_id(1, pushed + 1));
+    let delivered = pushes.iter().filter(is_push).count() as u64;
+    assert_eq!(delayed.first, write_id(1, delivered + 1));
     let effects = other.receive(&one.beat(0), 0).unwrap();
     assert!(effects.contains(&LinkEffect::Delayed(None)));
 }
