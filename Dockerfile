@@ -26,6 +26,8 @@ FROM debian:bookworm-slim
 RUN groupadd --system --gid 999 causet \
  && useradd --system --uid 999 --gid 999 --no-create-home --shell /usr/sbin/nologin causet \
  && install --directory --owner causet --group causet /data /credentials
+# The commands verify a node by these authorities unless they are given a CA file.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /build/target/release/causet /usr/local/bin/causet
 COPY LICENSE-MIT LICENSE-APACHE /usr/share/doc/causet/
 # Kubernetes can verify `runAsNonRoot` only for a numeric user.

@@ -76,7 +76,11 @@ impl Security {
         let certificate = settings.tls_files().map(|(chain, key)| {
             let chain = FileSource::new("--tls-cert-file", chain);
             let sources = [chain, FileSource::new("--tls-key-file", key)];
-            reloader.follow(sources, |[chain, key]| Certificate::parse(chain, key))
+            reloader.follow_checked(
+                sources,
+                |[chain, key]| Certificate::parse(chain, key),
+                |new, in_use| new.check_replaces(in_use, SystemClock.now_ms() / 1000),
+            )
         });
         let tokens = settings.tokens_file.as_ref().map(|path| {
             let sources = [FileSource::new("--tokens-file", path)];

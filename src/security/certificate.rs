@@ -5,7 +5,8 @@
 //! is half written, or while only one of the two files has been replaced.
 //!
 //! A certificate that only some clients refuse, or that has expired, is used and causes a warning.
-//! Refusing it would keep a restarted node from replicating, and would help no client.
+//! Refusing it would keep a restarted node from replicating, and would help no client. Only at a
+//! reload does a certificate that clients accept take precedence over one that they all refuse.
 
 mod authority;
 mod chain;
@@ -78,11 +79,35 @@ impl Certificate {
         self.chain[0].hosts()
     }
 
-    /// Returns the reasons why clients may refuse the certificate at the Unix time `now`.
-    pub fn warnings(&self, now: u64) -> Vec<String> {
+    /// Checks that this certificate may replace the one in use at the Unix time `now`.
+    ///
+    /// # Errors
+    /// [`FileError`] if clients would refuse it, while they accept the one in use.
+    pub fn check_replaces(&self, in_use: &Self, now: u64) -> Result<(), FileError> {
+        match self.defects(now).into_iter().next() {
+            Some((line, cause)) if in_use.defects(now).is_empty() => {
+                Err(self.source.with_text("").error_at(line, cause))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the reasons why clients refuse the chain at the Unix time `now`, with their lines.
+    fn defects(&self, now: u64) -> Vec<(usize, String)> {
         let dates = self.chain.iter();
         let dates = dates.filter_map(|entry| Some((entry.line, entry.why_invalid_at(now)?)));
         let (mut causes, own) = (dates.collect::<Vec<_>>(), &self.chain[0]);
+        if !own.may_identify_server() {
+            let cause =
+                "this certificate is not for servers: its extendedKeyUsage lacks serverAuth";
+            causes.push((own.line, cause.to_owned()));
+        }
+        causes
+    }
+
+    /// Returns the reasons why clients may refuse the certificate at the Unix time `now`.
+    pub fn warnings(&self, now: u64) -> Vec<String> {
+        let (mut causes, own) = (self.defects(now), &self.chain[0]);
         if own.hosts().is_empty() {
             let cause = "this certificate has no subjectAltName, so most clients refuse it";
             causes.push((own.line, cause.to_owned()));

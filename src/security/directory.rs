@@ -6,7 +6,7 @@
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::ServerName;
@@ -153,12 +153,19 @@ impl CredentialsDirectory {
         written.inspect_err(|_| drop(fs::remove_file(self.tokens.path())))
     }
 
+    /// A new file gets `mode`. A replaced one keeps its owner and mode, so its readers keep access.
     fn write(&self, file: &FileSource, text: &str, mode: u32) -> Result<(), FileError> {
         let write = || {
             let mut next = NamedTempFile::new_in(&self.path)?;
             next.write_all(text.as_bytes())?;
-            next.as_file()
-                .set_permissions(Permissions::from_mode(mode))?;
+            let permissions = match file.path().metadata() {
+                Ok(old) => {
+                    fchown(&next, Some(old.uid()), Some(old.gid()))?;
+                    old.permissions()
+                }
+                Err(_) => Permissions::from_mode(mode),
+            };
+            next.as_file().set_permissions(permissions)?;
             next.as_file().sync_all()?;
             next.persist(file.path())?;
             fs::File::open(&self.path)?.sync_all()

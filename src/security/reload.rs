@@ -90,6 +90,20 @@ impl Reloader {
         sources: [FileSource; N],
         parse: impl Fn(&[TextFile; N]) -> Result<T, FileError> + Send + 'static,
     ) -> Result<Reloaded<T>, FileError> {
+        self.follow_checked(sources, parse, |_, _| Ok(()))
+    }
+
+    /// Like [`Self::follow`], but a new value replaces the one in use only if `check(new, in_use)`
+    /// passes. The check is repeated at each poll, because its result may depend on the time.
+    ///
+    /// # Errors
+    /// [`FileError`] if the present contents are unreadable or invalid.
+    pub fn follow_checked<T: Send + Sync + 'static, const N: usize>(
+        &mut self,
+        sources: [FileSource; N],
+        parse: impl Fn(&[TextFile; N]) -> Result<T, FileError> + Send + 'static,
+        check: impl Fn(&T, &T) -> Result<(), FileError> + Send + 'static,
+    ) -> Result<Reloaded<T>, FileError> {
         let first = read_all(&sources, FileSource::read)?;
         let (sender, reloaded) = Reloaded::replaceable(parse(&first)?);
         if !sources.iter().all(|source| source.path().is_file()) {
@@ -97,19 +111,26 @@ impl Reloader {
         }
         let is_outdated = reloaded.is_outdated.clone();
         let mut changes = Changes::starting_at(Ok(first));
+        let mut candidate = None;
         self.on_poll(move || {
-            let Some(contents) = changes.settled(read_all(&sources, FileSource::read_regular))
-            else {
+            let settled = changes.settled(read_all(&sources, FileSource::read_regular));
+            let is_news = settled.is_some();
+            if let Some(contents) = settled {
+                candidate = Some(contents.and_then(|files| parse(&files)).map(Arc::new));
+            }
+            let Some(parsed) = candidate.clone() else {
                 return;
             };
-            let parsed = contents.and_then(|files| parse(&files));
-            is_outdated.store(parsed.is_err(), Ordering::Relaxed);
-            match parsed {
+            let checked = parsed.and_then(|new| check(&new, &sender.borrow()).map(|()| new));
+            is_outdated.store(checked.is_err(), Ordering::Relaxed);
+            match checked {
                 Ok(value) => {
-                    sender.send_replace(Arc::new(value));
+                    candidate = None;
+                    sender.send_replace(value);
                     log::info!("reloaded {}", sources[0]);
                 }
-                Err(error) => log::warn!("{error}; the last good version stays in use"),
+                Err(error) if is_news => log::warn!("{error}; the last good version stays in use"),
+                Err(_) => {}
             }
         });
         Ok(reloaded)
@@ -235,6 +256,28 @@ mod tests {
         assert_eq!(state_after(fs::write(&path, "1")), (1, false));
         assert_eq!(state_after(fs::remove_file(&path)), (1, true));
         assert_eq!(state_after(fs::write(&path, "2")), (2, false));
+    }
+
+    #[test]
+    fn a_value_that_fails_its_check_is_taken_once_it_passes() {
+        let directory = tempfile::tempdir().unwrap();
+        let source = FileSource::new("--number-file", &directory.path().join("number"));
+        fs::write(source.path(), "1").unwrap();
+        let (mut reloader, is_due) = (Reloader::default(), Arc::new(AtomicBool::new(false)));
+        let (passes, error) = (is_due.clone(), source.error("too early"));
+        let check = move |_: &String, _: &String| {
+            let passes = passes.load(Ordering::Relaxed);
+            passes.then_some(()).ok_or_else(|| error.clone())
+        };
+        let parse = |[file]: &[TextFile; 1]| Ok(file.text().to_owned());
+        let text = reloader.follow_checked([source.clone()], parse, check);
+        let text = text.unwrap();
+        fs::write(source.path(), "2").unwrap();
+        poll_twice(&mut reloader);
+        assert_eq!((text.current().as_str(), text.is_outdated()), ("1", true));
+        is_due.store(true, Ordering::Relaxed);
+        reloader.poll();
+        assert_eq!((text.current().as_str(), text.is_outdated()), ("2", false));
     }
 
     #[test]

@@ -135,6 +135,16 @@ fn commands_help_and_the_flags_of_a_cluster_are_not_taken_for_those_of_a_replica
     }
 }
 
+#[test]
+fn the_commands_know_the_public_certificate_authorities() {
+    let Some(container) = Container::run("authorities", &[], &[]) else {
+        return;
+    };
+    let bundle = "/etc/ssl/certs/ca-certificates.crt";
+    let count = docker::run(&["exec", &container.0, "grep", "-c", "BEGIN CERT", bundle]);
+    assert!(count.parse::<u32>().unwrap() > 50, "{count} certificates");
+}
+
 /// Existing volumes belong to these IDs, and Kubernetes accepts only a numeric user as non-root.
 #[test]
 fn the_user_is_numeric_and_owns_the_data_directory() {

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use rcgen::{CertificateParams, date_time_ymd};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 
 use crate::support::credentials::{Authority, Certificate};
 use crate::support::files::{TempDir, path_in, replace, temp_dir};
@@ -101,14 +101,40 @@ fn every_swap_of_a_mount_is_followed_and_an_incomplete_one_changes_nothing() {
 #[test]
 fn an_expired_certificate_is_reported_in_the_log_and_the_metrics() {
     let credentials = Credentials::new();
-    let replica = start(&credentials.cert_file, &credentials.key_file);
-    let plain = Endpoint::from(replica.address());
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.not_after = date_time_ymd(2001, 1, 1);
     credentials.set_certificate(&credentials.authority.issue_with(params));
+    let replica = start(&credentials.cert_file, &credentials.key_file);
+    let plain = Endpoint::from(replica.address());
     await_log(&replica, "line 1: this certificate expired at 2001-01-01T");
     let metrics = plain.fetch("/metrics");
     assert!(metrics.text().contains(&format!("\n{EXPIRY} 978307200\n")));
+}
+
+#[test]
+fn a_certificate_that_clients_refuse_does_not_replace_a_valid_one() {
+    let authority = Authority::new();
+    let valid = authority.issue();
+    let mut mount = Mount::new(&valid.pem, &valid.key_pem);
+    let replica = start(&mount.path("tls.crt"), &mount.path("tls.key"));
+    let endpoint = Endpoint::from(replica.address()).trusting(&authority.pem());
+    let [mut expired, mut future, mut for_clients] =
+        [(); 3].map(|()| CertificateParams::new(["localhost".to_owned()]).unwrap());
+    expired.not_after = date_time_ymd(2001, 1, 1);
+    future.not_before = date_time_ymd(3001, 1, 1);
+    for_clients.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    for (params, cause) in [
+        (expired, "replace it"),
+        (future, "check this machine's clock"),
+        (for_clients, "lacks serverAuth"),
+    ] {
+        let refused = authority.issue_with(params);
+        mount.swap(&refused.pem, &refused.key_pem);
+        let warning = format!("{cause}; the last good version stays in use");
+        await_log(&replica, &warning);
+        assert!(endpoint.connect().certificate() == valid.der, "{cause}");
+        assert_eq!(replica.metrics().value(OUTDATED), Some(1.0));
+    }
 }
 
 /// Runs a shell script with OpenSSL in a new directory. Returns `None` if OpenSSL is missing.

@@ -1,6 +1,6 @@
 //! The commands that create credentials, and the warning for a node without them.
 
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -235,4 +235,24 @@ fn a_node_beyond_loopback_warns_once_of_what_is_open() {
     let log = replica.log();
     assert_eq!(log.matches("without full protection").count(), 1, "{log}");
     assert!(log.contains("--plain-http has no effect without"), "{log}");
+}
+
+#[test]
+fn a_renewal_keeps_the_owner_and_mode_of_the_files() {
+    let parent = temp_dir();
+    let path = path_in(&parent, "credentials");
+    run(causet(&["credentials", &path])).expect_code(0);
+    let files = ["key.pem", "cert.pem"].map(|name| Path::new(&path).join(name));
+    for file in &files {
+        fs::set_permissions(file, fs::Permissions::from_mode(0o640)).unwrap();
+        // Only root may give a file away. For other users, the mode is the whole test.
+        let _ = chown(file, None, Some(999));
+    }
+    let access = || {
+        let metadata = files.each_ref().map(|file| file.metadata().unwrap());
+        metadata.map(|it| (it.uid(), it.gid(), it.mode()))
+    };
+    let before = access();
+    run(causet(&["credentials", &path, "--renew"])).expect_code(0);
+    assert_eq!(access(), before);
 }

@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::SigningKey;
 use x509_cert::TbsCertificate;
+use x509_cert::der::oid::db::rfc5280::ID_KP_SERVER_AUTH;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
 
 use super::pem::{self, Block};
 use crate::security::file::{FileError, TextFile};
@@ -84,6 +85,12 @@ impl ChainEntry {
     /// True if the certificate may sign other certificates.
     pub(super) fn is_authority(&self) -> bool {
         matches!(self.fields.get::<BasicConstraints>(), Ok(Some((_, it))) if it.ca)
+    }
+
+    /// False if the certificate is limited to other purposes, such as identifying a client.
+    pub(super) fn may_identify_server(&self) -> bool {
+        let usage = self.fields.get::<ExtendedKeyUsage>().ok().flatten();
+        usage.is_none_or(|(_, purposes)| purposes.0.contains(&ID_KP_SERVER_AUTH))
     }
 
     /// Describes the period of validity, if the Unix time `now` lies outside it.

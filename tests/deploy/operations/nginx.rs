@@ -140,6 +140,17 @@ fn a_watch_delivers_single_events() {
 }
 
 #[test]
+fn a_watch_delivers_single_events_through_a_further_proxy() {
+    let Some((node, inner)) = in_front_of_one_node(&[]) else {
+        return;
+    };
+    let outer = Nginx::in_front_of(&inner.endpoint).unwrap();
+    let mut watcher = Watcher::synced(&outer.endpoint, "prefix=k");
+    node.create("k", "1");
+    watcher.expect("put k");
+}
+
+#[test]
 fn the_console_is_served_and_the_routes_between_nodes_are_not() {
     let Some((node, nginx)) = in_front_of_one_node(&[]) else {
         return;
