@@ -85,6 +85,9 @@ struct PlanKind {
     /// operator who trusts the cluster's checks; combines with the flags above
     #[arg(long)]
     outages: bool,
+    /// Make a third of the clients send `Prefer: available`; combines with the flags above
+    #[arg(long)]
+    available: bool,
     /// Leave out the watching clients
     #[arg(long)]
     no_watchers: bool,
@@ -114,6 +117,11 @@ impl PlanKind {
         } else {
             plan
         };
+        let plan = if self.available {
+            plan.with_available_clients()
+        } else {
+            plan
+        };
         if self.no_watchers {
             return plan;
         }
@@ -124,13 +132,14 @@ impl PlanKind {
     fn flags(&self) -> String {
         let distance = if self.distance { " --distance" } else { "" };
         let outages = if self.outages { " --outages" } else { "" };
+        let available = if self.available { " --available" } else { "" };
         let watchers = if self.no_watchers {
             " --no-watchers"
         } else {
             ""
         };
         format!(
-            "{}{}{distance}{outages}{watchers}",
+            "{}{}{distance}{outages}{available}{watchers}",
             self.flag(),
             self.disk_flag()
         )

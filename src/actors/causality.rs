@@ -13,6 +13,7 @@
 //!
 //! The actor holds no values (`Store` does) and decides nothing about membership (`View` does).
 
+mod availability;
 mod catch_up;
 mod clients;
 mod copies;

@@ -24,6 +24,7 @@ pub mod parking;
 pub mod range_state;
 pub mod value;
 pub mod vector_clock;
+pub mod waiver;
 pub mod wall_time;
 pub mod watermark;
 pub mod write;

@@ -36,6 +36,10 @@ pub(super) enum ApiError {
     BodyTimeout,
     /// The connection or the chunked framing broke in the middle of the body.
     BodyIncomplete(String),
+    /// The condition in a write's headers is false.
+    PreconditionFailed(&'static str),
+    /// The condition in a write's headers is one that the store cannot evaluate.
+    UnsupportedPrecondition,
     MalformedQuery(String),
     MalformedCursor(#[from] MalformedCursor),
     /// The body has no valid node address. Holds an explanation only if the body is not a JSON
@@ -153,6 +157,11 @@ impl ApiError {
             | Self::CatchingUp(detail) => {
                 body.detail = detail;
             }
+            Self::PreconditionFailed(detail) => body.detail = Some(detail.to_owned()),
+            Self::UnsupportedPrecondition => {
+                let detail = "read the key, and send only \"if-unchanged\" in the body";
+                body.detail = Some(detail.to_owned());
+            }
             Self::MalformedCursor(error) => body.detail = Some(error.to_string()),
             Self::Service(error) => body.describe(error),
             Self::NoSuchRoute
@@ -185,6 +194,8 @@ impl ApiError {
                 "Request body did not arrive in time",
             ),
             Self::BodyIncomplete(_) => (BAD_REQUEST, "Request body broke off"),
+            Self::PreconditionFailed(_) => (StatusCode::PRECONDITION_FAILED, "Precondition failed"),
+            Self::UnsupportedPrecondition => (BAD_REQUEST, "Precondition is not supported"),
             Self::MalformedQuery(_) => (BAD_REQUEST, "Query is malformed"),
             Self::MalformedCursor(_) => (BAD_REQUEST, "Cursor is malformed"),
             Self::MalformedAddress(_) => (BAD_REQUEST, "socket-address is missing or malformed"),

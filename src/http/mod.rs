@@ -12,6 +12,7 @@
 //! | `handler_wrapper` | the steps before and after every handler |
 //! | `access`, `audit`, `cors` | who may use each route; the log of admin actions |
 //! | `target`, `request`, `json` | parsing the path and query, the headers, and the body |
+//! | `precondition` | `If-Match` and `If-None-Match` on a write |
 //! | `response`, `error` | building responses; every error's status and JSON body |
 //! | `body`, `budget`, `shedding` | limits of size, time and memory; refusals under overload |
 //! | `state`, `connection_state` | the state of a node, a thread and a connection |
@@ -31,6 +32,7 @@ mod handlers;
 mod json;
 #[cfg(test)]
 mod openapi;
+mod precondition;
 mod request;
 mod response;
 mod route;

@@ -86,6 +86,11 @@ impl Request<'_> {
     pub(super) fn preferred_replicas(&self) -> Option<usize> {
         preference(self.http.headers(), "replicas")?.try_into().ok()
     }
+
+    /// True if the `Prefer` header has `available`.
+    pub(super) fn prefers_available(&self) -> bool {
+        preferences(self.http.headers()).any(|it| it.eq_ignore_ascii_case("available"))
+    }
 }
 
 pub(super) fn sender(request: &HttpRequest) -> Option<IpAddr> {
@@ -118,15 +123,19 @@ fn preferred_wait_ms(headers: &HeaderMap) -> Option<u64> {
     preference(headers, "wait").map(|seconds| seconds.saturating_mul(1_000))
 }
 
+/// Returns the entries of all `Prefer` headers, without their parameters.
+fn preferences(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all(PREFER);
+    let lines = lines.filter_map(|line| line.to_str().ok());
+    let entries = lines.flat_map(|line| line.split(','));
+    entries.filter_map(|entry| Some(entry.split(';').next()?.trim()))
+}
+
 /// Returns the number that the `Prefer` headers give for the name `wanted`. As RFC 7240 requires,
 /// it skips malformed entries and uses the first match.
 fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
-    let lines = headers
-        .get_all(PREFER)
-        .filter_map(|line| line.to_str().ok());
-    let mut preferences = lines.flat_map(|line| line.split(','));
-    preferences.find_map(|preference| {
-        let (name, number) = preference.split(';').next()?.split_once('=')?;
+    preferences(headers).find_map(|preference| {
+        let (name, number) = preference.split_once('=')?;
         let number = number.trim().trim_matches('"');
         let is_number = !number.is_empty() && number.bytes().all(|it| it.is_ascii_digit());
         let is_match = is_number && name.trim().eq_ignore_ascii_case(wanted);

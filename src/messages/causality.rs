@@ -12,6 +12,8 @@ pub use self::clients::{
 };
 use super::mailbox::Reply;
 use crate::core::causality::range_state::RangeState;
+use crate::core::causality::waiver::Waiver;
+use crate::core::causality::write::Dependencies;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::id::{Address, Key};
@@ -131,6 +133,15 @@ pub struct NodeStatus {
 pub struct ReadCatchUp {
     /// Receives the status as of the last heartbeat tick.
     pub reply: Reply<CatchUpStatus>,
+}
+
+/// Service → `Causality`: asks which dependencies a request with `Prefer: available` does without.
+#[derive(Debug)]
+pub struct ReadWaiver {
+    /// The dependencies that the client sent.
+    pub deps: Arc<Dependencies>,
+    /// Receives the entries that only members which are down can satisfy.
+    pub reply: Reply<Waiver>,
 }
 
 /// `Store` → `Causality`: the store has become full, or has room again.

@@ -83,6 +83,7 @@ impl Graph {
             client_request: self.to_causality(),
             read_status: self.to_causality(),
             read_catch_up: self.to_causality(),
+            read_waiver: self.to_causality(),
             read_digest: self.to_causality(),
             export_snapshot: self.to_causality(),
             await_condition: self.to_causality(),

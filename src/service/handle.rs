@@ -14,7 +14,8 @@ use super::identity::IdentityCheck;
 use super::last_probe::LastProbe;
 use crate::config::Limits;
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Write;
+use crate::core::causality::waiver::Waiver;
+use crate::core::causality::write::{Dependencies, Write};
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
 use crate::core::replication::replica::{CatchUpStatus, MemberProgress};
@@ -31,7 +32,7 @@ use crate::core::wire::{
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
     DigestReport, ExportSnapshot, NodeStatus, Operation, ReadCatchUp, ReadDigest,
-    ReadMemberProgress, ReadRepair, ReadStatus,
+    ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -58,6 +59,7 @@ pub(crate) struct HandleEdges {
     pub(crate) client_request: Edge<ClientRequest>,
     pub(crate) read_status: Edge<ReadStatus>,
     pub(crate) read_catch_up: Edge<ReadCatchUp>,
+    pub(crate) read_waiver: Edge<ReadWaiver>,
     pub(crate) read_digest: Edge<ReadDigest>,
     pub(crate) export_snapshot: Edge<ExportSnapshot>,
     pub(crate) await_condition: Edge<AwaitCondition>,
@@ -191,6 +193,11 @@ impl NodeHandle {
     pub(super) async fn catch_up_status(&self) -> Result<CatchUpStatus, ServiceError> {
         let message = |reply| ReadCatchUp { reply };
         self.ask(&self.parts.edges.read_catch_up, message).await
+    }
+
+    pub(super) async fn waiver(&self, deps: Arc<Dependencies>) -> Result<Waiver, ServiceError> {
+        let message = |reply| ReadWaiver { deps, reply };
+        self.ask(&self.parts.edges.read_waiver, message).await
     }
 
     /// Creates a new shard map by applying `change`. Returns before other nodes learn of the new

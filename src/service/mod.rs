@@ -24,10 +24,12 @@
 //! | `status` | this node's report on itself; gathers those of all members |
 //! | `capacity` | refuses a reshard that would fill a store |
 //! | `router` | [`Router`]: local or remote execution; merges the pages of a list |
+//! | [`availability`] | requests that do without the writes of members that are down |
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub mod admin;
+pub mod availability;
 mod capacity;
 pub mod catch_up;
 mod error;

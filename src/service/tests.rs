@@ -163,6 +163,7 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
             let _ = message.reply.send(actors.map_outcomes.pop_front().unwrap());
         }),
         read_catch_up: stub(actors, |_, _| {}),
+        read_waiver: stub(actors, |_, _| {}),
         read_digest: stub(actors, |_, _| {}),
         export_snapshot: stub(actors, |_, _| {}),
         read_member_progress: stub(actors, |_, _| {}),

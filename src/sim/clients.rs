@@ -1,10 +1,12 @@
 //! The simulated clients. They build requests from a plan, record each operation for the checker,
 //! and check the metadata in every response.
 
+mod availability;
 mod history;
 mod lists;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::clock::EPOCH_MS;
 use super::ledger::abbreviated;
@@ -12,7 +14,7 @@ use super::plan::{Action, CLIENTS, MetadataSource, PlannedRequest};
 use super::violation::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
 use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::write::Value;
+use crate::core::causality::write::{Dependencies, Value};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
@@ -77,6 +79,8 @@ pub struct PendingRequest {
     /// The index of this request in the history of operations.
     id: usize,
     client: usize,
+    /// The operations whose responses supplied the request's metadata.
+    parents: Vec<OperationId>,
     key: Key,
     sent_at_ms: u64,
     /// The request to pass to a node's router.
@@ -91,6 +95,8 @@ pub struct Clients {
     /// The session state after each response so far. Clients use these to send old metadata again.
     issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
+    /// The dependencies of a client that follows this operation.
+    needs: BTreeMap<OperationId, Arc<Dependencies>>,
     /// The request of each write whose client received a success response.
     acknowledged: BTreeMap<WriteId, OperationId>,
     /// The timestamp in each request's metadata.
@@ -109,6 +115,7 @@ impl Default for Clients {
             newest: vec![SessionState::default(); CLIENTS],
             issued: Vec::new(),
             operations: Vec::new(),
+            needs: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             sent_timestamps: BTreeMap::new(),
             conditional_writes: BTreeMap::new(),
@@ -147,6 +154,7 @@ impl Clients {
         PendingRequest {
             id,
             client: planned.client,
+            parents: session.parents,
             key,
             sent_at_ms: now_ms,
             request,
@@ -212,14 +220,21 @@ impl Clients {
             }
             self.acknowledged.insert(write, id);
         }
+        // A waiver has removed some of the request's parents, but the session keeps them.
+        let kept = &self.operations[sent.id].parents;
+        let waived = sent.parents.iter().filter(|it| !kept.contains(it));
         let session = SessionState {
             metadata: response.metadata.clone(),
-            parents: vec![id],
+            parents: waived.copied().chain([id]).collect(),
         };
         self.continue_session(sent.client, session);
     }
 
     fn continue_session(&mut self, client: usize, session: SessionState) {
+        for parent in &session.parents {
+            let needs = self.needs.entry(*parent);
+            needs.or_insert_with(|| session.metadata.deps.clone());
+        }
         self.newest[client] = session.clone();
         self.issued.push(session);
     }

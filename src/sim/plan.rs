@@ -344,6 +344,15 @@ impl Plan {
         outages::with_outages(self)
     }
 
+    /// Makes a third of the clients send `Prefer: available`.
+    #[must_use]
+    pub fn with_available_clients(mut self) -> Self {
+        for Timed { event, .. } in &mut self.operations {
+            event.prefers_available = event.client % 3 == 1;
+        }
+        self
+    }
+
     /// Adds watching clients, some deletes, and in some plans longer times to live. The watchers'
     /// traffic changes the timing of the whole run.
     #[must_use]

@@ -14,6 +14,7 @@ macro_rules! take {
     }};
 }
 
+mod availability;
 mod catch_up;
 mod clients;
 mod fixtures;

@@ -70,6 +70,7 @@ impl Script {
             action,
             metadata: MetadataSource::Fresh,
             wait_s: None,
+            prefers_available: false,
             foreign_read_ahead_ms: None,
             padding_bytes: 500,
             ttl_max_ms: 0,

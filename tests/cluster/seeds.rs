@@ -74,6 +74,19 @@ fn pinned_seeds_with_reshards_pass() {
 }
 
 #[test]
+fn pinned_seeds_with_clients_that_prefer_availability_pass() {
+    let unsharded = |seed| Plan::from_seed(seed).with_available_clients();
+    let sharded = |seed| {
+        Plan::with_reshards(seed)
+            .with_outages()
+            .with_available_clients()
+    };
+    for batch in [run_watched(1..4, unsharded), run_watched(1..4, sharded)] {
+        assert_occur(&batch, &["requests served without missing writes"]);
+    }
+}
+
+#[test]
 fn pinned_seeds_with_disks_pass() {
     let batch = run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
     assert_occur(&batch, &["Blackout", "refusals for lack of room"]);

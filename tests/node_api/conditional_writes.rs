@@ -121,3 +121,23 @@ fn racing_creates_through_one_node_have_one_winner_in_either_shard() {
         assert_eq!(statuses, [201, 409, 409, 409], "{key}");
     }
 }
+
+#[test]
+fn a_precondition_in_a_header_is_evaluated_or_refused_and_never_ignored() {
+    let replica = Replica::start();
+    let send = |method: &str, value: u32, name: &str, tag: &str| {
+        let request = Request::new(method, "/kvs/k").json(&json!({"value": value}));
+        replica.request(&request.header(name, tag))
+    };
+    send("PUT", 1, "If-None-Match", "*").expect_status(201);
+    for method in ["PUT", "DELETE"] {
+        send(method, 2, "If-None-Match", "*").expect_error(412, "Precondition failed");
+        let refusal = send(method, 2, "If-Match", "\"a\"").expect_status(412);
+        assert!(refusal.text().contains("if-unchanged"), "{refusal:?}");
+    }
+    let refusal = send("PUT", 2, "If-Match", "*").expect_status(400);
+    assert!(refusal.text().contains("if-unchanged"), "{refusal:?}");
+    assert_eq!(replica.get("k", &Metadata::none()).json()["value"], 1);
+    send("PUT", 3, "If-None-Match", "\"a\"").expect_status(200);
+    send("DELETE", 0, "If-Match", "*").expect_status(200);
+}

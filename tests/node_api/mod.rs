@@ -7,6 +7,7 @@
 mod accidents;
 mod add_member;
 pub(crate) mod alerts;
+mod availability;
 mod bad_directories;
 mod bodies;
 mod catching_up;

@@ -58,6 +58,7 @@ fn a_write_that_reaches_too_few_replicas_in_time_is_applied_and_reports_the_coun
             Some("1"),
             "{preference}"
         );
+        assert_eq!(written.json()["replicas-requested"], 2);
         cluster[0].get(key, &written.metadata()).expect_status(200);
     }
     cluster[1].kill();

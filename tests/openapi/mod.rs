@@ -54,6 +54,37 @@ fn a_node_with_tokens_responds_as_described() {
     schemathesis(&node, &node, &[&trust, "--phases=examples"]);
 }
 
+#[test]
+fn a_generated_client_sends_the_metadata_of_each_response_back() {
+    secured_mode::without_security();
+    let generator = tools::require_program("openapi-python-client", &["--version"]);
+    let Some(mut generator) = generator else {
+        return;
+    };
+    let (node, directory) = (Replica::start(), temp_dir());
+    generator.args(["generate", "--meta=none", "--output-path=generated"]);
+    generator.arg(format!("--url={}/openapi.json", node.url()));
+    generator.current_dir(&directory).stdin(Stdio::null());
+    let generated = Process::spawn(generator).finish_within(DEADLINE);
+    generated.expect_code(0);
+
+    // The generator's own interpreter has the packages that its clients need.
+    let find = r#"exec "$(sed -n '1s/^#! *//p' "$(command -v openapi-python-client)")" "$@""#;
+    let mut program = Command::new("sh");
+    program.args([
+        "-c",
+        find,
+        "sh",
+        &format!("{DIRECTORY}/generated_client.py"),
+    ]);
+    program.arg(node.url()).env("PYTHONPATH", directory.path());
+    let output = Process::spawn(program).finish_within(DEADLINE);
+    assert_eq!(
+        output.expect_code(0).stdout,
+        "created replaced found deleted\n"
+    );
+}
+
 /// Returns false if the calling test must be skipped.
 #[track_caller]
 fn prepare() -> bool {

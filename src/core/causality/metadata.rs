@@ -140,8 +140,13 @@ pub fn deps_to_json(deps: &Dependencies) -> String {
     if deps.base > Timestamp::ZERO {
         return format!(r#"{{"*":{{"*":{}}}}}"#, deps.base);
     }
+    clock_to_json(&deps.clock)
+}
+
+/// Formats a clock in the same form as `clocks` in the metadata.
+pub fn clock_to_json(clock: &Clock) -> String {
     let mut json = String::new();
-    push_clock(&mut json, &deps.clock);
+    push_clock(&mut json, clock);
     json
 }
 

@@ -14,6 +14,7 @@
 //! Values live in the store, and membership is decided elsewhere and passed to
 //! [`Replica::set_cluster`]. Each submodule implements one part of the protocol on [`Replica`].
 
+mod availability;
 mod bootstrap;
 mod catch_up;
 mod checkpoint;

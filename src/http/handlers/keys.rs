@@ -8,16 +8,19 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use crate::core::causality::losses::lost_to_json;
-use crate::core::causality::metadata::Metadata;
+use crate::core::causality::metadata::{Metadata, clock_to_json};
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::wire::forward::{
     InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait,
 };
 use crate::http::error::ApiError;
+use crate::http::precondition::Precondition;
 use crate::http::request::{ClientBody, Request};
 use crate::http::response::{self, CHUNK_BYTES, SharedBody};
 use crate::http::target;
+use crate::service::ServiceError;
+use crate::service::availability::{self, Served};
 
 /// The longest time to live, in seconds: 100 years.
 const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
@@ -27,8 +30,8 @@ const OTHER_MEMBERS_BYTES: usize = 96;
 
 /// Reads the key in the path.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let result = request.router().kvs(parse(request, KvsMethod::Get)).await?;
-    Ok(print(&result, request.has_metadata_header()))
+    let served = execute(request, parse(request, KvsMethod::Get)).await?;
+    Ok(print(&served, 1, request.has_metadata_header()))
 }
 
 /// Writes or deletes the key in the path.
@@ -37,13 +40,40 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
         Method::DELETE => KvsMethod::Delete,
         _ => KvsMethod::Put,
     };
-    let mut result = request.router().kvs(parse(request, method)).await?;
-    // The key's owner does not know the token, so the value is withheld here.
-    if let KvsOutcome::Conflict(stored) = &mut result.outcome {
+    let mut parsed = parse(request, method);
+    let precondition = Precondition::of(request.http.headers(), method)?;
+    if precondition == Precondition::KeyIsAbsent {
+        if parsed.is_conditional() {
+            return Err(ApiError::UnsupportedPrecondition);
+        }
+        parsed.require_unchanged(&Metadata::default());
+    }
+    let wanted = parsed.write_concern.replicas;
+    let mut served = execute(request, parsed).await?;
+    if let KvsOutcome::Conflict(stored) = &mut served.response.outcome {
+        if precondition == Precondition::KeyIsAbsent {
+            return Err(ApiError::PreconditionFailed("the key exists"));
+        }
+        // The key's owner does not know the token, so the value is withheld here.
         let key = target::key(request.http.uri()).decode_utf8_lossy();
         stored.take_if(|_| !request.caller.may(|grants| grants.may_read(&key)));
     }
-    Ok(print(&result, request.has_metadata_header()))
+    Ok(print(&served, wanted, request.has_metadata_header()))
+}
+
+async fn execute(
+    request: &Request<'_>,
+    parsed: KvsRequest,
+) -> Result<Served<KvsResponse>, ServiceError> {
+    if !request.prefers_available() {
+        return Ok(request.router().kvs(parsed).await?.into());
+    }
+    // Boxed so that this rare path does not add to the size of every request.
+    Box::pin(async {
+        let waiver = availability::waiver(request.handle(), &parsed.metadata).await?;
+        availability::kvs(request.router(), parsed, waiver).await
+    })
+    .await
 }
 
 /// Parses a request. A malformed request becomes [`KvsOperation::Invalid`] and does not fail here.
@@ -179,8 +209,9 @@ fn parse_ttl_ms(json: &str) -> Result<u64, InvalidRequest> {
 
 /// Builds the HTTP response for the result of a key operation. Assembles the JSON without a
 /// serializer, which would copy the value for every response. The server can thus send a large
-/// value straight from the store's buffer.
-fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
+/// value straight from the store's buffer. `wanted` is the write concern.
+fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> HttpResponse {
+    let result = &served.response;
     let (status, start, stored) = match &result.outcome {
         KvsOutcome::Created => (StatusCode::CREATED, r#"{"result":"created""#, None),
         KvsOutcome::Replaced => (StatusCode::OK, r#"{"result":"replaced""#, None),
@@ -202,7 +233,7 @@ fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
     let mut response = match stored.map(|stored| &stored.value) {
         Some(value) if value.size() > CHUNK_BYTES => {
             let (head, mut tail) = ([start, r#","value":"#].concat(), String::new());
-            push_tail(&mut tail, result, ttl_ms, &metadata);
+            push_tail(&mut tail, (served, wanted), ttl_ms, &metadata);
             let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
             response::json_text(status, SharedBody::new(parts))
         }
@@ -214,7 +245,7 @@ fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
             if let Some(value) = value {
                 body.extend([r#","value":"#, value.json()]);
             }
-            push_tail(&mut body, result, ttl_ms, &metadata);
+            push_tail(&mut body, (served, wanted), ttl_ms, &metadata);
             response::json_text(status, body)
         }
     };
@@ -225,7 +256,13 @@ fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
 }
 
 /// Appends the JSON fields that follow the value, and the closing brace.
-fn push_tail(body: &mut String, result: &KvsResponse, ttl_ms: Option<u64>, metadata: &str) {
+fn push_tail(
+    body: &mut String,
+    (served, wanted): (&Served<KvsResponse>, usize),
+    ttl_ms: Option<u64>,
+    metadata: &str,
+) {
+    let result = &served.response;
     if let Some(ms) = ttl_ms {
         body.extend([r#","ttl":"#, &format!("{}.{:03}", ms / 1_000, ms % 1_000)]);
     }
@@ -234,8 +271,14 @@ fn push_tail(body: &mut String, result: &KvsResponse, ttl_ms: Option<u64>, metad
     }
     if let Some(replicas) = result.replicas {
         body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
+        if replicas < wanted {
+            body.extend([r#","replicas-requested":"#, &wanted.to_string()]);
+        }
     }
     body.extend([r#","causal-metadata":"#, metadata]);
+    if !served.missing.is_empty() {
+        body.extend([r#","missing":"#, &clock_to_json(&served.missing)]);
+    }
     if !result.lost.is_empty() {
         body.extend([
             r#","lost":"#,

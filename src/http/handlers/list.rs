@@ -8,12 +8,15 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::core::causality::losses::lost_to_json;
+use crate::core::causality::metadata::clock_to_json;
+use crate::core::causality::waiver::Waiver;
 use crate::core::id::Key;
 use crate::core::store::ListQuery;
 use crate::core::wire::forward::{InvalidRequest, ListPage};
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
 use crate::http::{response, target};
+use crate::service::availability::{self, Served};
 
 /// The number of keys on a page if the query has no `limit`.
 const LIMIT_DEFAULT: usize = 100;
@@ -28,6 +31,8 @@ struct ListBody<'a> {
     values: Option<Vec<&'a RawValue>>,
     after: Option<&'a Key>,
     causal_metadata: &'a RawValue,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<Box<RawValue>>,
     /// The lost writes that the client depended on, as a range of timestamps for each writer. A
     /// writer appears once, even if several shards have lost its writes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,10 +45,15 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
     let metadata = request.metadata(&body)?;
     let query = parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
     let wait_ms = request.preferred_wait_ms();
-    let page = request.router().list(&query, &metadata, wait_ms).await?;
-    let metadata = page.metadata.to_json();
+    let waiver = if request.prefers_available() {
+        availability::waiver(request.handle(), &metadata).await?
+    } else {
+        Waiver::default()
+    };
+    let served = availability::list(request.router(), (&query, wait_ms), metadata, waiver).await?;
+    let metadata = served.response.metadata.to_json();
     let body =
-        list_body(&page, query.values, &metadata).expect("values and metadata are valid JSON");
+        list_body(&served, query.values, &metadata).expect("values and metadata are valid JSON");
     let mut response = response::json(StatusCode::OK, &body);
     if request.has_metadata_header() {
         response::set_metadata_header(&mut response, &metadata);
@@ -52,10 +62,12 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
 }
 
 fn list_body<'a>(
-    page: &'a ListPage,
+    served: &'a Served<ListPage>,
     with_values: bool,
     metadata: &'a str,
 ) -> serde_json::Result<ListBody<'a>> {
+    let (page, missing) = (&served.response, &served.missing);
+    let print_missing = || RawValue::from_string(clock_to_json(missing));
     let values = page
         .values
         .iter()
@@ -67,6 +79,7 @@ fn list_body<'a>(
         values: with_values.then(|| values.collect()).transpose()?,
         after: page.after.as_ref(),
         causal_metadata: serde_json::from_str(metadata)?,
+        missing: (!missing.is_empty()).then(print_missing).transpose()?,
         lost: (!page.lost.is_empty()).then(lost).transpose()?,
     })
 }

@@ -78,6 +78,7 @@ fn public_errors() -> Vec<ApiError> {
         MethodNotAllowed { allow: HeaderValue::from_static("GET") },
         UnsupportedEncoding(String::new()), BodyTooLarge { limit_bytes: 1 }, BodyBudgetExceeded,
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
+        PreconditionFailed(""), UnsupportedPrecondition,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
         CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Starting),

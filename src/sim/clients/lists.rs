@@ -8,6 +8,7 @@ use super::super::plan::PlannedRequest;
 use super::{Clients, SessionState, key_name};
 use crate::checker::{Action, Operation, Outcome};
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::waiver::Waiver;
 use crate::core::store::ListQuery;
 use crate::core::wire::forward::ListPage;
 
@@ -41,7 +42,12 @@ impl Clients {
         }
     }
 
-    pub(in crate::sim) fn record_page(&mut self, sent: &PendingList, page: ListPage, now_ms: u64) {
+    pub(in crate::sim) fn record_page(
+        &mut self,
+        sent: &PendingList,
+        (page, waiver): (ListPage, &Waiver),
+        now_ms: u64,
+    ) {
         self.count("lists answered");
         let is_in_page = |key: &str| {
             let end = page.after.as_ref();
@@ -60,8 +66,12 @@ impl Clients {
             values.insert(key.as_str().to_owned(), Some(abbreviated(value.json())));
         }
         let mut parents = sent.read.parents.clone();
+        let unwaived = self.unwaived(&parents, waiver);
         for (key, value) in values {
             let mut read = sent.read.clone();
+            if !waiver.missing.is_empty() {
+                read.parents.clone_from(&unwaived);
+            }
             read.outcome = self.read_outcome(&key, value);
             (read.id.0, read.key, read.end_ms) = (self.operations.len() as u64, key, Some(now_ms));
             parents.push(read.id);

@@ -410,6 +410,7 @@ impl PlanBuilder {
             action: self.random_action(),
             metadata: self.random_metadata_source(),
             wait_s: self.random_wait_s(),
+            prefers_available: false,
             foreign_read_ahead_ms: None,
             padding_bytes: 0,
             ttl_max_ms: TTL_MAX_MS,

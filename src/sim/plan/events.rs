@@ -86,6 +86,8 @@ pub struct PlannedRequest {
     pub metadata: MetadataSource,
     /// The value of `Prefer: wait`, in seconds; `None` if the request has no such header.
     pub wait_s: Option<u64>,
+    /// True if the request has `Prefer: available`.
+    pub prefers_available: bool,
     /// If set, raises the timestamp in the client's metadata to this many milliseconds ahead of
     /// virtual time. This imitates a read from another shard whose clock is fast.
     pub foreign_read_ahead_ms: Option<u64>,

@@ -10,8 +10,10 @@ use super::super::clock::elapsed_ms;
 use super::super::network::Network;
 use super::super::plan::{Action, PlannedRequest};
 use super::{Claim, Run};
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::waiver::Waiver;
 use crate::core::id::Address;
-use crate::service::{Router, ServiceError};
+use crate::service::{Router, ServiceError, availability};
 
 impl Run {
     pub(super) fn request(&mut self, planned: PlannedRequest) {
@@ -61,11 +63,20 @@ impl Connection {
             let mut request = sent.request.clone();
             let replicas = planned.options.map(|it| it.replicas);
             request.write_concern = router.write_concern(replicas, None);
-            (router.handle().topology(), router.kvs(request).await)
+            let topology = router.handle().topology();
+            let waiver = waiver_for(planned, router, &request.metadata).await;
+            self.clients.borrow_mut().waive(&sent, &waiver);
+            let served = availability::kvs(router, request, waiver.clone()).await;
+            (topology, waiver, served)
         };
-        let (topology, result) = self.call(execute).await?;
-        let now_ms = elapsed_ms(self.started);
-        (self.clients.borrow_mut()).record_response(&sent, &result, now_ms);
+        let (topology, waiver, served) = self.call(execute).await?;
+        let is_waived = served.as_ref().is_ok_and(|it| !it.missing.is_empty());
+        let result = served.map(|served| served.response);
+        let mut clients = self.clients.borrow_mut();
+        clients.record_response(&sent, &result, elapsed_ms(self.started));
+        if is_waived && let Ok(response) = &result {
+            clients.record_waived(&sent, response, &waiver);
+        }
         match result {
             Ok(response) => Some(Claim::Replicated {
                 replicas: response.replicas?,
@@ -83,9 +94,24 @@ impl Connection {
     async fn list(&self, planned: &PlannedRequest) {
         let sent = (self.clients.borrow()).send_list(planned, elapsed_ms(self.started));
         let wait_ms = planned.wait_s.map(|seconds| seconds * 1_000);
-        let list = async |router: &Router| router.list(&sent.query, &sent.metadata, wait_ms).await;
-        if let Some(Ok(page)) = self.call(list).await {
-            (self.clients.borrow_mut()).record_page(&sent, page, elapsed_ms(self.started));
+        let list = async |router: &Router| {
+            let waiver = waiver_for(planned, router, &sent.metadata).await;
+            let (query, metadata) = ((&sent.query, wait_ms), sent.metadata.clone());
+            let served = availability::list(router, query, metadata, waiver.clone()).await;
+            (served, waiver)
+        };
+        if let Some((Ok(served), waiver)) = self.call(list).await {
+            let (page, now_ms) = ((served.response, &waiver), elapsed_ms(self.started));
+            self.clients.borrow_mut().record_page(&sent, page, now_ms);
         }
     }
+}
+
+/// A node that cannot answer the query cannot serve the request either, so that error is dropped.
+async fn waiver_for(planned: &PlannedRequest, router: &Router, metadata: &Metadata) -> Waiver {
+    if !planned.prefers_available {
+        return Waiver::default();
+    }
+    let waiver = availability::waiver(router.handle(), metadata).await;
+    waiver.unwrap_or_default()
 }

@@ -242,7 +242,7 @@ impl Replica {
 
     /// True if `watermark` has reached the write. For a write from a node that is not a member, it
     /// suffices that the entries of all members have.
-    fn has_passed(&self, watermark: &Watermark, id: &WriteId) -> bool {
+    pub(super) fn has_passed(&self, watermark: &Watermark, id: &WriteId) -> bool {
         let has_reached = |member| watermark.get(&member) >= id.timestamp;
         has_reached(id.writer.member)
             || !self.cluster.is_member(id.writer.member) && self.cluster.members().all(has_reached)

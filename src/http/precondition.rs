@@ -1,0 +1,43 @@
+//! `If-Match` and `If-None-Match` on a write (RFC 9110, section 13.1).
+//!
+//! Values have no entity tags, so a list of tags never matches. Only `*` depends on the key.
+
+use actix_web::http::header::{HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};
+
+use super::error::ApiError;
+use crate::core::wire::forward::KvsMethod;
+
+/// The condition that a write's headers put on its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Precondition {
+    None,
+    KeyIsAbsent,
+}
+
+impl Precondition {
+    /// Fails if the condition is false for every key, or if the store cannot evaluate it.
+    pub(super) fn of(headers: &HeaderMap, method: KvsMethod) -> Result<Self, ApiError> {
+        if headers.contains_key(IF_MATCH) {
+            if !has_wildcard(headers, IF_MATCH) {
+                let detail = "values have no entity tags; use \"if-unchanged\" in the body";
+                return Err(ApiError::PreconditionFailed(detail));
+            }
+            // A DELETE needs an existing key anyway.
+            if method == KvsMethod::Put {
+                return Err(ApiError::UnsupportedPrecondition);
+            }
+        }
+        Ok(if has_wildcard(headers, IF_NONE_MATCH) {
+            Self::KeyIsAbsent
+        } else {
+            Self::None
+        })
+    }
+}
+
+fn has_wildcard(headers: &HeaderMap, name: HeaderName) -> bool {
+    let lines = headers.get_all(name);
+    let mut tags = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    // Some clients quote the wildcard.
+    tags.any(|tag| matches!(tag.trim_ascii(), b"*" | b"\"*\""))
+}

@@ -1,0 +1,46 @@
+//! The dependencies that a request with `Prefer: available` does without.
+
+use std::sync::Arc;
+
+use causet::core::causality::clock::Clock;
+use causet::core::causality::waiver::Waiver;
+use causet::core::causality::write::Dependencies;
+use causet::core::id::writer::WriteId;
+use causet::messages::causality::ReadWaiver;
+
+use super::fixtures::{id, write};
+use super::harness::Harness;
+use crate::support::in_virtual_time;
+
+fn clock(writes: &[WriteId]) -> Clock {
+    writes.iter().map(|it| (it.writer, it.timestamp)).collect()
+}
+
+async fn waiver(node: &Harness, writes: &[WriteId]) -> Waiver {
+    let deps = Arc::new(Dependencies {
+        clock: clock(writes),
+        ..Dependencies::default()
+    });
+    node.actor.ask(|reply| ReadWaiver { deps, reply }).await
+}
+
+#[test]
+fn only_writes_of_a_member_that_is_down_are_waived_down_to_what_an_owner_has() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.push(write(id(3, 1), &[])).await;
+        node.hear(3, &[id(3, 4)]).await;
+        let sent = [id(2, 9), id(3, 5)];
+        assert_eq!(waiver(&node, &sent).await, Waiver::default());
+
+        node.set_down(&[3]).await;
+        let lowered_to = |available| Waiver {
+            missing: clock(&[id(3, 5)]),
+            available: clock(&[available]),
+        };
+        assert_eq!(waiver(&node, &sent).await, lowered_to(id(3, 1)));
+        node.hear(2, &[id(3, 2)]).await;
+        assert_eq!(waiver(&node, &sent).await, lowered_to(id(3, 2)));
+        assert_eq!(waiver(&node, &[id(3, 2)]).await, Waiver::default());
+    });
+}
