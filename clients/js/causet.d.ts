@@ -17,6 +17,11 @@ export interface SessionOptions {
   /** A call that no node has served after this time throws `Unavailable`. The default is 10. */
   deadline?: number;
   /**
+   * Serves a call without a write that only a node which is down has, once no node can serve it
+   * otherwise. `report.missing` then says so. Conditional writes and watches still wait.
+   */
+  preferAvailable?: boolean;
+  /**
    * The path of a PEM file with the certificates to trust instead of those of Node.js. It is read
    * again for each new connection, and then ignored if it is missing or damaged. The constructor
    * throws a `TypeError` for an unusable file, a node without a scheme, and outside Node.js.
@@ -37,13 +42,13 @@ export interface DeleteOptions extends CallOptions {
    * `null` (`ABSENT`) means that the key does not exist. `undefined` means no condition.
    */
   ifUnchanged?: { readonly version: string } | string | null;
+  /** Waits about a second for this many replicas to have the write. */
+  replicas?: number;
 }
 
 export interface PutOptions extends DeleteOptions {
   /** The key expires after this time. Without it, or with `null`, the key does not expire. */
   ttl?: number | null;
-  /** Waits about a second for this many replicas to have the write. */
-  replicas?: number;
 }
 
 export interface ListOptions extends CallOptions {
@@ -64,6 +69,22 @@ export interface WatchOptions extends CallOptions {
   cursor?: string | null;
   /** Is called when the stream has ended, and again whenever reconnecting has failed. */
   onInterrupt?: (cause: CausetError) => void;
+}
+
+export interface MirrorOptions extends CallOptions {
+  prefix?: string;
+}
+
+/** The facts of a response besides its result. A field is null if the response lacked it. */
+export interface Report {
+  /** The writes without which the call was served. */
+  readonly missing: object | null;
+  /** The writes that the session had seen and the cluster has lost. They stay in later reports. */
+  readonly lost: object | null;
+  /** The replicas that have the write, if more than one was requested. */
+  readonly replicas: number | null;
+  /** The number that was requested, if `replicas` is below it. */
+  readonly replicasRequested: number | null;
 }
 
 export interface Content {
@@ -142,6 +163,23 @@ export interface Watch extends AsyncIterableIterator<WatchEvent> {
   close(): void;
 }
 
+/**
+ * A read-only copy of the keys with a prefix, which a watch keeps current until `close`. While the
+ * nodes deny access, and after an error has ended the watch, every read throws that error.
+ */
+export interface Mirror {
+  /** True if the node has reported in the last 3 s that it has sent all and reaches every owner. */
+  readonly isCurrent: boolean;
+  readonly size: number;
+  has(key: string): boolean;
+  /** Returns undefined if the copy lacks the key. The value must not be modified. */
+  get(key: string): Json | undefined;
+  snapshot(): Map<string, Json>;
+  /** Waits until the condition holds, checking after each event. Returns false once closed. */
+  waitFor(condition: (mirror: Mirror) => unknown, options?: CallOptions): Promise<boolean>;
+  close(): void;
+}
+
 /** The `ifUnchanged` of a key that does not exist. It is what `get` returns for such a key. */
 export const ABSENT: null;
 
@@ -154,7 +192,7 @@ export class RawJson {
 
 /**
  * Reads and writes keys, and never sees a state older than one that it has seen, at any node.
- * Calls may overlap. A session needs no closing.
+ * Calls may overlap; beyond 32 they wait for their turn. A session needs no closing.
  *
  * A failed call throws a `CausetError`. A bad argument is a `TypeError` or a `RangeError`.
  */
@@ -163,6 +201,10 @@ export class Session {
   constructor(nodes: string | URL | Iterable<string | URL>, options?: SessionOptions);
   /** A copy of what the session has seen: a list of `causal-metadata` values. */
   get metadata(): object[];
+  /** The facts of the latest response besides its result. */
+  get report(): Report;
+  /** The option of the same name, for later calls. */
+  preferAvailable: boolean;
   /** Returns null if the key does not exist. */
   get(key: string, options?: CallOptions): Promise<Entry | null>;
   /**
@@ -180,9 +222,12 @@ export class Session {
   /**
    * Follows the keys of a prefix: first their present state, then their changes. The first
    * iteration connects, and fails like any other call. Afterwards the watch reconnects by itself.
-   * The session depends on the write of each event that the watch has returned.
+   * The session depends on the write of each event that the watch has returned. If the nodes lack
+   * such a write for 10 s, the iteration throws `Unsatisfied`.
    */
   watch(options?: WatchOptions): Watch;
+  /** Returns a copy of the keys of a prefix, once it is complete. */
+  mirror(options?: MirrorOptions): Promise<Mirror>;
   /** Returns what the session has seen as text, for `restore` in any client library. */
   save(): string;
   /** Adds what a saved session had seen. */
@@ -218,6 +263,8 @@ export class Refused extends CausetError {
   constructor(asked: string, reason: string, facts: { status: number; detail: string; happened: Happened });
   /** The `error` of the response. */
   readonly reason: string;
+  /** True if only a proxy or another server has answered, until the deadline. */
+  readonly isForeign: boolean;
 }
 
 /** A node rejected the token (401), or does not allow the request (403), and no other served it. */
@@ -228,6 +275,9 @@ export class TlsError extends CausetError {}
 
 /** No node served the call in time, or a conditional write is in doubt: see `happened`. */
 export class Unavailable extends CausetError {}
+
+/** Nodes respond, but lack a write that the session depends on. Its `name` is "Unavailable". */
+export class Unsatisfied extends Unavailable {}
 
 /** A value has a number that JavaScript cannot represent. Its `text` is still available. */
 export class Undecodable extends CausetError {

@@ -6,7 +6,8 @@
 // It has no dependencies, and runs in browsers and Node.js 20. causet.d.ts documents the
 // interface. A call passes through these modules:
 //
-//   session, watch     the interface
+//   session, watch     the interface; also mirror
+//   context            the metadata that a session has seen
 //   cluster            one call at all nodes
 //   attempt            one call at one node, with proof that metadata arrived
 //   peer               one request to one node
@@ -20,6 +21,8 @@
 /** @typedef {import("./causet.js").Entry} Entry */
 /** @typedef {import("./causet.js").Happened} Happened */
 /** @typedef {import("./causet.js").Json} Json */
+/** @typedef {import("./causet.js").Report} Report */
+/** @typedef {import("./causet.js").PutEvent} PutEvent */
 /** @typedef {import("./causet.js").WatchEvent} WatchEvent */
 
 // ------------------------------------------------------------------------------------------------
@@ -59,6 +62,7 @@ class KeyChanged extends CausetError {
 
 class Refused extends CausetError {
   name = "Refused";
+  isForeign = false;
 
   /**
    * @param {string} asked
@@ -85,6 +89,10 @@ class TlsError extends CausetError {
 
 class Unavailable extends CausetError {
   name = "Unavailable";
+}
+
+class Unsatisfied extends Unavailable {
+  // It keeps the name of its parent, by which existing programs recognize it.
 }
 
 class Undecodable extends CausetError {
@@ -352,23 +360,22 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {string} [fields] JSON members of the body, each followed by a comma.
  * @property {boolean} [once] The operation must not be applied twice.
  * @property {number} [replicas]
+ * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
  */
-
-/** @typedef {(added: Iterable<string>, covered?: string[]) => void} Learn */
 
 /** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
 class Needed {
-  /** @param {Iterable<string>} tokens @param {Learn} tellSession */
-  constructor(tokens, tellSession) {
+  /** @param {Iterable<string>} tokens @param {Context} context */
+  constructor(tokens, context) {
     this.tokens = new Set(tokens);
-    this.tellSession = tellSession;
+    this.context = context;
   }
 
   /** @param {string[]} covered @param {Answer} answer */
-  replace(covered, { token }) {
+  replace(covered, answer) {
     for (const old of covered) this.tokens.delete(old);
-    this.tokens.add(token);
-    this.tellSession([token], covered);
+    this.tokens.add(answer.token);
+    this.context.learn(answer, covered);
   }
 }
 
@@ -607,6 +614,9 @@ class TokenSource {
 // Collects the failed attempts of one call, and chooses the error that the program sees.
 // ------------------------------------------------------------------------------------------------
 
+/** These say that the request is too large for one node or its proxy. Another may take it. */
+const TOO_LARGE = [413, 414, 507];
+
 const OUTCOMES = {
   no: "was not done",
   maybe: "may have been done",
@@ -643,6 +653,22 @@ class Failures {
     return this.#isInDoubt || this.excluded.size === this.#nodes.length || this.#blamesCredentials;
   }
 
+  /**
+   * A call that can do without a write does not wait again for the nodes that had it.
+   * @param {Peer} node @param {Peer[]} silent The nodes that have lately not responded.
+   */
+  mayTry(node, silent) {
+    const isSkipped = silent.includes(node) && !this.#responses.has(node);
+    if (isSkipped && this.#operation.mayWaive && this.#isUnsatisfied) return false;
+    return !this.excluded.has(node);
+  }
+
+  /** @param {Peer[]} silent */
+  hasTriedAllBut(silent) {
+    const untried = this.#nodes.filter((node) => !this.#said.has(node));
+    return this.#said.size > 0 && untried.every((node) => silent.includes(node));
+  }
+
   /** @param {Peer} node */
   hasUntriedBesides(node) {
     return this.#nodes.some((other) => other !== node && !this.#said.has(other));
@@ -670,6 +696,14 @@ class Failures {
    * @param {Peer} node @param {unknown} reason
    */
   exclude(node, reason) {
+    const answer = reason instanceof Rejected ? reason.answer : null;
+    // A success without metadata may be the response of a node, damaged on its way.
+    if (answer && answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
+    if (answer?.isForeign && !TOO_LARGE.includes(answer.status)) {
+      // A proxy may be in the middle of a change, so its answer is only a failed attempt.
+      const failure = new Failure(`${answer.status} ${answer.reason}`, "no", answer);
+      return this.record(node, failure, false);
+    }
     if (reason instanceof Rejected) this.#recordRejection(node, reason.answer);
     else if (reason instanceof HandshakeFailed) {
       this.#handshake ??= `no TLS connection to ${node.url}: ${reason.message}`;
@@ -683,7 +717,8 @@ class Failures {
   error() {
     const happened = this.#happened;
     const answers = [...this.#responses.values()].map(({ answer }) => answer);
-    const refusal = this.#full ?? answers.find(({ status }) => status === 429);
+    const isForeign = answers.every((it) => it.isForeign && it.status < 500 && it.status !== 408);
+    const refusal = this.#full ?? answers.find(({ status }) => isForeign || status === 429);
     if (refusal && !this.#isInDoubt) return this.#refused(refusal);
     if (this.#blamesCredentials && !this.#isInDoubt) {
       const [denial] = this.denials.values();
@@ -692,7 +727,14 @@ class Failures {
     }
     const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
     const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
-    return new Unavailable(`${this.#asked} ${OUTCOMES[happened]}: ${said}`, facts);
+    const Kind = this.#isUnsatisfied ? Unsatisfied : Unavailable;
+    const reasons = said || "the deadline passed before any node was tried";
+    return new Kind(`${this.#asked} ${OUTCOMES[happened]}: ${reasons}`, facts);
+  }
+
+  /** True if the latest response of some node says that it lacks a dependency. */
+  get #isUnsatisfied() {
+    return [...this.#responses.values()].some(({ answer }) => answer.isUnsatisfied);
   }
 
   get #asked() {
@@ -720,16 +762,19 @@ class Failures {
 
   /** @param {Peer} node @param {Answer} answer */
   #recordRejection(node, answer) {
-    // A success without metadata may be the response of a node, damaged on its way.
-    if (answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
-    if ([401, 403].includes(answer.status) && !answer.isForeign) this.denials.set(node, answer);
-    else if (answer.status === 507) this.#full ??= answer;
+    if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
+    else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
     else throw this.#refused(answer);
   }
 
   /** @param {Answer} answer */
-  #refused({ status, reason, detail }, Kind = Refused) {
-    return new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+  #refused({ status, reason, detail, isForeign }, Kind = Refused) {
+    if (reason === "Key is too long") {
+      const { length } = [...decodeURIComponent(this.#operation.path.slice("/kvs/".length))];
+      detail = `it has ${length} characters; raise --key-max-chars on the replicas`;
+    }
+    const error = new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+    return Object.assign(error, { isForeign });
   }
 }
 
@@ -754,9 +799,13 @@ class Answer {
     /** Is empty if the response has no metadata. */
     this.token = metadata ? tokenOf(decode(metadata)) : "";
     /** The body is not that of a node. */
-    this.isForeign = !this.token && !this.texts.has("error");
+    this.isForeign = !this.token && !isErrorOfNode(this.status, this.members.error);
     this.hasEcho = response.headers.has("Causal-Metadata");
     this.reason = String(this.members.error ?? foreignReason(response));
+  }
+
+  get isUnsatisfied() {
+    return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
   }
 
   get detail() {
@@ -772,98 +821,12 @@ function foreignReason(response) {
   return `${response.statusText} from a server that is not a causet node`.trim();
 }
 
-// ------------------------------------------------------------------------------------------------
-// src/event-stream.js
-//
-// Reads and parses server-sent events, the format of a watch's response.
-// ------------------------------------------------------------------------------------------------
-
-/** @param {Response} response */
-function isEventStream({ status, headers }) {
-  return status === 200 && /^text\/event-stream\b/i.test(headers.get("Content-Type") ?? "");
-}
-
-/** @typedef {{name: string, id: string, data: string}} ServerEvent */
-
-/** The server-sent events of one open response. An event that is cut off is never returned. */
-class EventStream {
-  #reader;
-  #patience;
-  #silence;
-  #decoder = new TextDecoder();
-  #partialLine = "";
-  #followsCr = false;
-  #name = "";
-  #id = "";
-  /** @type {string[]} */
-  #data = [];
-  /** @type {ServerEvent[]} Complete events, with the next one last. */
-  #received = [];
-  /** True once the node has ended the stream in good order. */
-  hasEndedCleanly = false;
-
-  /** @param {ReadableStream<Uint8Array>} body @param {Patience} patience @param {number} silence */
-  constructor(body, patience, silence) {
-    this.#reader = body.getReader();
-    this.#patience = patience;
-    this.#silence = silence;
-  }
-
-  /** Returns the next event, or null if the stream has ended, broken or fallen silent. */
-  async next() {
-    while (this.#received.length === 0) {
-      const chunk = await this.#read();
-      if (!chunk) return null;
-      this.#received = this.#parse(this.#decoder.decode(chunk, { stream: true })).reverse();
-    }
-    return this.#received.pop() ?? null;
-  }
-
-  close() {
-    this.#patience.cutOff();
-  }
-
-  async #read() {
-    // The time that the program spends between two reads is not the node's silence.
-    this.#patience.restart(this.#silence);
-    try {
-      const { done, value } = await this.#reader.read();
-      this.hasEndedCleanly = done;
-      return value;
-    } catch {
-      return undefined;
-    } finally {
-      this.#patience.pause();
-    }
-  }
-
-  /**
-   * Returns the events that this text completes.
-   * @param {string} text
-   */
-  #parse(text) {
-    const lines = text.slice(this.#followsCr && text[0] === "\n" ? 1 : 0).split(/\r\n|\r|\n/);
-    this.#followsCr = text.endsWith("\r");
-    lines[0] = this.#partialLine + lines[0];
-    this.#partialLine = lines.pop() ?? "";
-    return lines.flatMap((line) => (line ? this.#addField(line) : this.#endEvent()));
-  }
-
-  /** @param {string} line */
-  #addField(line) {
-    const [field] = line.split(":", 1);
-    const value = line.slice(field.length + 1).replace(/^ /, "");
-    if (field === "data") this.#data.push(value);
-    else if (field === "event") this.#name = value;
-    else if (field === "id") this.#id = value;
-    return [];
-  }
-
-  #endEvent() {
-    const event = { name: this.#name, id: this.#id, data: this.#data.join("\n") };
-    [this.#name, this.#data] = ["", []];
-    return event.data ? [event] : [];
-  }
+/**
+ * Many gateways have an `error` in their 404 too, so its text decides.
+ * @param {number} status @param {unknown} error
+ */
+function isErrorOfNode(status, error) {
+  return status === 404 ? error === "No such route" : error !== undefined;
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -912,6 +875,117 @@ async function sleep(seconds, signal) {
 }
 
 // ------------------------------------------------------------------------------------------------
+// src/event-stream.js
+//
+// Reads and parses server-sent events, the format of a watch's response.
+// ------------------------------------------------------------------------------------------------
+
+/** A program that spends this long on the events of one read may have fallen behind. */
+const BEHIND_AFTER = 0.005;
+/** One read takes no more of the bytes that have arrived. */
+const BATCH_MAX_BYTES = 4 << 20;
+
+/** @param {Response} response */
+function isEventStream({ status, headers }) {
+  return status === 200 && /^text\/event-stream\b/i.test(headers.get("Content-Type") ?? "");
+}
+
+/** @typedef {{name: string, id: string, data: string}} ServerEvent */
+
+/** The server-sent events of one open response. An event that is cut off is never returned. */
+class EventStream {
+  #reader;
+  #patience;
+  #silence;
+  #decoder = new TextDecoder();
+  #partialLine = "";
+  #followsCr = false;
+  #name = "";
+  #id = "";
+  /** @type {string[]} */
+  #data = [];
+  /** @type {Promise<Uint8Array | undefined> | undefined} The next chunk, once it is asked for. */
+  #pending;
+  #returnedAt = Infinity;
+  /** True once the node has ended the stream in good order. */
+  hasEndedCleanly = false;
+
+  /** @param {ReadableStream<Uint8Array>} body @param {Patience} patience @param {number} silence */
+  constructor(body, patience, silence) {
+    this.#reader = body.getReader();
+    this.#patience = patience;
+    this.#silence = silence;
+  }
+
+  /**
+   * Waits for more bytes, and returns the events that they complete. A program that is behind gets
+   * all events that have arrived. Returns null if the stream has ended, broken or fallen silent.
+   */
+  async read() {
+    const isBehind = now() - this.#returnedAt > BEHIND_AFTER;
+    // The time that the program spends between two reads is not the node's silence.
+    this.#patience.restart(this.#silence);
+    let [chunk, text, bytes] = [await this.#nextChunk(), "", 0];
+    this.#patience.pause();
+    if (!chunk) return null;
+    while (chunk) {
+      this.#pending = undefined;
+      text += this.#decoder.decode(chunk, { stream: true });
+      bytes += chunk.length;
+      chunk = isBehind && bytes < BATCH_MAX_BYTES ? await this.#arrivedChunk() : undefined;
+    }
+    this.#returnedAt = now();
+    return this.#parse(text);
+  }
+
+  close() {
+    this.#patience.cutOff();
+  }
+
+  /** Returns the same chunk until it is taken, and none at the end of the stream. */
+  #nextChunk() {
+    const taken = (/** @type {ReadableStreamReadResult<Uint8Array>} */ { done, value }) => {
+      this.hasEndedCleanly = done;
+      return value;
+    };
+    return (this.#pending ??= this.#reader.read().then(taken, () => undefined));
+  }
+
+  /** Gives the runtime one turn of its event loop to deliver bytes that it already has. */
+  #arrivedChunk() {
+    return Promise.race([this.#nextChunk(), sleep(0, undefined).then(() => undefined)]);
+  }
+
+  /**
+   * Returns the events that this text completes.
+   * @param {string} text
+   */
+  #parse(text) {
+    const lines = text.slice(this.#followsCr && text[0] === "\n" ? 1 : 0).split(/\r\n|\r|\n/);
+    this.#followsCr = text.endsWith("\r");
+    lines[0] = this.#partialLine + lines[0];
+    this.#partialLine = lines.pop() ?? "";
+    return lines.flatMap((line) => (line ? this.#addField(line) : this.#endEvent()));
+  }
+
+  /** @param {string} line */
+  #addField(line) {
+    const [field] = line.split(":", 1);
+    const value = line.slice(field.length + 1).replace(/^ /, "");
+    if (field === "data") this.#data.push(value);
+    else if (field === "event") this.#name = value;
+    else if (field === "id") this.#id = value;
+    return [];
+  }
+
+  #endEvent() {
+    const event = { name: this.#name, id: this.#id, data: this.#data.join("\n") };
+    [this.#name, this.#data] = ["", []];
+    return event.data ? [event] : [];
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
 // src/patience.js
 //
 // The timeout of one request, which follows the progress of its upload and its response.
@@ -930,6 +1004,8 @@ const TIMER_SLACK = 0.1;
  * @property {number} step The longest silence.
  * @property {number} deadline The end of the whole call, by `now`.
  * @property {boolean} hasAlternative The call has yet to try another node, and must leave it time.
+ * @property {"refuse" | "waive"} [missing] The wish for the case that the node lacks a dependency:
+ *   wait only for a write that is on its way, or do without one whose writer is down.
  * @property {AbortSignal} [signal]
  */
 
@@ -1090,6 +1166,8 @@ class Peer {
   #respondedAt = -Infinity;
   /** After a failure, the node is tried last until this time. */
   restsUntil = 0;
+  /** True if its latest attempt got no response. */
+  isSilent = false;
   /** @type {boolean | undefined} Whether it echoed the latest `Causal-Metadata` header. */
   echoes;
 
@@ -1201,9 +1279,14 @@ class Peer {
 /** @param {Message} message @param {string} authorization @param {Limits} limits */
 function headersOf(message, authorization, limits) {
   // A node that lacks the session's writes may get them meanwhile. It gives up before the client.
-  const wait = `wait=${limits.deadline - now() < WAIT_NEEDS ? 0 : 1}`;
+  const isLate = limits.deadline - now() < WAIT_NEEDS;
+  const preferences = [
+    isLate ? "wait=0" : limits.missing !== "refuse" && "wait=1",
+    limits.missing === "waive" && "available",
+    message.replicas && `replicas=${message.replicas}`,
+  ].filter(Boolean);
   /** @type {Record<string, string>} */
-  const headers = { Prefer: message.replicas ? `${wait}, replicas=${message.replicas}` : wait };
+  const headers = preferences.length > 0 ? { Prefer: preferences.join(", ") } : {};
   if (authorization) headers["Authorization"] = authorization;
   if (message.metadata) headers["Causal-Metadata"] = message.metadata;
   if (message.body) headers["Content-Type"] = "application/json";
@@ -1595,12 +1678,15 @@ class Cluster {
     }
   }
 
-  /** @param {Operation} operation @param {Needed} needed @param {AbortSignal} [signal] */
-  ask(operation, needed, signal) {
+  /**
+   * @param {Operation} operation @param {Needed} needed
+   * @param {{signal?: AbortSignal, began?: number}} options
+   */
+  ask(operation, needed, options) {
     return this.run(
       operation,
       (node, route, limits) => new Attempt(node, route, limits, needed).run(operation),
-      { signal },
+      options,
     );
   }
 
@@ -1609,26 +1695,31 @@ class Cluster {
    * @template T
    * @param {Operation} operation
    * @param {(node: Peer, route: Route, limits: Limits) => Promise<T>} attempt
-   * @param {{signal?: AbortSignal, last?: Peer}} options `last` follows the other healthy nodes.
+   * @param {{signal?: AbortSignal, last?: Peer, began?: number}} options `last` follows the other
+   *   healthy nodes. The deadline counts from `began`.
    */
-  async run(operation, attempt, { signal, last }) {
+  async run(operation, attempt, { signal, last, began = now() }) {
     signal?.throwIfAborted();
-    const deadline = now() + this.deadline;
+    const deadline = began + this.deadline;
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const failures = new Failures(operation, this.#nodes);
     const routes = this.#nodes.map(() => new Route(this.#transport));
     for await (const node of this.#turns(lastStart, signal, last)) {
-      if (failures.excluded.has(node)) continue;
+      const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
+      if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
+      /** @type {Limits} */
       const limits = { step, deadline, hasAlternative: failures.hasUntriedBesides(node), signal };
+      if (operation.mayWaive) limits.missing = failures.hasTriedAllBut(silent) ? "waive" : "refuse";
       try {
         const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
-        node.restsUntil = 0;
+        [node.restsUntil, node.isSilent] = [0, false];
         // A denial counts only now: a request that all nodes deny must not change their order.
         for (const denier of failures.denials.keys()) denier.restsUntil = now() + REST;
         return result;
       } catch (error) {
         signal?.throwIfAborted();
+        node.isSilent = error instanceof Failure && !error.answer;
         if (error instanceof Failure) {
           failures.record(node, error, now() >= deadline - RETRY_MARGIN);
         } else {
@@ -1671,6 +1762,403 @@ class Cluster {
       await sleep(Math.min(pause, end - now()), signal);
     }
   }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/context.js
+//
+// A session's causal context: the metadata tokens that describe what it has seen.
+//
+// Tokens of the shape that nodes issue today are merged here, by the maximum of each entry, so the
+// context grows only with the number of writers. A token of any other shape is kept as it is, until
+// a request carries it to a node, whose response then covers it.
+// ------------------------------------------------------------------------------------------------
+
+/**
+ * @typedef {object} Clocks A token of the known shape.
+ * @property {number} stamp
+ * @property {number} base
+ * @property {Map<string, number>} entries The key is the JSON of a shard range and a writer.
+ */
+
+const KNOWN_MEMBERS = ["stamp", "base", "read", "clocks"];
+
+/**
+ * Returns null unless the token has the known shape.
+ * @param {string} token @returns {Clocks | null}
+ */
+function parseClocks(token) {
+  const members = parseObject(token) ?? {};
+  const { stamp, base = 0, clocks } = members;
+  if (!isObject(clocks) || Object.keys(members).some((it) => !KNOWN_MEMBERS.includes(it))) {
+    return null;
+  }
+  const entries = new Map();
+  for (const [range, writers] of Object.entries(clocks)) {
+    if (!isObject(writers) || Object.keys(writers).length === 0) return null;
+    for (const [writer, last] of Object.entries(writers)) {
+      entries.set(JSON.stringify([range, writer]), last);
+    }
+  }
+  const numbers = [stamp, base, ...entries.values()];
+  const isValid = numbers.every((it) => Number.isSafeInteger(it) && it >= 0);
+  return isValid ? { stamp, base, entries } : null;
+}
+
+/** @param {Clocks} clocks */
+function tokenOfClocks({ stamp, base, entries }) {
+  const clocks = Object.create(null);
+  for (const key of [...entries.keys()].sort()) {
+    const [range, writer] = JSON.parse(key);
+    (clocks[range] ??= Object.create(null))[writer] = entries.get(key);
+  }
+  return tokenOf(base ? { stamp, base, clocks } : { stamp, clocks });
+}
+
+/**
+ * Returns the entries of `clocks` that are later than those of `other`.
+ * @param {Clocks} clocks @param {Clocks} other
+ */
+function laterEntries(clocks, other) {
+  return [...clocks.entries].filter(([key, last]) => last > (other.entries.get(key) ?? 0));
+}
+
+/** @param {Clocks} clocks @param {Clocks} other */
+function dominates(clocks, other) {
+  const hasEntries = laterEntries(other, clocks).length === 0;
+  return hasEntries && other.stamp <= clocks.stamp && other.base <= clocks.base;
+}
+
+class Context {
+  /** @type {{token: string, clocks: Clocks} | null} */
+  #known = null;
+  /** @type {Set<string>} */
+  #opaque = new Set();
+  /** @type {Report} */
+  report = { missing: null, lost: null, replicas: null, replicasRequested: null };
+
+  get tokens() {
+    return this.#known ? [...this.#opaque, this.#known.token] : [...this.#opaque];
+  }
+
+  /** @param {string} token */
+  add(token) {
+    const [clocks, old] = [parseClocks(token), this.#known?.clocks];
+    if (!clocks) {
+      this.#opaque.add(token);
+    } else if (!old || dominates(clocks, old)) {
+      this.#known = { token, clocks };
+    } else {
+      const entries = new Map([...clocks.entries, ...laterEntries(old, clocks)]);
+      const [stamp, base] = [Math.max(old.stamp, clocks.stamp), Math.max(old.base, clocks.base)];
+      this.#set({ stamp, base, entries });
+    }
+  }
+
+  /**
+   * Records a response, which covers the tokens that its request is proven to have carried.
+   * @param {Answer} answer @param {string[]} covered
+   */
+  learn({ token, members }, covered) {
+    for (const old of covered) this.#remove(old);
+    this.add(token);
+    const { missing = null, lost = this.report.lost, replicas = null } = members;
+    const replicasRequested = members["replicas-requested"] ?? null;
+    this.report = { missing, lost, replicas, replicasRequested };
+  }
+
+  /** @param {string} token */
+  #remove(token) {
+    this.#opaque.delete(token);
+    if (this.#known?.token === token) this.#known = null;
+    const covered = this.#known && parseClocks(token);
+    if (!this.#known || !covered) return;
+    // The response may have dropped these entries, because they are stable or lost.
+    const { clocks } = this.#known;
+    this.#set({ ...clocks, entries: new Map(laterEntries(clocks, covered)) });
+  }
+
+  /** @param {Clocks} clocks */
+  #set(clocks) {
+    this.#known = { token: tokenOfClocks(clocks), clocks };
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/mirror.js
+//
+// A local map that a watch keeps current.
+//
+// After a reset, the new listing is collected apart from the visible keys, and replaces them at the
+// next `synced`. Readers therefore never see a half-filled copy.
+// ------------------------------------------------------------------------------------------------
+
+/** `synced` comes about once a second. Without one for this long, the copy may be stale. */
+const CURRENT_FOR = 3;
+
+class Mirror {
+  #watch;
+  /** @type {Map<string, PutEvent>} */
+  #contents = new Map();
+  /** @type {Map<string, PutEvent> | null} The new contents between a `reset` and its `synced`. */
+  #replacement = null;
+  #currentUntil = -Infinity;
+  #isRunning = true;
+  /** @type {unknown} The cause of a stop, or of a denial that lasts. */
+  #error = null;
+  /** @type {Array<() => void>} */
+  #waiting = [];
+
+  /** @param {Watch} watch */
+  constructor(watch) {
+    this.#watch = watch;
+  }
+
+  /**
+   * Returns the mirror once it is complete.
+   * @param {(recover: (error: unknown) => boolean) => Watch} open
+   */
+  static async start(open) {
+    let isLoaded = false;
+    /** @type {Mirror} */
+    const mirror = new Mirror(open((error) => isLoaded && mirror.#recover(error)));
+    while (!isLoaded) isLoaded = ["synced", null].includes(await mirror.#step());
+    mirror.#follow();
+    return mirror;
+  }
+
+  get isCurrent() {
+    return this.#isRunning && !this.#error && now() < this.#currentUntil;
+  }
+
+  get size() {
+    return this.#read().size;
+  }
+
+  /** @param {string} key */
+  has(key) {
+    return this.#read().has(key);
+  }
+
+  /** @param {string} key */
+  get(key) {
+    return this.#read().get(key)?.value;
+  }
+
+  /** @returns {Map<string, Json>} */
+  snapshot() {
+    return new Map(Array.from(this.#read(), ([key, { value }]) => [key, value ?? null]));
+  }
+
+  /**
+   * @param {(mirror: import("./causet.js").Mirror) => unknown} condition
+   * @param {import("./causet.js").CallOptions} options
+   */
+  async waitFor(condition, { signal } = {}) {
+    while (true) {
+      this.#read();
+      if (condition(this)) return true;
+      if (!this.#isRunning) return false;
+      await abortable(new Promise((resolve) => this.#waiting.push(() => resolve(null))), signal);
+    }
+  }
+
+  close() {
+    this.#isRunning = false;
+    this.#watch.close();
+  }
+
+  #read() {
+    if (this.#error) throw this.#error;
+    return this.#contents;
+  }
+
+  async #follow() {
+    try {
+      while (await this.#step());
+    } catch (error) {
+      this.#error = error;
+    }
+    this.#isRunning = false;
+    this.#wake();
+  }
+
+  /** Applies the next event and returns its type, or null once the watch is closed. */
+  async #step() {
+    const { value: event } = await this.#watch.next();
+    if (!event) return null;
+    this.#apply(event);
+    this.#error = null;
+    this.#wake();
+    return event.type;
+  }
+
+  /** @param {WatchEvent} event */
+  #apply(event) {
+    const target = this.#replacement ?? this.#contents;
+    if (event.type === "reset") {
+      [this.#replacement, this.#currentUntil] = [new Map(), -Infinity];
+    } else if (event.type === "synced") {
+      [this.#contents, this.#replacement] = [target, null];
+      this.#currentUntil = event.unreachable > 0 ? -Infinity : now() + CURRENT_FOR;
+    } else if (event.type === "put") {
+      target.set(event.key, event);
+    } else {
+      target.delete(event.key);
+    }
+  }
+
+  /**
+   * True if the watch should go on despite this error.
+   * @param {unknown} error
+   */
+  #recover(error) {
+    if (error instanceof Denied) {
+      this.#error = error;
+      this.#wake();
+    }
+    return error instanceof Denied || error instanceof Unsatisfied;
+  }
+
+  #wake() {
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/options.js
+//
+// Refuses options that a call would otherwise ignore, where that changes its effect.
+// ------------------------------------------------------------------------------------------------
+
+/** Matches the names that people try for a condition, an expiry or a write concern. */
+const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
+
+const WRITE_FORMS = {
+  put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
+  delete: "delete(key, { ifUnchanged, replicas, signal })",
+};
+
+/** @param {"put" | "delete"} call @param {import("./causet.js").PutOptions} options */
+function checkWriteOptions(call, options) {
+  const form = WRITE_FORMS[call];
+  if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
+  if ("version" in options) {
+    throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
+  }
+  const known = ["ifUnchanged", "ttl", "replicas"];
+  const stray = Object.keys(options).find((it) => MEANINGFUL_NAME.test(it) && !known.includes(it));
+  if (stray) throw new TypeError(`there is no option ${stray}; write ${form}`);
+  const { replicas } = options;
+  if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
+    throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
+  }
+}
+
+/**
+ * Refuses a bare prefix, which would be read as no options and select every key.
+ * @template T
+ * @param {T} options
+ */
+function checkedOptions(options) {
+  if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
+  return options;
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/turnstile.js
+//
+// Limits the calls that one session has in flight.
+//
+// `fetch` opens a connection for each request that it cannot send at once. Thousands of them would
+// exhaust the sockets, and keep the program too busy to read any response in time.
+// ------------------------------------------------------------------------------------------------
+
+const IN_FLIGHT_MAX = 32;
+
+/** Admits calls in the order of their arrival. */
+class Turnstile {
+  #inFlight = 0;
+  /** @type {Set<() => void>} */
+  #waiting = new Set();
+
+  /**
+   * Needs no timer: each call in front ends by its deadline, which is earlier than this call's.
+   * @template T
+   * @param {() => Promise<T>} call @param {AbortSignal | undefined} signal
+   */
+  async run(call, signal) {
+    if (this.#inFlight < IN_FLIGHT_MAX) this.#inFlight++;
+    else await this.#awaitTurn(signal);
+    try {
+      return await call();
+    } finally {
+      this.#leave();
+    }
+  }
+
+  /** @param {AbortSignal | undefined} signal */
+  async #awaitTurn(signal) {
+    let admit = () => {};
+    const turn = new Promise((resolve) => (admit = () => resolve(null)));
+    this.#waiting.add(admit);
+    try {
+      await abortable(turn, signal);
+    } catch (error) {
+      if (!this.#waiting.delete(admit)) this.#leave();
+      throw error;
+    }
+  }
+
+  /** Passes the place on to the next call, if one waits. */
+  #leave() {
+    const [next] = this.#waiting;
+    if (this.#waiting.delete(next)) next();
+    else this.#inFlight--;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/backlog.js
+//
+// Skips the states that a slow program need not see, among the events that have already arrived.
+//
+// Only the last event of each key remains, at its own place, so every cursor still describes what
+// was delivered. A `synced` that followed a skipped event would claim a state that the program
+// lacks, so it moves to the end. Nothing moves across a `reset`.
+// ------------------------------------------------------------------------------------------------
+
+/** @param {WatchEvent[]} events */
+function withoutSuperseded(events) {
+  /** @type {WatchEvent[][]} */
+  const runs = [[]];
+  for (const event of events) {
+    if (event.type === "reset") runs.push([]);
+    runs[runs.length - 1].push(event);
+  }
+  return runs.flatMap(thinned);
+}
+
+/** @param {WatchEvent[]} run */
+function thinned(run) {
+  const last = new Map(run.map((event, at) => ["key" in event && event.key, at]));
+  /** @type {WatchEvent[]} */
+  const kept = [];
+  // The place of the last event that stands for one that was skipped so far.
+  let owedUntil = -1;
+  let postponed = null;
+  for (const [at, event] of run.entries()) {
+    const latest = "key" in event ? (last.get(event.key) ?? at) : at;
+    if (latest > at) {
+      owedUntil = Math.max(owedUntil, latest);
+    } else if (event.type === "synced" && owedUntil > at) {
+      postponed = event;
+    } else {
+      if (event.type === "synced") postponed = null;
+      kept.push(event);
+    }
+  }
+  return postponed ? [...kept, { ...postponed, cursor: run[run.length - 1].cursor }] : kept;
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -1749,34 +2237,35 @@ const MERGE_AFTER_TOKENS = 128;
 /**
  * Adds the metadata of a watch's events to its session, and keeps that metadata small.
  *
- * Only a node can merge tokens, so a session that makes no calls would collect them without limit.
- * A background read merges them in batches. It carries only the watch's tokens, because the
- * session's others may name a write that no node can serve.
+ * Only a node can merge tokens of an unknown shape, so a session that makes no calls would collect
+ * them without limit. A background read merges them in batches. It carries only the watch's tokens,
+ * because the session's others may name a write that no node can serve.
  */
 class WatchMetadata {
   #source;
-  #learn;
+  #context;
   /** @type {Set<string>} */
   #unmerged = new Set();
   #addedSinceMerge = 0;
   #isMerging = false;
 
-  /** @param {WatchSource} source @param {Learn} learn */
-  constructor(source, learn) {
+  /** @param {WatchSource} source @param {Context} context */
+  constructor(source, context) {
     this.#source = source;
-    this.#learn = learn;
+    this.#context = context;
   }
 
   /** @param {string} token */
   add(token) {
-    this.#learn([token]);
+    this.#context.add(token);
+    if (parseClocks(token)) return;
     this.#unmerged.add(token);
     this.#addedSinceMerge++;
   }
 
   async mergeIfDue() {
     if (this.#addedSinceMerge < MERGE_AFTER_TOKENS || this.#isMerging) return;
-    const needed = new Needed(this.#unmerged, this.#learn);
+    const needed = new Needed(this.#unmerged, this.#context);
     [this.#unmerged, this.#addedSinceMerge, this.#isMerging] = [new Set(), 0, true];
     await this.#source.merge(needed);
     for (const token of needed.tokens) this.#unmerged.add(token);
@@ -1792,12 +2281,23 @@ class WatchMetadata {
 
 /** @typedef {{node: Peer, stream: EventStream, openedAt: number}} Connection */
 
+/**
+ * A watch that has run reports a refusal only once it has lasted this long. A write may still be on
+ * its way, and a script may be rewriting the nodes' tokens file.
+ */
+const REFUSAL = 10;
+
 /** The requests of one watch. They open its streams, survey other nodes and merge its metadata. */
 class WatchSource {
   #cluster;
   #signal;
   #watch;
   #shortList;
+  #hasOpened = false;
+  /** The times of the first such refusals since a stream last opened. */
+  #since = { unsatisfied: Infinity, denied: Infinity };
+  /** @type {Unsatisfied | undefined} The error that ended the last call because it had lasted. */
+  #stuck;
 
   /**
    * @param {Cluster} cluster @param {string} prefix @param {boolean} values
@@ -1816,7 +2316,7 @@ class WatchSource {
    * Opens a stream from a cursor or from the session's metadata, and fails like any other call.
    * @param {string | Needed} start @param {Peer} [last]
    */
-  open(start, last) {
+  async open(start, last) {
     /** @param {Peer} node @param {Route} route @param {Limits} limits */
     const attempt = async (node, route, limits) => {
       if (typeof start === "string") return this.#request(node, this.#resumption(start), limits);
@@ -1826,7 +2326,38 @@ class WatchSource {
       if (route.fitting(tokens) < tokens.length) throw route.obstacle("GET");
       return this.#request(node, { ...this.#watch, metadata: tokens.join() }, limits);
     };
-    return this.#cluster.run(this.#watch, attempt, { signal: this.#signal, last });
+    /** @type {typeof attempt} */
+    const checked = (node, route, limits) =>
+      attempt(node, route, limits).catch((error) => Promise.reject(this.#ifStuck(node, error)));
+    const options = { signal: this.#signal, last };
+    const connection = await this.#cluster.run(this.#watch, checked, options);
+    [this.#hasOpened, this.#since] = [true, { unsatisfied: Infinity, denied: Infinity }];
+    return connection;
+  }
+
+  /**
+   * True if a watch that has run should try again after this error of `open`.
+   * @param {unknown} error @returns {error is CausetError}
+   */
+  mayPass(error) {
+    if (error instanceof Denied) {
+      this.#since.denied = Math.min(this.#since.denied, now());
+      return now() - this.#since.denied < Math.min(REFUSAL, this.#cluster.deadline);
+    }
+    if (error instanceof Refused) return error.status === 429 || error.isForeign;
+    return error instanceof CausetError && error !== this.#stuck;
+  }
+
+  /**
+   * Replaces an attempt's error by one that ends the call, if the nodes have long lacked a write.
+   * @param {Peer} node @param {unknown} error
+   */
+  #ifStuck(node, error) {
+    if (!(this.#hasOpened && error instanceof Failure && error.answer?.isUnsatisfied)) return error;
+    this.#since.unsatisfied = Math.min(this.#since.unsatisfied, now());
+    if (now() - this.#since.unsatisfied < REFUSAL) return error;
+    const message = `the watch cannot resume: ${node.url}: ${error.message}`;
+    return (this.#stuck = new Unsatisfied(message, { status: 503, detail: error.answer.detail }));
   }
 
   /**
@@ -1869,7 +2400,7 @@ class WatchSource {
    * @param {Needed} needed
    */
   async merge(needed) {
-    await this.#cluster.ask(this.#shortList, needed, this.#signal).catch(() => null);
+    await this.#cluster.ask(this.#shortList, needed, { signal: this.#signal }).catch(() => null);
   }
 
   /** @param {string} cursor */
@@ -1890,9 +2421,10 @@ class WatchSource {
  * @param {EventStream} stream
  */
 async function firstCount(stream) {
-  let event;
-  do event = await stream.next();
-  while (event && event.name !== "synced");
+  let [events, event] = [await stream.read(), /** @type {ServerEvent | undefined} */ (undefined)];
+  while (events && !(event = events.find(({ name }) => name === "synced"))) {
+    events = await stream.read();
+  }
   stream.close();
   const count = event && parseObject(event.data)?.unreachable;
   return typeof count === "number" ? count : null;
@@ -1930,6 +2462,19 @@ function decodeEvent({ name: type, id: cursor, data }) {
 }
 
 /**
+ * Yields the events that a program needs to see. Those before a malformed one come first.
+ * @param {ServerEvent[]} received
+ */
+function* decodeEvents(received) {
+  const events = [];
+  try {
+    for (const event of received) events.push(decodeEvent(event));
+  } finally {
+    yield* withoutSuperseded(events.flatMap((event) => event ?? []));
+  }
+}
+
+/**
  * The cursor and the session advance only when an event is handed to the program. Events that were
  * received but not handed over can therefore be dropped with their stream: the next repeats them.
  */
@@ -1938,6 +2483,8 @@ class Watch {
   #source;
   #metadata;
   #onInterrupt;
+  #recover;
+  #context;
   #events;
   #cursor;
   /**
@@ -1951,11 +2498,16 @@ class Watch {
   /**
    * @param {Cluster} cluster @param {Needed} needed
    * @param {import("./causet.js").WatchOptions} options
+   * @param {(error: unknown) => boolean} recover True if the watch should go on after an error that
+   *   would end it. After an `Unsatisfied`, it then starts again without any dependency.
    */
-  constructor(cluster, needed, { prefix = "", values = true, cursor, signal, onInterrupt }) {
+  constructor(cluster, needed, options, recover = () => false) {
+    const { prefix = "", values = true, cursor, signal, onInterrupt } = options;
     this.#source = new WatchSource(cluster, prefix, values, this.#closing.signal);
-    this.#metadata = new WatchMetadata(this.#source, needed.tellSession);
+    this.#metadata = new WatchMetadata(this.#source, needed.context);
     this.#onInterrupt = onInterrupt;
+    this.#recover = recover;
+    this.#context = needed.context;
     this.#cursor = wellFormed(cursor ?? "", "cursor") || null;
     this.#start = this.#cursor ?? needed;
     this.#events = this.#untilClosed(signal);
@@ -2001,15 +2553,18 @@ class Watch {
     const choice = new NodeChoice(this.#source);
     let connection = await this.#source.open(this.#start);
     while (true) {
-      const received = await connection.stream.next();
+      const received = await connection.stream.read();
       this.#closing.signal.throwIfAborted();
       if (!received) connection = await this.#reconnect(connection);
-      const event = received && decodeEvent(received);
-      if (!event) continue;
-      const better = event.type === "synced" ? choice.review(connection.node, event) : [];
-      this.#advance(event);
-      yield event;
-      if (better.length > 0) connection = await this.#move(connection, better, event.cursor);
+      const source = connection;
+      for (const event of decodeEvents(received ?? [])) {
+        const better = event.type === "synced" ? choice.review(source.node, event) : [];
+        this.#advance(event);
+        yield event;
+        this.#closing.signal.throwIfAborted();
+        if (better.length > 0) connection = await this.#move(source, better, event.cursor);
+        if (connection !== source) break;
+      }
     }
   }
 
@@ -2022,7 +2577,7 @@ class Watch {
   }
 
   /**
-   * Retries without a deadline, unless a node refuses for good.
+   * Retries without a deadline, unless the nodes refuse for good or for long.
    * @param {Connection} ended
    */
   async #reconnect({ node, stream, openedAt }) {
@@ -2039,9 +2594,11 @@ class Watch {
       try {
         return await this.#source.open(this.#start, node);
       } catch (error) {
-        if (!(error instanceof CausetError)) throw error;
-        if (error instanceof Refused && error.status !== 429) throw error;
-        cause = error;
+        if (!this.#source.mayPass(error)) {
+          if (!this.#recover(error)) throw error;
+          if (error instanceof Unsatisfied) this.#start = new Needed([], this.#context);
+        }
+        cause = /** @type {CausetError} */ (error);
       }
     }
   }
@@ -2106,17 +2663,8 @@ function tokensOf(metadata) {
 
 class Session {
   #cluster;
-  /**
-   * There is more than one token after calls that overlapped, events of a watch, and merges. A
-   * response replaces only the tokens that its own request is proven to have carried.
-   * @type {Set<string>}
-   */
-  #seen = new Set();
-  /** @type {Learn} */
-  #learn = (added, covered = []) => {
-    for (const token of covered) this.#seen.delete(token);
-    for (const token of added) this.#seen.add(token);
-  };
+  #context = new Context();
+  #turnstile = new Turnstile();
 
   /**
    * @param {string | URL | Iterable<string | URL> | Cluster} nodes
@@ -2125,7 +2673,12 @@ class Session {
   constructor(nodes, options = {}) {
     const list = typeof nodes === "string" || nodes instanceof URL ? [nodes] : nodes;
     this.#cluster = list instanceof Cluster ? list : new Cluster(list, options);
-    this.#learn(tokensOf(options.metadata ?? []));
+    this.preferAvailable = options.preferAvailable ?? false;
+    this.#add(options.metadata ?? []);
+  }
+
+  get report() {
+    return this.#context.report;
   }
 
   /** @returns {object[]} */
@@ -2143,18 +2696,17 @@ class Session {
    * @param {import("./causet.js").PutOptions} options
    */
   async put(key, value, options = {}) {
-    const { ttl = null, replicas } = options;
-    if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
-      throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
-    }
+    checkWriteOptions("put", options);
+    const { ttl = null } = options;
     const fields = `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
-    const answer = await this.#write(key, { method: "PUT", fields, replicas }, options);
+    const answer = await this.#write(key, { method: "PUT", fields }, options);
     const count = Number(answer.members.replicas ?? 1);
     return { version: answer.token, created: answer.status === 201, replicas: count };
   }
 
   /** @param {string} key @param {import("./causet.js").DeleteOptions} options */
   async delete(key, options = {}) {
+    checkWriteOptions("delete", options);
     return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
   }
 
@@ -2189,18 +2741,28 @@ class Session {
    * @returns {import("./causet.js").Watch}
    */
   watch(options = {}) {
-    return new Watch(this.#cluster, new Needed(this.#seen, this.#learn), checkedOptions(options));
+    return new Watch(this.#cluster, this.#needed(), checkedOptions(options));
+  }
+
+  /**
+   * @param {import("./causet.js").MirrorOptions} options
+   * @returns {Promise<import("./causet.js").Mirror>}
+   */
+  async mirror(options = {}) {
+    const { prefix, signal } = checkedOptions(options);
+    const needed = this.#needed();
+    return Mirror.start((recover) => new Watch(this.#cluster, needed, { prefix, signal }, recover));
   }
 
   save() {
-    return `[${[...this.#seen].sort()}]`;
+    return `[${this.#context.tokens.sort()}]`;
   }
 
   /** @param {string} saved */
   restore(saved) {
     try {
       JSON.parse(saved);
-      this.#learn(tokensOf(decode(saved.trim())));
+      this.#add(decode(saved.trim()));
     } catch {
       throw new TypeError("a saved session is a text that `save` has returned");
     }
@@ -2213,36 +2775,38 @@ class Session {
 
   /** @returns {import("./causet.js").Session} */
   another() {
-    return new Session(this.#cluster);
+    return new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+  }
+
+  /** @param {unknown} metadata */
+  #add(metadata) {
+    for (const token of tokensOf(metadata)) this.#context.add(token);
+  }
+
+  #needed() {
+    return new Needed(this.#context.tokens, this.#context);
   }
 
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
   #ask(operation, signal) {
-    return this.#cluster.ask(operation, new Needed(this.#seen, this.#learn), signal);
+    const [needed, options] = [this.#needed(), { signal, began: now() }];
+    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.once };
+    return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
   }
 
   /**
    * @param {string} key
-   * @param {{method: string, fields: string, replicas?: number}} write
+   * @param {{method: string, fields: string}} write
    * @param {import("./causet.js").DeleteOptions} options
    */
-  async #write(key, write, { ifUnchanged, signal }) {
+  async #write(key, { method, fields }, { ifUnchanged, replicas, signal }) {
     const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
-    const operation = { ...write, path, fields: write.fields + condition, once: condition !== "" };
+    const once = condition !== "";
+    const operation = { method, path, fields: fields + condition, once, replicas };
     const answer = await this.#ask(operation, signal);
     if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
     return answer;
   }
-}
-
-/**
- * Refuses a bare prefix, which would be read as no options and select every key.
- * @template T
- * @param {T} options
- */
-function checkedOptions(options) {
-  if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
-  return options;
 }
 
 export {
@@ -2256,4 +2820,5 @@ export {
   TlsError,
   Unavailable,
   Undecodable,
+  Unsatisfied,
 };

@@ -2,11 +2,13 @@
 //! `causet-client` library.
 
 mod invocation;
+mod notices;
 mod session_file;
 mod value;
 pub(super) mod watch;
 
 use std::io::{self, IsTerminal};
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -30,6 +32,9 @@ use crate::tools::admin::{Denial, Endpoint, exposure_warning};
 const ABSENT: u8 = 3;
 /// The exit code if the key's version is not the one given to `--if-unchanged`.
 const CHANGED: u8 = 4;
+
+const UNSATISFIED_HINT: &str = "the session depends on a write that these replicas lack; to do \
+    without it, use --prefer-available, or --fresh for a watch or a conditional write";
 
 /// The maximum number of keys that `list` fetches in one request.
 const PAGE_SIZE: usize = 100;
@@ -55,6 +60,10 @@ struct CommonArgs {
     /// Start a new session, ignoring the contents of the session file
     #[arg(long)]
     fresh: bool,
+    /// Do without writes that only replicas which are down have, with a warning; conditional writes
+    /// and watches still wait
+    #[arg(long)]
+    prefer_available: bool,
     /// Print JSON, one object per line
     #[arg(long)]
     json: bool,
@@ -91,7 +100,7 @@ pub(super) struct PutArgs {
     #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
     ttl: Option<Duration>,
     #[command(flatten)]
-    condition: ConditionArgs,
+    write: WriteArgs,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -103,7 +112,7 @@ pub(super) struct DeleteArgs {
     /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
     key: String,
     #[command(flatten)]
-    condition: ConditionArgs,
+    write: WriteArgs,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -132,11 +141,15 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Debug, clap::Args)]
-struct ConditionArgs {
+struct WriteArgs {
     /// Proceed only if the key still has this "version", as printed by --json; null requires that
     /// the key does not exist
     #[arg(long, value_name = "VERSION")]
     if_unchanged: Option<Version>,
+    /// Wait about a second for this many replicas to have the write, and warn if fewer do [default:
+    /// the replicas' own --replicas]
+    #[arg(long, value_name = "COUNT")]
+    replicas: Option<NonZeroUsize>,
 }
 
 const DELETE_AFTER_HELP: &str = "\
@@ -213,10 +226,13 @@ pub(super) fn put(args: &PutArgs, variables: &Variables) -> ExitCode {
         if let Some(ttl) = args.ttl {
             put = put.ttl(ttl);
         }
-        if let Some(version) = &args.condition.if_unchanged {
+        if let Some(version) = &args.write.if_unchanged {
             put = put.if_unchanged(version);
         }
-        let version = version_json(&put.await?);
+        let version = version_json(&match args.write.replicas {
+            Some(count) => put.replicas(count.get()).await?.0,
+            None => put.await?,
+        });
         if common.json {
             let key = JsonLine::new(key);
             invocation.print(&JsonLine { version, ..key }.text())?;
@@ -230,10 +246,14 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
     let DeleteArgs { key, common, .. } = args;
     common.run(variables, async |invocation| {
         let mut delete = invocation.session.delete(key);
-        if let Some(version) = &args.condition.if_unchanged {
+        if let Some(version) = &args.write.if_unchanged {
             delete = delete.if_unchanged(version);
         }
-        if delete.await? {
+        let existed = match args.write.replicas {
+            Some(count) => delete.replicas(count.get()).await?.0,
+            None => delete.await?,
+        };
+        if existed {
             Ok(())
         } else {
             Err(KeyError::Absent(key.clone()))
@@ -305,6 +325,7 @@ impl CommonArgs {
         if let Some(node) = &settings.exposed_to {
             eprint_line(&exposure_warning(node));
         }
+        let session = session.prefer_available(self.prefer_available);
         Ok((session, settings.token_origin()))
     }
 
@@ -346,6 +367,9 @@ impl CommonArgs {
             }
             Error::Changed(_) => fail(CHANGED, error),
             Error::Input(_) => fail(USAGE_ERROR, error),
+            _ if error.is_unsatisfied() => {
+                fail(FAILED, &format_args!("{error}; {UNSATISFIED_HINT}"))
+            }
             Error::NoAnswer { .. } if error.status().is_none() => {
                 fail(FAILED, &format_args!("{error}; {NODE_HINT}"))
             }

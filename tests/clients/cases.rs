@@ -3,7 +3,7 @@
 //!
 //! This module prepares and judges the cases. A driver for each language only turns a script into
 //! calls and reports their outcomes. In every case, a metadata token may leave the session only if
-//! a replica has served a request that carried it.
+//! a replica has served a request that carried it, or if a token that remains has all its entries.
 //!
 //! These placeholders stand for credentials, in `access_token`, in `files` and in calls:
 //!
@@ -33,7 +33,7 @@ use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
 use crate::support::python::python;
-use crate::support::{Cluster, Metadata, Process, Replica, slots};
+use crate::support::{Cluster, Metadata, Process, Replica, TIMEOUT, slots};
 
 /// A case has the deadline 60 s unless it expects to reach it, so a slow machine does not fail it.
 const DEADLINE_S: f64 = 60.0;
@@ -55,6 +55,8 @@ struct Case {
     #[serde(default)]
     padding: usize,
     deadline: Option<f64>,
+    #[serde(default)]
+    prefer_available: bool,
     access_token: Option<String>,
     /// The first contents of the session's files `token` and `ca`, if it has them.
     #[serde(default)]
@@ -62,6 +64,8 @@ struct Case {
     steps: Vec<Step>,
     /// The number of writes that the replicas must have applied for the client.
     writes: Option<usize>,
+    /// The most bytes that the saved session may have after a step.
+    session_max_bytes: Option<usize>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -95,8 +99,9 @@ enum Backend {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Step {
-    /// `put`, `put_if_absent`, `put_after_conflict`, `get`, `delete`, `delete_if_absent` or `list`;
-    /// a key; and a value. Or `write_file`, a path and a text.
+    /// `put`, `put_if_absent`, `put_after_conflict`, `put_to_two`, `get`, `delete`,
+    /// `delete_if_absent` or `list`; a key; and a value. Or `write_file`, a path and a text. Or
+    /// `in_parallel`, a prefix, and the number of keys to write at once and then to read at once.
     call: Vec<Value>,
     /// Fields of the outcome. `error` is a part of the message, or several alternatives with `|`.
     expect: BTreeMap<String, Value>,
@@ -150,6 +155,7 @@ impl Backends {
     fn start() -> Self {
         let (pair, partition) = Cluster::with_proxy_and_settings(2, &[("key-max-chars", "1024")]);
         partition.partition();
+        pair.await_views(TIMEOUT, &[1], &[1]);
         let credentials = [Credentials::new(), Credentials::new()];
         let [current, old] = &credentials;
         let authorities = Authorities {
@@ -232,6 +238,7 @@ impl Backends {
         json!({
             "nodes": paths.urls,
             "deadline": case.deadline.unwrap_or(DEADLINE_S),
+            "prefer_available": case.prefer_available,
             "access_token": case.access_token.as_deref().map(fill),
             "files": files,
             "tokens": self.prepare(case),
@@ -252,9 +259,9 @@ impl Backends {
         if !case.stored.is_empty() {
             tokens.insert(case.merged / 2, serde_json::from_str(seen.text()).unwrap());
         }
-        for token in tokens.iter_mut().filter(|_| case.padding > 0) {
-            // A node ignores a shard range without entries.
-            token["clocks"]["x".repeat(case.padding)] = json!({});
+        for token in tokens.iter_mut().filter(|_| case.padding + case.merged > 0) {
+            // A node ignores a shard range without entries, and a client does not merge its token.
+            token["clocks"]["x".repeat(case.padding.max(1))] = json!({});
         }
         tokens
     }
@@ -293,8 +300,14 @@ fn judge(
             let mut logs = gateways.iter().map(Gateway::log);
             logs.any(|log| log.delivered.contains(*token))
         };
-        if let Some(lost) = held.difference(&kept).find(|token| !is_delivered(token)) {
+        let is_merged = |token: &String| kept.iter().any(|it| covers(it, token));
+        let mut gone = held.difference(&kept);
+        if let Some(lost) = gone.find(|token| !is_delivered(token) && !is_merged(token)) {
             return Err(format!("step {number} lost the token {lost}"));
+        }
+        let bytes = outcome["session"].to_string().len();
+        if case.session_max_bytes.is_some_and(|max| bytes > max) {
+            return Err(format!("step {number} left a session of {bytes} bytes"));
         }
         held = kept;
     }
@@ -322,6 +335,18 @@ fn check(step: &Step, outcome: &Value) -> Result<(), String> {
     Ok(())
 }
 
+/// True if `token` has each number of `other`, or a higher one.
+fn covers(token: &str, other: &str) -> bool {
+    fn has_all(own: &Value, other: &Value) -> bool {
+        match other.as_object() {
+            Some(members) => members.iter().all(|(name, it)| has_all(&own[name], it)),
+            None => own.as_u64() >= other.as_u64(),
+        }
+    }
+    let [token, other] = [token, other].map(|it| serde_json::from_str(it).unwrap());
+    has_all(&token, &other)
+}
+
 fn token_set(tokens: &Value) -> BTreeSet<String> {
     let tokens = tokens.as_array().expect("a list of tokens");
     tokens.iter().map(Value::to_string).collect()
@@ -341,20 +366,36 @@ fn the_python_client_passes_the_shared_cases() {
 
 #[test]
 fn the_javascript_client_passes_the_shared_cases() {
-    if let Some(mut node) = node_js() {
-        node.arg("tests/driver.js");
-        assert_all_pass(&cases(), |scripts| run_driver(node, scripts));
+    if let Some(node) = node_js() {
+        assert_all_pass(&cases(), |scripts| run_in_javascript(node, scripts));
     }
 }
 
-/// Runs scripts with the Python client, and returns the outcomes of each.
-pub(super) fn run_in_python(mut python: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
+/// Runs scripts with one client library, and returns the outcomes of each.
+pub(super) type Driver = fn(&[Value]) -> Vec<Vec<Value>>;
+
+/// Returns the name and driver of each library that this machine can run.
+pub(super) fn drivers() -> Vec<(&'static str, Driver)> {
+    let in_python: Driver = |scripts| run_in_python(python().unwrap(), scripts);
+    let in_javascript: Driver = |scripts| run_in_javascript(node_js().unwrap(), scripts);
+    let mut drivers: Vec<(_, Driver)> = vec![("Rust", rust_driver::run_all)];
+    drivers.extend(python().map(|_| ("Python", in_python)));
+    drivers.extend(node_js().map(|_| ("JavaScript", in_javascript)));
+    drivers
+}
+
+fn run_in_javascript(mut node: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
+    node.arg("tests/driver.js");
+    run_driver(node, scripts)
+}
+
+fn run_in_python(mut python: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
     python.arg("tests/driver.py");
     run_driver(python, scripts)
 }
 
 /// Runs a program that takes a file of scripts, and returns the outcomes of each.
-pub(super) fn run_driver(mut driver: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
+fn run_driver(mut driver: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
     let directory = temp_dir();
     let file = directory.path().join("scripts.json");
     fs::write(&file, serde_json::to_vec(scripts).unwrap()).unwrap();

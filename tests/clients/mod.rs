@@ -2,6 +2,9 @@
 
 mod cases;
 mod javascript;
+mod lost_site;
+mod mirror_program;
+mod mirrors;
 mod python;
 mod python_watch;
 mod rust;

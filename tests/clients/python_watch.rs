@@ -1,70 +1,21 @@
 //! The Python client's watch and mirror, while nodes are killed, frozen, isolated and resharded.
 
-use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde_json::json;
 
+use super::mirror_program::Mirror;
 use super::python::{addresses, assert_passes};
 use crate::support::contents::{Contents, assert_lists};
 use crate::support::process::{Signal, send_signal};
 use crate::support::python::python;
-use crate::support::{Cluster, Metadata, Process, Replica, Request, eventually, requests, slots};
+use crate::support::{Cluster, Metadata, Replica, Request, requests, slots};
 
-/// The deadline for a mirror to show a change.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two rounds of a writer.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
-
-/// A line of the output of `tests/mirroring.py`.
-#[derive(Debug, Deserialize)]
-struct MirrorState {
-    current: bool,
-    contents: Contents,
-}
-
-/// A running `tests/mirroring.py`, which mirrors the prefix `m-`.
-struct Mirror(Process);
-
-impl Mirror {
-    /// Returns once the mirror is current. Its watch is at node 0.
-    fn start(mut python: Command, cluster: &Cluster) -> Self {
-        python.arg("tests/mirroring.py").args(addresses(cluster));
-        python.stdin(Stdio::piped());
-        let mut mirror = Self(Process::spawn(python));
-        mirror.await_state("the mirror is current", |state| state.current);
-        mirror
-    }
-
-    #[track_caller]
-    fn await_state(&mut self, what: &str, condition: impl Fn(&MirrorState) -> bool) {
-        eventually(PROGRESS_TIMEOUT, what, || {
-            assert!(self.0.exit_status().is_none(), "{}", self.0.stderr());
-            let output = self.0.stdout();
-            // The last line may be incomplete.
-            let mut lines = output.lines().rev();
-            let state = lines.find_map(|line| serde_json::from_str(line).ok());
-            let holds = state.as_ref().is_some_and(&condition);
-            holds.then_some(()).ok_or(state)
-        });
-    }
-
-    #[track_caller]
-    fn await_key(&mut self, key: &str) {
-        let what = format!("the mirror has {key}");
-        self.await_state(&what, |state| state.contents.contains_key(key));
-    }
-
-    #[track_caller]
-    fn finish(mut self) {
-        self.0.close_stdin();
-        assert_eq!(self.0.finish().expect_code(0).stderr, "");
-    }
-}
 
 /// Creates, replaces and deletes keys at the nodes in turn, until the sender of `stop` is dropped.
 /// Returns the keys that remain, and the metadata of the last write.
@@ -118,7 +69,7 @@ fn a_mirror_equals_the_store_after_its_node_is_killed_and_the_cluster_is_reshard
     };
     slots::HEAVY.take_slot();
     let cluster = Cluster::start(5);
-    let mut mirror = Mirror::start(python, &cluster);
+    let mut mirror = Mirror::in_python(python, &cluster);
     let (first, others) = cluster.iter().as_slice().split_first().unwrap();
     let round = &AtomicU32::new(0);
     let (contents, metadata) = thread::scope(|scope| {
@@ -153,7 +104,7 @@ fn a_mirror_leaves_a_frozen_node() {
         return;
     };
     let cluster = Cluster::start(2);
-    let mut mirror = Mirror::start(python, &cluster);
+    let mut mirror = Mirror::in_python(python, &cluster);
     cluster[0].freeze();
     cluster[1].create("m-later", "1");
     mirror.await_key("m-later");
@@ -166,7 +117,7 @@ fn a_mirror_leaves_an_isolated_node_and_is_current_only_after_the_partition() {
         return;
     };
     let (cluster, proxy) = Cluster::with_proxy(3);
-    let mut mirror = Mirror::start(python, &cluster);
+    let mut mirror = Mirror::in_python(python, &cluster);
     proxy.isolate(&cluster[0]);
     cluster[1].create("m-later", "1");
     mirror.await_key("m-later");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use causet_client::{Error, Fate, Session, Version};
+use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
@@ -36,6 +37,7 @@ async fn run(script: &Value) -> Vec<Value> {
     let session = builder.build().unwrap();
     let deadline = Duration::from_secs_f64(script["deadline"].as_f64().unwrap());
     let session = session.with_deadline(deadline);
+    let session = session.prefer_available(script["prefer_available"] == true);
     for token in items("tokens") {
         let other = session.another();
         other.restore(&token.to_string()).unwrap();
@@ -44,7 +46,7 @@ async fn run(script: &Value) -> Vec<Value> {
     let mut outcomes = Vec::new();
     for call in items("calls") {
         let mut outcome = match execute(&session, call).await {
-            Ok(result) => json!({"result": result}),
+            Ok(result) => json!({"result": result, "missing": session.report().missing.is_some()}),
             Err(error) => failure(&error),
         };
         outcome["session"] = serde_json::from_str(&session.save()).unwrap();
@@ -69,6 +71,8 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
         "delete_if_absent" => json!(session.delete(key).if_unchanged(&absent).await?),
         "list" => list(session, key).await?,
         "put_after_conflict" => put_after_conflict(session, key, value).await?,
+        "put_to_two" => json!(session.put(key, value).replicas(2).await?.1),
+        "in_parallel" => json!(in_parallel(session, key, value.as_u64().unwrap()).await?),
         "write_file" => json!(fs::write(key, value.as_str().unwrap()).unwrap()),
         other => panic!("unknown call {other}"),
     })
@@ -84,6 +88,18 @@ async fn put_after_conflict(session: &Session, key: &str, value: &Value) -> Resu
         }
         other => other.map(|_| json!("no conflict")),
     }
+}
+
+/// Writes keys all at once, and then reads them. Returns the number of right values.
+async fn in_parallel(session: &Session, prefix: &str, count: u64) -> Result<usize, Error> {
+    let put = async |number| session.put(&format!("{prefix}{number}"), &number).await;
+    try_join_all((0..count).map(put)).await?;
+    let get = async |number| session.get::<u64>(&format!("{prefix}{number}")).await;
+    let entries = try_join_all((0..count).map(get))
+        .await?
+        .into_iter()
+        .flatten();
+    Ok(entries.zip(0..).filter(|(it, at)| it.value == *at).count())
 }
 
 async fn list(session: &Session, prefix: &str) -> Result<Value, Error> {
@@ -106,7 +122,7 @@ fn failure(error: &Error) -> Value {
     let kind = match error {
         Error::Denied { .. } => Some("denied"),
         Error::Tls { .. } => Some("tls"),
-        _ => None,
+        _ => error.is_unsatisfied().then_some("unsatisfied"),
     };
     json!({"error": error.to_string(), "write": write, "status": error.status(), "kind": kind})
 }

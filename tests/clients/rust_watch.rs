@@ -11,7 +11,7 @@ use crate::support::{Cluster, Metadata, Replica, TIMEOUT};
 /// The time limit of a whole test.
 const DEADLINE: Duration = Duration::from_secs(90);
 
-fn block_on(test: impl Future<Output = Result<(), Error>>) {
+pub(super) fn block_on(test: impl Future<Output = Result<(), Error>>) {
     let runtime = Builder::new_current_thread().enable_all().build();
     let limited = async { tokio::time::timeout(DEADLINE, test).await };
     let result = runtime.expect("a runtime").block_on(limited);
@@ -20,7 +20,7 @@ fn block_on(test: impl Future<Output = Result<(), Error>>) {
         .expect("no call fails");
 }
 
-fn session<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Session {
+pub(super) fn session<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Session {
     let nodes = replicas
         .into_iter()
         .map(|it| it.client_address().to_string());
@@ -28,11 +28,11 @@ fn session<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Session {
     session.with_deadline(DEADLINE)
 }
 
-async fn await_key(mirror: &Mirror, key: &str) -> Result<(), Error> {
+pub(super) async fn await_key(mirror: &Mirror, key: &str) -> Result<(), Error> {
     mirror.wait_for(|it| Ok(it.get::<u8>(key)?.is_some())).await
 }
 
-async fn next_update(watch: &mut Watch) -> Result<Update, Error> {
+pub(super) async fn next_update(watch: &mut Watch) -> Result<Update, Error> {
     loop {
         if let Event::Put(update) | Event::Delete(update) = watch.next().await? {
             return Ok(update);
@@ -152,6 +152,25 @@ fn an_event_has_a_version_for_a_conditional_write_and_a_cursor_for_a_later_watch
             matches!(&event, Event::Delete(it) if it.key == "a"),
             "{event:?}"
         );
+        Ok(())
+    });
+}
+
+#[test]
+fn a_watch_that_is_read_late_skips_the_superseded_states() {
+    let replica = Replica::start();
+    block_on(async {
+        let session = session([&replica]);
+        let mut watch = session.watch("");
+        while !matches!(watch.next().await?, Event::Synced { .. }) {}
+        for value in 1..=300 {
+            session.put("busy", &value).await?;
+        }
+        let mut superseded = 0;
+        while next_update(&mut watch).await?.value::<u32>()? != Some(300) {
+            superseded += 1;
+        }
+        assert!(superseded < 30, "{superseded} superseded states");
         Ok(())
     });
 }

@@ -2,10 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::javascript::node_js;
-use super::{cases, rust_driver};
+use super::cases;
 use crate::support::credentials::Credentials;
-use crate::support::python::python;
 use crate::support::{Cluster, Replica};
 
 fn script(credentials: &Credentials, node: &str, calls: &Value) -> Value {
@@ -44,16 +42,8 @@ fn the_libraries_work_with_secured_nodes_and_name_a_wrong_scheme() {
         ),
     ];
     let scripts = scripts.map(|(node, calls)| script(&credentials, &node, &calls));
-    let with_python = python().map(|python| cases::run_in_python(python, &scripts));
-    let with_javascript = node_js().map(|mut node| {
-        node.arg("tests/driver.js");
-        cases::run_driver(node, &scripts)
-    });
-    for outcomes in with_python
-        .into_iter()
-        .chain(with_javascript)
-        .chain([rust_driver::run_all(&scripts)])
-    {
+    for (_, run) in cases::drivers() {
+        let outcomes = run(&scripts);
         let errors: Vec<_> = outcomes[0]
             .iter()
             .filter_map(|it| it.get("error"))

@@ -19,9 +19,13 @@ export class Answer {
     /** Is empty if the response has no metadata. */
     this.token = metadata ? tokenOf(decode(metadata)) : "";
     /** The body is not that of a node. */
-    this.isForeign = !this.token && !this.texts.has("error");
+    this.isForeign = !this.token && !isErrorOfNode(this.status, this.members.error);
     this.hasEcho = response.headers.has("Causal-Metadata");
     this.reason = String(this.members.error ?? foreignReason(response));
+  }
+
+  get isUnsatisfied() {
+    return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
   }
 
   get detail() {
@@ -35,4 +39,12 @@ export class Answer {
 function foreignReason(response) {
   if (response.type === "opaqueredirect") return "a redirect, which is not followed";
   return `${response.statusText} from a server that is not a causet node`.trim();
+}
+
+/**
+ * Many gateways have an `error` in their 404 too, so its text decides.
+ * @param {number} status @param {unknown} error
+ */
+function isErrorOfNode(status, error) {
+  return status === 404 ? error === "No such route" : error !== undefined;
 }

@@ -14,6 +14,7 @@
 import { Failure, Rejected, harmless } from "./attempt-errors.js";
 
 /** @typedef {import("./answer.js").Answer} Answer */
+/** @typedef {import("./context.js").Context} Context */
 /** @typedef {import("./patience.js").Limits} Limits */
 /** @typedef {import("./peer.js").Message} Message */
 /** @typedef {import("./peer.js").Peer} Peer */
@@ -34,23 +35,22 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {string} [fields] JSON members of the body, each followed by a comma.
  * @property {boolean} [once] The operation must not be applied twice.
  * @property {number} [replicas]
+ * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
  */
-
-/** @typedef {(added: Iterable<string>, covered?: string[]) => void} Learn */
 
 /** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
 export class Needed {
-  /** @param {Iterable<string>} tokens @param {Learn} tellSession */
-  constructor(tokens, tellSession) {
+  /** @param {Iterable<string>} tokens @param {Context} context */
+  constructor(tokens, context) {
     this.tokens = new Set(tokens);
-    this.tellSession = tellSession;
+    this.context = context;
   }
 
   /** @param {string[]} covered @param {Answer} answer */
-  replace(covered, { token }) {
+  replace(covered, answer) {
     for (const old of covered) this.tokens.delete(old);
-    this.tokens.add(token);
-    this.tellSession([token], covered);
+    this.tokens.add(answer.token);
+    this.context.learn(answer, covered);
   }
 }
 

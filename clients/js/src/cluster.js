@@ -68,12 +68,15 @@ export class Cluster {
     }
   }
 
-  /** @param {Operation} operation @param {Needed} needed @param {AbortSignal} [signal] */
-  ask(operation, needed, signal) {
+  /**
+   * @param {Operation} operation @param {Needed} needed
+   * @param {{signal?: AbortSignal, began?: number}} options
+   */
+  ask(operation, needed, options) {
     return this.run(
       operation,
       (node, route, limits) => new Attempt(node, route, limits, needed).run(operation),
-      { signal },
+      options,
     );
   }
 
@@ -82,26 +85,31 @@ export class Cluster {
    * @template T
    * @param {Operation} operation
    * @param {(node: Peer, route: Route, limits: Limits) => Promise<T>} attempt
-   * @param {{signal?: AbortSignal, last?: Peer}} options `last` follows the other healthy nodes.
+   * @param {{signal?: AbortSignal, last?: Peer, began?: number}} options `last` follows the other
+   *   healthy nodes. The deadline counts from `began`.
    */
-  async run(operation, attempt, { signal, last }) {
+  async run(operation, attempt, { signal, last, began = now() }) {
     signal?.throwIfAborted();
-    const deadline = now() + this.deadline;
+    const deadline = began + this.deadline;
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const failures = new Failures(operation, this.#nodes);
     const routes = this.#nodes.map(() => new Route(this.#transport));
     for await (const node of this.#turns(lastStart, signal, last)) {
-      if (failures.excluded.has(node)) continue;
+      const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
+      if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
+      /** @type {Limits} */
       const limits = { step, deadline, hasAlternative: failures.hasUntriedBesides(node), signal };
+      if (operation.mayWaive) limits.missing = failures.hasTriedAllBut(silent) ? "waive" : "refuse";
       try {
         const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
-        node.restsUntil = 0;
+        [node.restsUntil, node.isSilent] = [0, false];
         // A denial counts only now: a request that all nodes deny must not change their order.
         for (const denier of failures.denials.keys()) denier.restsUntil = now() + REST;
         return result;
       } catch (error) {
         signal?.throwIfAborted();
+        node.isSilent = error instanceof Failure && !error.answer;
         if (error instanceof Failure) {
           failures.record(node, error, now() >= deadline - RETRY_MARGIN);
         } else {

@@ -34,6 +34,7 @@ export class KeyChanged extends CausetError {
 
 export class Refused extends CausetError {
   name = "Refused";
+  isForeign = false;
 
   /**
    * @param {string} asked
@@ -60,6 +61,10 @@ export class TlsError extends CausetError {
 
 export class Unavailable extends CausetError {
   name = "Unavailable";
+}
+
+export class Unsatisfied extends Unavailable {
+  // It keeps the name of its parent, by which existing programs recognize it.
 }
 
 export class Undecodable extends CausetError {

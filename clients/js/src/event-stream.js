@@ -1,6 +1,13 @@
 // Reads and parses server-sent events, the format of a watch's response.
 
+import { now, sleep } from "./time.js";
+
 /** @typedef {import("./patience.js").Patience} Patience */
+
+/** A program that spends this long on the events of one read may have fallen behind. */
+const BEHIND_AFTER = 0.005;
+/** One read takes no more of the bytes that have arrived. */
+const BATCH_MAX_BYTES = 4 << 20;
 
 /** @param {Response} response */
 export function isEventStream({ status, headers }) {
@@ -21,8 +28,9 @@ export class EventStream {
   #id = "";
   /** @type {string[]} */
   #data = [];
-  /** @type {ServerEvent[]} Complete events, with the next one last. */
-  #received = [];
+  /** @type {Promise<Uint8Array | undefined> | undefined} The next chunk, once it is asked for. */
+  #pending;
+  #returnedAt = Infinity;
   /** True once the node has ended the stream in good order. */
   hasEndedCleanly = false;
 
@@ -33,32 +41,43 @@ export class EventStream {
     this.#silence = silence;
   }
 
-  /** Returns the next event, or null if the stream has ended, broken or fallen silent. */
-  async next() {
-    while (this.#received.length === 0) {
-      const chunk = await this.#read();
-      if (!chunk) return null;
-      this.#received = this.#parse(this.#decoder.decode(chunk, { stream: true })).reverse();
+  /**
+   * Waits for more bytes, and returns the events that they complete. A program that is behind gets
+   * all events that have arrived. Returns null if the stream has ended, broken or fallen silent.
+   */
+  async read() {
+    const isBehind = now() - this.#returnedAt > BEHIND_AFTER;
+    // The time that the program spends between two reads is not the node's silence.
+    this.#patience.restart(this.#silence);
+    let [chunk, text, bytes] = [await this.#nextChunk(), "", 0];
+    this.#patience.pause();
+    if (!chunk) return null;
+    while (chunk) {
+      this.#pending = undefined;
+      text += this.#decoder.decode(chunk, { stream: true });
+      bytes += chunk.length;
+      chunk = isBehind && bytes < BATCH_MAX_BYTES ? await this.#arrivedChunk() : undefined;
     }
-    return this.#received.pop() ?? null;
+    this.#returnedAt = now();
+    return this.#parse(text);
   }
 
   close() {
     this.#patience.cutOff();
   }
 
-  async #read() {
-    // The time that the program spends between two reads is not the node's silence.
-    this.#patience.restart(this.#silence);
-    try {
-      const { done, value } = await this.#reader.read();
+  /** Returns the same chunk until it is taken, and none at the end of the stream. */
+  #nextChunk() {
+    const taken = (/** @type {ReadableStreamReadResult<Uint8Array>} */ { done, value }) => {
       this.hasEndedCleanly = done;
       return value;
-    } catch {
-      return undefined;
-    } finally {
-      this.#patience.pause();
-    }
+    };
+    return (this.#pending ??= this.#reader.read().then(taken, () => undefined));
+  }
+
+  /** Gives the runtime one turn of its event loop to deliver bytes that it already has. */
+  #arrivedChunk() {
+    return Promise.race([this.#nextChunk(), sleep(0, undefined).then(() => undefined)]);
   }
 
   /**

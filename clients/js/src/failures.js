@@ -1,13 +1,15 @@
 // Collects the failed attempts of one call, and chooses the error that the program sees.
 
-import { HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
-import { Denied, Refused, TlsError, Unavailable, earlierAttempt } from "./errors.js";
+import { Failure, HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
+import { Denied, Refused, TlsError, Unavailable, Unsatisfied, earlierAttempt } from "./errors.js";
 
 /** @typedef {import("../causet.js").Happened} Happened */
 /** @typedef {import("./answer.js").Answer} Answer */
 /** @typedef {import("./attempt.js").Operation} Operation */
-/** @typedef {import("./attempt-errors.js").Failure} Failure */
 /** @typedef {import("./peer.js").Peer} Peer */
+
+/** These say that the request is too large for one node or its proxy. Another may take it. */
+const TOO_LARGE = [413, 414, 507];
 
 const OUTCOMES = {
   no: "was not done",
@@ -45,6 +47,22 @@ export class Failures {
     return this.#isInDoubt || this.excluded.size === this.#nodes.length || this.#blamesCredentials;
   }
 
+  /**
+   * A call that can do without a write does not wait again for the nodes that had it.
+   * @param {Peer} node @param {Peer[]} silent The nodes that have lately not responded.
+   */
+  mayTry(node, silent) {
+    const isSkipped = silent.includes(node) && !this.#responses.has(node);
+    if (isSkipped && this.#operation.mayWaive && this.#isUnsatisfied) return false;
+    return !this.excluded.has(node);
+  }
+
+  /** @param {Peer[]} silent */
+  hasTriedAllBut(silent) {
+    const untried = this.#nodes.filter((node) => !this.#said.has(node));
+    return this.#said.size > 0 && untried.every((node) => silent.includes(node));
+  }
+
   /** @param {Peer} node */
   hasUntriedBesides(node) {
     return this.#nodes.some((other) => other !== node && !this.#said.has(other));
@@ -72,6 +90,14 @@ export class Failures {
    * @param {Peer} node @param {unknown} reason
    */
   exclude(node, reason) {
+    const answer = reason instanceof Rejected ? reason.answer : null;
+    // A success without metadata may be the response of a node, damaged on its way.
+    if (answer && answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
+    if (answer?.isForeign && !TOO_LARGE.includes(answer.status)) {
+      // A proxy may be in the middle of a change, so its answer is only a failed attempt.
+      const failure = new Failure(`${answer.status} ${answer.reason}`, "no", answer);
+      return this.record(node, failure, false);
+    }
     if (reason instanceof Rejected) this.#recordRejection(node, reason.answer);
     else if (reason instanceof HandshakeFailed) {
       this.#handshake ??= `no TLS connection to ${node.url}: ${reason.message}`;
@@ -85,7 +111,8 @@ export class Failures {
   error() {
     const happened = this.#happened;
     const answers = [...this.#responses.values()].map(({ answer }) => answer);
-    const refusal = this.#full ?? answers.find(({ status }) => status === 429);
+    const isForeign = answers.every((it) => it.isForeign && it.status < 500 && it.status !== 408);
+    const refusal = this.#full ?? answers.find(({ status }) => isForeign || status === 429);
     if (refusal && !this.#isInDoubt) return this.#refused(refusal);
     if (this.#blamesCredentials && !this.#isInDoubt) {
       const [denial] = this.denials.values();
@@ -94,7 +121,14 @@ export class Failures {
     }
     const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
     const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
-    return new Unavailable(`${this.#asked} ${OUTCOMES[happened]}: ${said}`, facts);
+    const Kind = this.#isUnsatisfied ? Unsatisfied : Unavailable;
+    const reasons = said || "the deadline passed before any node was tried";
+    return new Kind(`${this.#asked} ${OUTCOMES[happened]}: ${reasons}`, facts);
+  }
+
+  /** True if the latest response of some node says that it lacks a dependency. */
+  get #isUnsatisfied() {
+    return [...this.#responses.values()].some(({ answer }) => answer.isUnsatisfied);
   }
 
   get #asked() {
@@ -122,15 +156,18 @@ export class Failures {
 
   /** @param {Peer} node @param {Answer} answer */
   #recordRejection(node, answer) {
-    // A success without metadata may be the response of a node, damaged on its way.
-    if (answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
-    if ([401, 403].includes(answer.status) && !answer.isForeign) this.denials.set(node, answer);
-    else if (answer.status === 507) this.#full ??= answer;
+    if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
+    else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
     else throw this.#refused(answer);
   }
 
   /** @param {Answer} answer */
-  #refused({ status, reason, detail }, Kind = Refused) {
-    return new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+  #refused({ status, reason, detail, isForeign }, Kind = Refused) {
+    if (reason === "Key is too long") {
+      const { length } = [...decodeURIComponent(this.#operation.path.slice("/kvs/".length))];
+      detail = `it has ${length} characters; raise --key-max-chars on the replicas`;
+    }
+    const error = new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+    return Object.assign(error, { isForeign });
   }
 }

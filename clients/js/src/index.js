@@ -3,7 +3,8 @@
 // It has no dependencies, and runs in browsers and Node.js 20. causet.d.ts documents the
 // interface. A call passes through these modules:
 //
-//   session, watch     the interface
+//   session, watch     the interface; also mirror
+//   context            the metadata that a session has seen
 //   cluster            one call at all nodes
 //   attempt            one call at one node, with proof that metadata arrived
 //   peer               one request to one node
@@ -15,6 +16,6 @@
 // SPDX-License-Identifier: MIT OR Apache-2.0
 
 export { CausetError, Denied, KeyChanged, Refused } from "./errors.js";
-export { TlsError, Unavailable, Undecodable } from "./errors.js";
+export { TlsError, Unavailable, Undecodable, Unsatisfied } from "./errors.js";
 export { RawJson } from "./json.js";
 export { ABSENT, Session } from "./session.js";

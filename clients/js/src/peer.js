@@ -66,6 +66,8 @@ export class Peer {
   #respondedAt = -Infinity;
   /** After a failure, the node is tried last until this time. */
   restsUntil = 0;
+  /** True if its latest attempt got no response. */
+  isSilent = false;
   /** @type {boolean | undefined} Whether it echoed the latest `Causal-Metadata` header. */
   echoes;
 
@@ -177,9 +179,14 @@ export class Peer {
 /** @param {Message} message @param {string} authorization @param {Limits} limits */
 function headersOf(message, authorization, limits) {
   // A node that lacks the session's writes may get them meanwhile. It gives up before the client.
-  const wait = `wait=${limits.deadline - now() < WAIT_NEEDS ? 0 : 1}`;
+  const isLate = limits.deadline - now() < WAIT_NEEDS;
+  const preferences = [
+    isLate ? "wait=0" : limits.missing !== "refuse" && "wait=1",
+    limits.missing === "waive" && "available",
+    message.replicas && `replicas=${message.replicas}`,
+  ].filter(Boolean);
   /** @type {Record<string, string>} */
-  const headers = { Prefer: message.replicas ? `${wait}, replicas=${message.replicas}` : wait };
+  const headers = preferences.length > 0 ? { Prefer: preferences.join(", ") } : {};
   if (authorization) headers["Authorization"] = authorization;
   if (message.metadata) headers["Causal-Metadata"] = message.metadata;
   if (message.body) headers["Content-Type"] = "application/json";

@@ -2,14 +2,18 @@
 
 import { Needed } from "./attempt.js";
 import { Cluster } from "./cluster.js";
+import { Context } from "./context.js";
 import { KeyChanged } from "./errors.js";
 import { decode, encode, isObject, parseObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
+import { Mirror } from "./mirror.js";
+import { checkWriteOptions, checkedOptions } from "./options.js";
+import { now } from "./time.js";
+import { Turnstile } from "./turnstile.js";
 import { Watch } from "./watch.js";
 
 /** @typedef {import("../causet.js").Entry} Entry */
 /** @typedef {import("./answer.js").Answer} Answer */
-/** @typedef {import("./attempt.js").Learn} Learn */
 /** @typedef {import("./attempt.js").Operation} Operation */
 
 const PAGE_MAX_KEYS = 1000;
@@ -53,17 +57,8 @@ function tokensOf(metadata) {
 
 export class Session {
   #cluster;
-  /**
-   * There is more than one token after calls that overlapped, events of a watch, and merges. A
-   * response replaces only the tokens that its own request is proven to have carried.
-   * @type {Set<string>}
-   */
-  #seen = new Set();
-  /** @type {Learn} */
-  #learn = (added, covered = []) => {
-    for (const token of covered) this.#seen.delete(token);
-    for (const token of added) this.#seen.add(token);
-  };
+  #context = new Context();
+  #turnstile = new Turnstile();
 
   /**
    * @param {string | URL | Iterable<string | URL> | Cluster} nodes
@@ -72,7 +67,12 @@ export class Session {
   constructor(nodes, options = {}) {
     const list = typeof nodes === "string" || nodes instanceof URL ? [nodes] : nodes;
     this.#cluster = list instanceof Cluster ? list : new Cluster(list, options);
-    this.#learn(tokensOf(options.metadata ?? []));
+    this.preferAvailable = options.preferAvailable ?? false;
+    this.#add(options.metadata ?? []);
+  }
+
+  get report() {
+    return this.#context.report;
   }
 
   /** @returns {object[]} */
@@ -90,18 +90,17 @@ export class Session {
    * @param {import("../causet.js").PutOptions} options
    */
   async put(key, value, options = {}) {
-    const { ttl = null, replicas } = options;
-    if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
-      throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
-    }
+    checkWriteOptions("put", options);
+    const { ttl = null } = options;
     const fields = `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
-    const answer = await this.#write(key, { method: "PUT", fields, replicas }, options);
+    const answer = await this.#write(key, { method: "PUT", fields }, options);
     const count = Number(answer.members.replicas ?? 1);
     return { version: answer.token, created: answer.status === 201, replicas: count };
   }
 
   /** @param {string} key @param {import("../causet.js").DeleteOptions} options */
   async delete(key, options = {}) {
+    checkWriteOptions("delete", options);
     return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
   }
 
@@ -136,18 +135,28 @@ export class Session {
    * @returns {import("../causet.js").Watch}
    */
   watch(options = {}) {
-    return new Watch(this.#cluster, new Needed(this.#seen, this.#learn), checkedOptions(options));
+    return new Watch(this.#cluster, this.#needed(), checkedOptions(options));
+  }
+
+  /**
+   * @param {import("../causet.js").MirrorOptions} options
+   * @returns {Promise<import("../causet.js").Mirror>}
+   */
+  async mirror(options = {}) {
+    const { prefix, signal } = checkedOptions(options);
+    const needed = this.#needed();
+    return Mirror.start((recover) => new Watch(this.#cluster, needed, { prefix, signal }, recover));
   }
 
   save() {
-    return `[${[...this.#seen].sort()}]`;
+    return `[${this.#context.tokens.sort()}]`;
   }
 
   /** @param {string} saved */
   restore(saved) {
     try {
       JSON.parse(saved);
-      this.#learn(tokensOf(decode(saved.trim())));
+      this.#add(decode(saved.trim()));
     } catch {
       throw new TypeError("a saved session is a text that `save` has returned");
     }
@@ -160,34 +169,36 @@ export class Session {
 
   /** @returns {import("../causet.js").Session} */
   another() {
-    return new Session(this.#cluster);
+    return new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+  }
+
+  /** @param {unknown} metadata */
+  #add(metadata) {
+    for (const token of tokensOf(metadata)) this.#context.add(token);
+  }
+
+  #needed() {
+    return new Needed(this.#context.tokens, this.#context);
   }
 
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
   #ask(operation, signal) {
-    return this.#cluster.ask(operation, new Needed(this.#seen, this.#learn), signal);
+    const [needed, options] = [this.#needed(), { signal, began: now() }];
+    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.once };
+    return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
   }
 
   /**
    * @param {string} key
-   * @param {{method: string, fields: string, replicas?: number}} write
+   * @param {{method: string, fields: string}} write
    * @param {import("../causet.js").DeleteOptions} options
    */
-  async #write(key, write, { ifUnchanged, signal }) {
+  async #write(key, { method, fields }, { ifUnchanged, replicas, signal }) {
     const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
-    const operation = { ...write, path, fields: write.fields + condition, once: condition !== "" };
+    const once = condition !== "";
+    const operation = { method, path, fields: fields + condition, once, replicas };
     const answer = await this.#ask(operation, signal);
     if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
     return answer;
   }
-}
-
-/**
- * Refuses a bare prefix, which would be read as no options and select every key.
- * @template T
- * @param {T} options
- */
-function checkedOptions(options) {
-  if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
-  return options;
 }

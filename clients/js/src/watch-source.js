@@ -1,14 +1,16 @@
 // The requests that a watch sends to the cluster.
 
 import { Attempt } from "./attempt.js";
-import { Rejected } from "./attempt-errors.js";
+import { Failure, Rejected } from "./attempt-errors.js";
 import { SILENCE } from "./cluster.js";
+import { CausetError, Denied, Refused, Unsatisfied } from "./errors.js";
 import { parseObject, wellFormed } from "./json.js";
 import { now } from "./time.js";
 
 /** @typedef {import("./attempt.js").Needed} Needed */
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 /** @typedef {import("./event-stream.js").EventStream} EventStream */
+/** @typedef {import("./event-stream.js").ServerEvent} ServerEvent */
 /** @typedef {import("./patience.js").Limits} Limits */
 /** @typedef {import("./peer.js").Message} Message */
 /** @typedef {import("./peer.js").Peer} Peer */
@@ -16,12 +18,23 @@ import { now } from "./time.js";
 
 /** @typedef {{node: Peer, stream: EventStream, openedAt: number}} Connection */
 
+/**
+ * A watch that has run reports a refusal only once it has lasted this long. A write may still be on
+ * its way, and a script may be rewriting the nodes' tokens file.
+ */
+const REFUSAL = 10;
+
 /** The requests of one watch. They open its streams, survey other nodes and merge its metadata. */
 export class WatchSource {
   #cluster;
   #signal;
   #watch;
   #shortList;
+  #hasOpened = false;
+  /** The times of the first such refusals since a stream last opened. */
+  #since = { unsatisfied: Infinity, denied: Infinity };
+  /** @type {Unsatisfied | undefined} The error that ended the last call because it had lasted. */
+  #stuck;
 
   /**
    * @param {Cluster} cluster @param {string} prefix @param {boolean} values
@@ -40,7 +53,7 @@ export class WatchSource {
    * Opens a stream from a cursor or from the session's metadata, and fails like any other call.
    * @param {string | Needed} start @param {Peer} [last]
    */
-  open(start, last) {
+  async open(start, last) {
     /** @param {Peer} node @param {Route} route @param {Limits} limits */
     const attempt = async (node, route, limits) => {
       if (typeof start === "string") return this.#request(node, this.#resumption(start), limits);
@@ -50,7 +63,38 @@ export class WatchSource {
       if (route.fitting(tokens) < tokens.length) throw route.obstacle("GET");
       return this.#request(node, { ...this.#watch, metadata: tokens.join() }, limits);
     };
-    return this.#cluster.run(this.#watch, attempt, { signal: this.#signal, last });
+    /** @type {typeof attempt} */
+    const checked = (node, route, limits) =>
+      attempt(node, route, limits).catch((error) => Promise.reject(this.#ifStuck(node, error)));
+    const options = { signal: this.#signal, last };
+    const connection = await this.#cluster.run(this.#watch, checked, options);
+    [this.#hasOpened, this.#since] = [true, { unsatisfied: Infinity, denied: Infinity }];
+    return connection;
+  }
+
+  /**
+   * True if a watch that has run should try again after this error of `open`.
+   * @param {unknown} error @returns {error is CausetError}
+   */
+  mayPass(error) {
+    if (error instanceof Denied) {
+      this.#since.denied = Math.min(this.#since.denied, now());
+      return now() - this.#since.denied < Math.min(REFUSAL, this.#cluster.deadline);
+    }
+    if (error instanceof Refused) return error.status === 429 || error.isForeign;
+    return error instanceof CausetError && error !== this.#stuck;
+  }
+
+  /**
+   * Replaces an attempt's error by one that ends the call, if the nodes have long lacked a write.
+   * @param {Peer} node @param {unknown} error
+   */
+  #ifStuck(node, error) {
+    if (!(this.#hasOpened && error instanceof Failure && error.answer?.isUnsatisfied)) return error;
+    this.#since.unsatisfied = Math.min(this.#since.unsatisfied, now());
+    if (now() - this.#since.unsatisfied < REFUSAL) return error;
+    const message = `the watch cannot resume: ${node.url}: ${error.message}`;
+    return (this.#stuck = new Unsatisfied(message, { status: 503, detail: error.answer.detail }));
   }
 
   /**
@@ -93,7 +137,7 @@ export class WatchSource {
    * @param {Needed} needed
    */
   async merge(needed) {
-    await this.#cluster.ask(this.#shortList, needed, this.#signal).catch(() => null);
+    await this.#cluster.ask(this.#shortList, needed, { signal: this.#signal }).catch(() => null);
   }
 
   /** @param {string} cursor */
@@ -114,9 +158,10 @@ export class WatchSource {
  * @param {EventStream} stream
  */
 async function firstCount(stream) {
-  let event;
-  do event = await stream.next();
-  while (event && event.name !== "synced");
+  let [events, event] = [await stream.read(), /** @type {ServerEvent | undefined} */ (undefined)];
+  while (events && !(event = events.find(({ name }) => name === "synced"))) {
+    events = await stream.read();
+  }
   stream.close();
   const count = event && parseObject(event.data)?.unreachable;
   return typeof count === "number" ? count : null;

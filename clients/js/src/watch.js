@@ -1,7 +1,9 @@
 // The iterator that `Session.watch` returns. It decodes events and resumes a stream that has ended.
 
+import { Needed } from "./attempt.js";
+import { withoutSuperseded } from "./backlog.js";
 import { PAUSE, PAUSE_MAX, REST } from "./cluster.js";
-import { CausetError, Refused, Unavailable } from "./errors.js";
+import { CausetError, Unavailable, Unsatisfied } from "./errors.js";
 import { decode, memberTexts, parseObject, tokenOf, wellFormed, withContent } from "./json.js";
 import { NodeChoice } from "./node-choice.js";
 import { now, onAbort, sleep } from "./time.js";
@@ -9,7 +11,6 @@ import { WatchMetadata } from "./watch-metadata.js";
 import { WatchSource } from "./watch-source.js";
 
 /** @typedef {import("../causet.js").WatchEvent} WatchEvent */
-/** @typedef {import("./attempt.js").Needed} Needed */
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 /** @typedef {import("./event-stream.js").ServerEvent} ServerEvent */
 /** @typedef {import("./peer.js").Peer} Peer */
@@ -41,6 +42,19 @@ function decodeEvent({ name: type, id: cursor, data }) {
 }
 
 /**
+ * Yields the events that a program needs to see. Those before a malformed one come first.
+ * @param {ServerEvent[]} received
+ */
+function* decodeEvents(received) {
+  const events = [];
+  try {
+    for (const event of received) events.push(decodeEvent(event));
+  } finally {
+    yield* withoutSuperseded(events.flatMap((event) => event ?? []));
+  }
+}
+
+/**
  * The cursor and the session advance only when an event is handed to the program. Events that were
  * received but not handed over can therefore be dropped with their stream: the next repeats them.
  */
@@ -49,6 +63,8 @@ export class Watch {
   #source;
   #metadata;
   #onInterrupt;
+  #recover;
+  #context;
   #events;
   #cursor;
   /**
@@ -62,11 +78,16 @@ export class Watch {
   /**
    * @param {Cluster} cluster @param {Needed} needed
    * @param {import("../causet.js").WatchOptions} options
+   * @param {(error: unknown) => boolean} recover True if the watch should go on after an error that
+   *   would end it. After an `Unsatisfied`, it then starts again without any dependency.
    */
-  constructor(cluster, needed, { prefix = "", values = true, cursor, signal, onInterrupt }) {
+  constructor(cluster, needed, options, recover = () => false) {
+    const { prefix = "", values = true, cursor, signal, onInterrupt } = options;
     this.#source = new WatchSource(cluster, prefix, values, this.#closing.signal);
-    this.#metadata = new WatchMetadata(this.#source, needed.tellSession);
+    this.#metadata = new WatchMetadata(this.#source, needed.context);
     this.#onInterrupt = onInterrupt;
+    this.#recover = recover;
+    this.#context = needed.context;
     this.#cursor = wellFormed(cursor ?? "", "cursor") || null;
     this.#start = this.#cursor ?? needed;
     this.#events = this.#untilClosed(signal);
@@ -112,15 +133,18 @@ export class Watch {
     const choice = new NodeChoice(this.#source);
     let connection = await this.#source.open(this.#start);
     while (true) {
-      const received = await connection.stream.next();
+      const received = await connection.stream.read();
       this.#closing.signal.throwIfAborted();
       if (!received) connection = await this.#reconnect(connection);
-      const event = received && decodeEvent(received);
-      if (!event) continue;
-      const better = event.type === "synced" ? choice.review(connection.node, event) : [];
-      this.#advance(event);
-      yield event;
-      if (better.length > 0) connection = await this.#move(connection, better, event.cursor);
+      const source = connection;
+      for (const event of decodeEvents(received ?? [])) {
+        const better = event.type === "synced" ? choice.review(source.node, event) : [];
+        this.#advance(event);
+        yield event;
+        this.#closing.signal.throwIfAborted();
+        if (better.length > 0) connection = await this.#move(source, better, event.cursor);
+        if (connection !== source) break;
+      }
     }
   }
 
@@ -133,7 +157,7 @@ export class Watch {
   }
 
   /**
-   * Retries without a deadline, unless a node refuses for good.
+   * Retries without a deadline, unless the nodes refuse for good or for long.
    * @param {Connection} ended
    */
   async #reconnect({ node, stream, openedAt }) {
@@ -150,9 +174,11 @@ export class Watch {
       try {
         return await this.#source.open(this.#start, node);
       } catch (error) {
-        if (!(error instanceof CausetError)) throw error;
-        if (error instanceof Refused && error.status !== 429) throw error;
-        cause = error;
+        if (!this.#source.mayPass(error)) {
+          if (!this.#recover(error)) throw error;
+          if (error instanceof Unsatisfied) this.#start = new Needed([], this.#context);
+        }
+        cause = /** @type {CausetError} */ (error);
       }
     }
   }

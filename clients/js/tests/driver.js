@@ -5,7 +5,7 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 
-import { ABSENT, CausetError, KeyChanged, Session, Undecodable } from "causet";
+import { ABSENT, CausetError, KeyChanged, Session, Undecodable, Unsatisfied } from "causet";
 
 const KINDS = { Denied: "denied", TlsError: "tls" };
 
@@ -16,6 +16,8 @@ const CALLS = {
     void (await session.put(key, value, { ifUnchanged: ABSENT })),
   delete: (session, key) => session.delete(key),
   delete_if_absent: (session, key) => session.delete(key, { ifUnchanged: ABSENT }),
+  put_to_two: async (session, key, value) =>
+    (await session.put(key, value, { replicas: 2 })).replicas,
   write_file: (_, path, text) => writeFileSync(path, text),
 
   async put_after_conflict(session, key, value) {
@@ -27,6 +29,13 @@ const CALLS = {
       await session.put(key, value, { ifUnchanged: error.version });
       return error.entry?.value;
     }
+  },
+
+  async in_parallel(session, prefix, count) {
+    const numbers = [...Array(count).keys()];
+    await Promise.all(numbers.map((number) => session.put(prefix + number, number)));
+    const entries = await Promise.all(numbers.map((number) => session.get(prefix + number)));
+    return entries.filter((entry, number) => entry.value === number).length;
   },
 
   async list(session, prefix) {
@@ -45,17 +54,20 @@ const CALLS = {
 
 async function outcome(session, [name, ...operands]) {
   try {
-    return { result: (await CALLS[name](session, ...operands)) ?? null };
+    const result = (await CALLS[name](session, ...operands)) ?? null;
+    return { result, missing: session.report.missing !== null };
   } catch (error) {
     if (!(error instanceof CausetError)) throw error;
     const { message, happened, status } = error;
-    return { error: message, write: happened, status, kind: KINDS[error.name] ?? null };
+    const kind = error instanceof Unsatisfied ? "unsatisfied" : (KINDS[error.name] ?? null);
+    return { error: message, write: happened, status, kind };
   }
 }
 
-async function run({ nodes, deadline, access_token, files, tokens, calls }) {
+async function run({ nodes, deadline, access_token, files, tokens, calls, prefer_available }) {
   const token = files.token ? () => readFileSync(files.token, "utf8") : access_token;
-  const session = new Session(nodes, { deadline, token, caFile: files.ca, metadata: tokens });
+  const options = { deadline, token, caFile: files.ca, preferAvailable: prefer_available };
+  const session = new Session(nodes, { ...options, metadata: tokens });
   const outcomes = [];
   for (const call of calls) {
     outcomes.push({ ...(await outcome(session, call)), session: session.metadata });
@@ -68,7 +80,7 @@ const scripts = JSON.parse(readFileSync(process.argv[2], "utf8"));
 await fetch("data:,");
 // Several scripts run at once, because most of them only wait. All share one thread, so too many
 // would time out on a busy machine. Those with a short deadline go first, before the large values.
-const CONCURRENCY = 8;
+const CONCURRENCY = scripts.length > 20 ? 8 : 20;
 const outcomes = [];
 for (const isEarly of [true, false]) {
   const queue = [...scripts.entries()].filter(([, it]) => it.deadline < 10 === isEarly).values();

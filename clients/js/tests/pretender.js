@@ -5,7 +5,8 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const metadata = (stamp) => ({ stamp, clocks: {} });
+/** Returns a token of a shape that the client does not know, and so cannot merge. */
+export const metadata = (stamp) => ({ stamp, clocks: [] });
 
 /** Returns a reply of a node that has served the request. `members` is JSON text. */
 export function served(stamp, members = '"result":"found","value":1', status = 200) {

@@ -105,3 +105,22 @@ test("a watch resumes from its cursor at another node", async () => {
   const { version } = (await collect(later, ({ key }) => key === "resumed/b")).at(-1);
   assert.equal(await session.delete("resumed/b", { ifUnchanged: version }), true);
 });
+
+test("a watch that is read late skips the superseded states", async () => {
+  const session = connect();
+  const watch = session.watch({ prefix: "busy" });
+  while (!isSynced((await watch.next()).value));
+  for (let value = 1; value <= 300; value++) await session.put("busy", value);
+  const events = await collect(watch, ({ value }) => value === 300);
+  assert.ok(events.length < 30, `${events.length} events`);
+});
+
+test("2,000 writes at once and then 2,000 reads leave the session small", async () => {
+  const session = connect();
+  const keys = Array.from({ length: 2000 }, (_, at) => `all/${at}`);
+  await Promise.all(keys.map((key) => session.put(key, key)));
+  assert.ok(session.save().length < 1000, session.save());
+  const entries = await Promise.all(keys.map((key) => session.get(key)));
+  assert.deepEqual(entries.map(({ value }) => value), keys);
+  assert.ok(session.save().length < 1000, session.save());
+});

@@ -66,6 +66,28 @@ test("a value or option that JSON would change is not written", async (t) => {
   assert.deepEqual(requests, []);
 });
 
+test("options that a write would ignore are refused with the right form", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  const session = new Session(url);
+  const entry = { key: "k", value: 1, version: "{}", ttl: null };
+  for (const options of [{ if_unchanged: null }, 60, "{}", entry, { TTL: 1 }, { expires: 1 }]) {
+    const named = { name: "TypeError", message: /\(key, (value, )?\{ ifUnchanged, / };
+    await assert.rejects(session.put("k", 1, options), named);
+    await assert.rejects(session.delete("k", options), named);
+  }
+  await assert.rejects(session.put("k", 1, { replicas: 0 }), RangeError);
+  assert.deepEqual(requests, []);
+});
+
+test("tokens of the known shape are merged by the maximum of each entry", () => {
+  const first = { stamp: 2, clocks: { "0/1": { a: 1, b: 9 } } };
+  const second = { stamp: 1, base: 1, read: 1, clocks: { "0/1": { a: 2 }, "1/2": { c: 3 } } };
+  const merged = { stamp: 2, base: 1, clocks: { "0/1": { a: 2, b: 9 }, "1/2": { c: 3 } } };
+  assert.deepEqual(new Session("h:1", { metadata: [first, second] }).metadata, [merged]);
+  const later = { ...first, later: 1 };
+  assert.equal(new Session("h:1", { metadata: [first, later] }).metadata.length, 2);
+});
+
 test("values are written exactly", async (t) => {
   const { url, requests } = await pretender(t, served(1));
   await new Session(url).put("k", [2n ** 63n - 1n, 2 ** 60, new RawJson("1.10"), new Date(0)]);

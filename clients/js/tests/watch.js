@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { describe, test } from "node:test";
 
-import { Session } from "causet";
+import { Session, Unsatisfied } from "causet";
 
 import { event, metadata, pretender, proxyError, put, refusal, served } from "./pretender.js";
 import { collect, stream, synced, until } from "./pretender.js";
@@ -45,7 +45,7 @@ describe("a watch", { concurrency: true, timeout: 120_000 }, () => {
 
   test("resumes after the last complete event, despite the errors of a proxy", async (t) => {
     const first = stream([synced("a"), put("b", "k"), put("c", "k").slice(0, -1)], ENDS);
-    const errors = [502, 503, 504].map(proxyError);
+    const errors = [502, 404, 403].map(proxyError);
     const { url, requests } = await pretender(t, first, ...errors, stream([synced("d")]));
     const causes = [];
     const watch = new Session(url).watch({ onInterrupt: (cause) => causes.push(cause.name) });
@@ -88,10 +88,31 @@ describe("a watch", { concurrency: true, timeout: 120_000 }, () => {
 
   test("ends with a refusal of its resume, or a malformed event", async (t) => {
     const denying = await pretender(t, stream([synced("a")], ENDS), refusal(401, "Token"));
-    await assert.rejects(collect(new Session(denying.url).watch()), { name: "Denied" });
+    const denied = new Session(denying.url, { deadline: 3 }).watch();
+    await assert.rejects(collect(denied), { name: "Denied" });
     const garbling = await pretender(t, stream([event("put", "a", { key: "k" })]));
     await assert.rejects(collect(new Session(garbling.url).watch()), /malformed put/);
     await garbling.requests[0].closed;
+  });
+
+  test("says so if the nodes keep lacking a write that it has delivered", async (t) => {
+    const lacking = refusal(503, "Causal dependencies not satisfied; try again later");
+    const { url } = await pretender(t, stream([synced("a")], ENDS), lacking);
+    await assert.rejects(collect(new Session(url).watch()), Unsatisfied);
+  });
+
+  test("keeps a mirror, which throws while access is denied and then recovers", async (t) => {
+    let reply = refusal(401, "Token");
+    const first = stream([event("reset", "r"), put("a", "a"), synced("b")], ENDS);
+    const { url } = await pretender(t, first, (...call) => reply(...call));
+    const mirror = await new Session(url, { deadline: 3 }).mirror();
+    t.after(() => mirror.close());
+    assert.deepEqual([...mirror.snapshot()], [["a", 1]]);
+    await assert.rejects(mirror.waitFor(() => false), { name: "Denied" });
+    assert.throws(() => mirror.get("a"), { name: "Denied" });
+    reply = stream([put("c", "c"), synced("d")]);
+    await until(() => mirror.isCurrent);
+    assert.deepEqual([mirror.size, mirror.has("a"), mirror.get("c")], [2, true, 1]);
   });
 
   test("closes its connection on break, close, return and abort", async (t) => {
@@ -123,7 +144,7 @@ describe("a watch", { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test("adds only returned events to the session, and has a node merge them", async (t) => {
-    const events = Array.from({ length: 200 }, (_, at) => put(at + 1, "k", at + 1));
+    const events = Array.from({ length: 200 }, (_, at) => put(at + 1, `k${at}`, at + 1));
     const { url } = await pretender(t, stream(events), served(1000));
     const session = new Session(url);
     const watch = session.watch();

@@ -13,6 +13,8 @@ from typing import Any
 
 import causet
 
+KINDS = {causet.Denied: "denied", causet.TlsError: "tls", causet.Unsatisfied: "unsatisfied"}
+
 
 def run(script: dict[str, Any]) -> list[dict[str, Any]]:
     files = script["files"]
@@ -22,6 +24,7 @@ def run(script: dict[str, Any]) -> list[dict[str, Any]]:
         token=script["access_token"],
         token_file=files.get("token"),
         ca_file=files.get("ca"),
+        prefer_available=script.get("prefer_available", False),
     )
     for token in script["tokens"]:
         other = session.another()
@@ -32,13 +35,13 @@ def run(script: dict[str, Any]) -> list[dict[str, Any]]:
 
 def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
     try:
-        return {"result": execute(session, *call)}
+        return {"result": execute(session, *call), "missing": session.report.missing is not None}
     except causet.Error as error:
         return {
             "error": str(error),
             "write": error.happened.name.lower(),
             "status": getattr(error, "status", None),
-            "kind": {causet.Denied: "denied", causet.TlsError: "tls"}.get(type(error)),
+            "kind": KINDS.get(type(error)),
         }
 
 
@@ -59,6 +62,13 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
             session.put(key, value, if_unchanged=changed.version)
             return changed.entry and changed.entry.value
         return "no conflict"
+    if name == "put_to_two":
+        return session.put(key, value, replicas=2).replicas
+    if name == "in_parallel":
+        keys = [f"{key}{number}" for number in range(value)]
+        with ThreadPoolExecutor(12) as threads:
+            list(threads.map(session.put, keys, range(value)))
+            return sum(it is not None and it.value == at for at, it in enumerate(threads.map(session.get, keys)))
     if name == "write_file":
         pathlib.Path(key).write_bytes(value.encode())
         return None

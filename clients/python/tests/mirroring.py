@@ -1,6 +1,6 @@
-"""Mirrors the prefix `m-` while tests/clients/python_watch.rs makes nodes fail.
+"""Mirrors the prefix `m-` while tests/clients/mirrors.rs makes nodes fail.
 
-    python3 mirroring.py NODE...
+    [TOKEN=...] python3 mirroring.py NODE...
 
 The program prints the mirror's state as a line of JSON when it has changed, until standard input ends.
 """
@@ -19,9 +19,12 @@ from causet.background import in_background
 def main() -> None:
     input_ended = in_background("input", lambda: os.read(sys.stdin.fileno(), 1))
     printed = None
-    with causet.Session(sys.argv[1:], deadline=60).mirror("m-") as mirror:
+    with causet.Session(sys.argv[1:], deadline=60, token=os.environ.get("TOKEN")).mirror("m-") as mirror:
         while not wait([input_ended], 0.1).done:
-            state = {"current": mirror.is_current, "contents": dict(mirror.items())}
+            try:
+                state = {"current": mirror.is_current, "contents": dict(mirror.items())}
+            except causet.Denied:
+                continue
             if state != printed:
                 print(json.dumps(state), flush=True)
                 printed = state

@@ -42,6 +42,13 @@ class Keys(unittest.TestCase):
             entries = threads.map(session.get, [f"many-{number}" for number in range(300)])
             self.assertEqual([entry and entry.value for entry in entries], list(range(300)))
 
+    def test_a_list_starts_after_a_key_and_ends_at_its_limit(self) -> None:
+        session = causet.Session(NODES)
+        for number in range(5):
+            session.put(f"page/{number}", number)
+        self.assertEqual(list(session.list("page/", after="page/1", limit=2)), ["page/2", "page/3"])
+        self.assertEqual(list(session.list("page/", values=True, after="page/3")), [("page/4", 4)])
+
     def test_what_is_wrong_is_said_in_the_words_of_the_node(self) -> None:
         with self.assertRaisesRegex(causet.Refused, "400 Key is too long"):
             causet.Session(NODES).put("k" * 51, 1)

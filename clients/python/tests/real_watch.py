@@ -52,6 +52,14 @@ class Watches(unittest.TestCase):
                 self.assertNotEqual(event.kind, "reset")
         self.assertEqual(event.key, "resume/old")
 
+    def test_a_watch_that_is_read_late_skips_the_superseded_states(self) -> None:
+        session = causet.Session(NODES, TIMEOUT_S)
+        with session.watch("busy") as watch:
+            until_synced(watch)
+            for value in range(1, 301):
+                session.put("busy", value)
+            self.assertLess(next(at for at, event in enumerate(watch) if event.value == 300), 30)
+
     def test_a_malformed_cursor_is_refused(self) -> None:
         with self.assertRaisesRegex(causet.Refused, "400 Cursor is malformed"):
             causet.Session(NODES, TIMEOUT_S).watch(cursor="no cursor\n")

@@ -18,6 +18,7 @@ from pretender import Asked, Pretender, Reply, reply
 TIMEOUT_S = 60.0
 END = b"0\r\n\r\n"  # The clean end of a stream.
 BUSY = reply(503, "Retry-After: 1", error="Too many watchers; try again later")
+UNSATISFIED = reply(503, "Retry-After: 1", error="Causal dependencies not satisfied; try again later")
 
 
 def chunk(data: bytes) -> bytes:
@@ -84,8 +85,12 @@ class Streamer(Pretender):
         with contextlib.suppress(OSError):
             self._streams[-1].sendall(b"".join(chunks))
 
+    def reply_from_now_on(self, reply: Reply) -> None:
+        self._replies = itertools.chain(itertools.repeat(reply))
+
     def cut_off(self) -> None:
-        self._streams[-1].shutdown(socket.SHUT_RDWR)
+        with contextlib.suppress(OSError):
+            self._streams[-1].shutdown(socket.SHUT_RDWR)
 
     def has_client(self) -> bool:
         """True until the client has closed the latest stream."""

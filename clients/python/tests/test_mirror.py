@@ -30,6 +30,10 @@ LOADED = stream(reset(), put("a", 1), put("b", 2), synced())
 
 
 class Mirrors(StreamerTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.stack.enter_context(mock.patch("causet.watch_source.REFUSAL_S", 0.05))
+
     def mirror(self, node: Streamer) -> causet.Mirror:
         self.session = causet.Session(node.address)
         return self.stack.enter_context(self.session.mirror())
@@ -114,6 +118,14 @@ class Mirrors(StreamerTest):
         for read in reads:
             self.assertRaises(causet.Denied, read)
         self.assertFalse(mirror.is_current)
+
+    def test_a_mirror_recovers_when_access_returns(self) -> None:
+        node = self.node(LOADED + END, reply(401, error="No"))
+        mirror = self.mirror(node)
+        self.assertRaises(causet.Denied, mirror.wait_for, lambda _: False, TIMEOUT_S)
+        node.reply_from_now_on(stream(put("c", 3), synced()))
+        until(lambda: mirror.is_current)
+        self.assertEqual(mirror, {"a": 1, "b": 2, "c": 3})
 
     def test_a_forked_child_gets_an_error_instead_of_stale_contents(self) -> None:
         mirror = self.mirror(self.node(LOADED))

@@ -23,6 +23,7 @@ from streamer import (
     BUSY,
     END,
     TIMEOUT_S,
+    UNSATISFIED,
     Streamer,
     StreamerTest,
     chunk,
@@ -82,6 +83,13 @@ class Events(WatchTest):
             next(watch)
         self.assertEqual((raised.exception.key, raised.exception.version, watch.cursor), ("a", '{"put":"a"}', "a"))
         self.assertEqual(next(watch).value, 2)
+
+    def test_states_that_later_ones_have_superseded_are_skipped(self) -> None:
+        changes = (put("a", number) + synced(cursor="early") for number in range(2000))
+        watch = self.watch(self.node(stream(reset(), put("b", 1), *changes, put("c", 1), synced())))
+        values = [it.value for it in itertools.takewhile(lambda it: it.key != "c", watch) if it.key == "a"]
+        self.assertEqual((values[-1], values), (1999, sorted(values)))
+        self.assertLess(len(values), 200)
 
     def test_a_malformed_event_ends_the_watch(self) -> None:
         for malformed in (event("put", "a", {"key": 1}), event("synced", "s", {}), chunk(b"event: reset\ndata: {\n\n")):
@@ -247,14 +255,26 @@ class Errors(WatchTest):
 
     def test_a_refusal_ends_the_watch_at_first_and_at_a_resume(self) -> None:
         for status, kind in ((400, causet.Refused), (401, causet.Denied), (403, causet.Denied), (404, causet.Refused)):
-            refusal = reply(status, error="No")
+            refusal = reply(status, error="No such route")
             self.assertRaisesRegex(kind, f"GET /watch.* {status} No", self.watch, self.node(refusal))
             watch = self.watch(self.node(stream(reset(), END), refusal))
-            self.assertRaisesRegex(kind, f"{status} No", take, watch, 2)
+            with mock.patch("causet.watch_source.REFUSAL_S", 0.05):
+                self.assertRaisesRegex(kind, f"{status} No", take, watch, 2)
             self.assertEqual((list(watch), watch.cursor), ([], "r"))
 
     def test_a_success_that_is_no_stream_is_refused(self) -> None:
-        self.assertRaisesRegex(causet.Refused, "not that of a causet node", self.watch, self.node(reply(200)))
+        session = causet.Session(self.node(reply(200)).address, 2)
+        self.assertRaisesRegex(causet.Refused, "not that of a causet node", session.watch)
+
+    def test_a_watch_outlasts_the_refusals_of_a_proxy_and_a_short_denial(self) -> None:
+        for refusal in (reply(404, error="Not Found"), reply(403), reply(401, error="Token is missing or unknown")):
+            watch = self.watch(self.node(stream(reset(), END), refusal, refusal, refusal, stream(synced())))
+            self.assertEqual(take(watch, 2), ["r", "s"])
+
+    def test_a_watch_whose_nodes_keep_lacking_a_write_says_so(self) -> None:
+        watch = self.watch(self.node(stream(reset(), synced(), END), UNSATISFIED))
+        with mock.patch("causet.watch_source.REFUSAL_S", 0.05):
+            self.assertRaises(causet.Unsatisfied, take, watch, 3)
 
     def test_a_resume_rereads_the_token_file_after_a_401(self) -> None:
         file = pathlib.Path(self.stack.enter_context(tempfile.TemporaryDirectory()), "token")

@@ -14,6 +14,7 @@
 //! "Token" in this module means a metadata token. [`Cluster`] adds the access token.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use hyper::header::{ACCEPT, HeaderValue};
 use hyper::{Method, StatusCode};
@@ -25,15 +26,24 @@ use crate::context::{CausalContext, Token};
 use crate::error::Fate;
 use crate::lock::lock;
 use crate::patience::Limits;
-use crate::request::{Operation, OperationKind, Probe, address};
+use crate::report::Report;
+use crate::request::{IfMissing, Operation, OperationKind, Probe, address};
 use crate::response::{Reply, Setback, classify};
 use crate::route::{Envelope, Route};
+
+/// A node waits this long for other replicas, which adds to its silence.
+const REPLICATION_WAIT: Duration = Duration::from_secs(1);
 
 /// The work of a call, which the caller attempts at one node after another.
 pub(crate) trait Job: Sync {
     type Output: Send;
 
     fn kind(&self) -> OperationKind;
+
+    /// True if a node may serve the job without a dependency, when the session prefers that.
+    fn may_waive(&self) -> bool {
+        false
+    }
 
     fn run(
         &self,
@@ -48,8 +58,24 @@ impl Job for Operation {
         self.kind
     }
 
+    fn may_waive(&self) -> bool {
+        self.kind != OperationKind::ConditionalWrite
+    }
+
     async fn run(&self, attempt: &mut Attempt<'_>) -> Result<Reply, Setback> {
-        attempt.run(self).await
+        if self.replicas.is_some() {
+            attempt.limits.step += REPLICATION_WAIT;
+        }
+        let mut result = attempt.run(self).await;
+        if let Err(Setback::Refused(refusal)) = &mut result
+            && refusal.reason == "Key is too long"
+            && let Some(chars) = self.key_chars()
+        {
+            refusal.reason = format!(
+                "Key is too long: it has {chars} characters; raise --key-max-chars on the replicas"
+            );
+        }
+        result
     }
 }
 
@@ -59,7 +85,9 @@ pub(crate) struct Attempt<'a> {
     pub(crate) node: usize,
     pub(crate) route: &'a mut Route,
     pub(crate) limits: Limits,
+    pub(crate) if_missing: IfMissing,
     pub(crate) session: &'a Mutex<CausalContext>,
+    pub(crate) report: &'a Mutex<Report>,
     /// The session's context at the start of the call. Tokens that concurrent calls add later are
     /// left out, so that merging comes to an end.
     pub(crate) needed: &'a mut CausalContext,
@@ -262,12 +290,15 @@ impl Attempt<'_> {
     ) -> Result<RawResponse, Setback> {
         let mut request = request.map_err(|error| Setback::Unsendable(error.to_string()))?;
         let time_left = self.limits.deadline - Instant::now();
-        address(&mut request, self.cluster.address(self.node), time_left);
+        let to = self.cluster.address(self.node);
+        address(&mut request, to, time_left, self.if_missing);
         let is_cacheable = request.method() == Method::GET;
         let sent = self
             .cluster
             .send(self.node, request, new_connection, self.limits);
-        let response = sent.await.map_err(|failure| {
+        let response = sent.await;
+        self.cluster.set_silent(self.node, response.is_err());
+        let response = response.map_err(|failure| {
             self.route.connection_failed();
             Setback::NoResponse(failure)
         })?;
@@ -287,5 +318,6 @@ impl Attempt<'_> {
     fn learn(&mut self, covered: &[Token], reply: &Reply) {
         self.needed.update(covered, &reply.metadata);
         lock(self.session).update(covered, &reply.metadata);
+        lock(self.report).update(&reply.body);
     }
 }

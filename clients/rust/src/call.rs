@@ -13,11 +13,11 @@ use crate::error::Error;
 use crate::failures::Failures;
 use crate::lock::lock;
 use crate::patience::Limits;
+use crate::report::Report;
+use crate::request::IfMissing;
 use crate::route::Route;
 
-/// The maximum number of concurrent calls per session; further calls wait. Each concurrent call may
-/// add a metadata token to the session's causal context, so this also limits the size of that
-/// context.
+/// The maximum number of concurrent calls per session; further calls wait.
 const IN_FLIGHT_MAX: usize = 32;
 
 /// The initial timeout for connecting, and again for the response. `attempt_timeout` raises it
@@ -33,11 +33,13 @@ pub(crate) struct Caller {
     cluster: Arc<Cluster>,
     state: Arc<SharedState>,
     pub(crate) deadline: Duration,
+    pub(crate) prefers_available: bool,
 }
 
 #[derive(Debug)]
 struct SharedState {
     context: Mutex<CausalContext>,
+    report: Mutex<Report>,
     permits: Semaphore,
 }
 
@@ -46,18 +48,27 @@ impl Caller {
     pub(crate) fn new(cluster: Arc<Cluster>, deadline: Duration) -> Self {
         let state = Arc::new(SharedState {
             context: Mutex::default(),
+            report: Mutex::default(),
             permits: Semaphore::new(IN_FLIGHT_MAX),
         });
         Self {
             cluster,
             state,
             deadline,
+            prefers_available: false,
         }
     }
 
-    /// Returns a caller with an empty causal context and the same nodes and deadline.
+    /// Returns a caller with an empty causal context and the same nodes and options.
     pub(crate) fn another(&self) -> Self {
-        Self::new(Arc::clone(&self.cluster), self.deadline)
+        Self {
+            prefers_available: self.prefers_available,
+            ..Self::new(Arc::clone(&self.cluster), self.deadline)
+        }
+    }
+
+    pub(crate) fn report(&self) -> Report {
+        lock(&self.state.report).clone()
     }
 
     pub(crate) fn context(&self) -> MutexGuard<'_, CausalContext> {
@@ -71,7 +82,11 @@ impl Caller {
     /// Executes a job, with retries, within the deadline.
     pub(crate) async fn call<J: Job>(&self, job: &J) -> Result<J::Output, Error> {
         let (cluster, deadline) = (&*self.cluster, Instant::now() + self.deadline);
-        let mut failures = Failures::new(cluster, job.kind());
+        let mut failures = Failures::new(
+            cluster,
+            job.kind(),
+            self.prefers_available && job.may_waive(),
+        );
         let Ok(_permit) = timeout_at(deadline, self.state.permits.acquire()).await else {
             return Err(failures.into_error());
         };
@@ -91,7 +106,9 @@ impl Caller {
                     deadline,
                     has_alternative: failures.has_untried_besides(node),
                 },
+                if_missing: failures.if_missing(),
                 session: &self.state.context,
+                report: &self.state.report,
                 needed: &mut needed,
             };
             match job.run(&mut attempt).await {
@@ -118,7 +135,9 @@ impl Caller {
                 deadline: Instant::now() + self.deadline,
                 has_alternative: true,
             },
+            if_missing: IfMissing::Wait,
             session: &self.state.context,
+            report: &self.state.report,
             needed: &mut needed,
         };
         job.run(&mut attempt).await.ok()

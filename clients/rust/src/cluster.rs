@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
@@ -33,6 +34,8 @@ struct Node {
     endpoint: Endpoint,
     idle: Mutex<Vec<Connection>>,
     echoes: Mutex<Option<bool>>,
+    /// True if the latest request got no response.
+    is_silent: AtomicBool,
 }
 
 impl Cluster {
@@ -55,6 +58,7 @@ impl Cluster {
             address,
             idle: Mutex::default(),
             echoes: Mutex::default(),
+            is_silent: AtomicBool::new(false),
         };
         let nodes: Vec<Node> = addresses.into_iter().map(node).collect();
         if nodes.is_empty() {
@@ -88,6 +92,19 @@ impl Cluster {
 
     pub(crate) fn set_echoes(&self, node: usize, echoes: bool) {
         *lock(&self.nodes[node].echoes) = Some(echoes);
+    }
+
+    /// Returns for each node whether it has lately failed to respond.
+    pub(crate) fn silent_nodes(&self) -> Vec<bool> {
+        let (selector, now) = (lock(&self.selector), Instant::now());
+        let is_silent = |(index, node): (usize, &Node)| {
+            node.is_silent.load(Ordering::Relaxed) && selector.is_avoided(index, now)
+        };
+        self.nodes.iter().enumerate().map(is_silent).collect()
+    }
+
+    pub(crate) fn set_silent(&self, node: usize, is_silent: bool) {
+        (self.nodes[node].is_silent).store(is_silent, Ordering::Relaxed);
     }
 
     /// Records that the node completed a request.

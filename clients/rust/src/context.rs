@@ -1,8 +1,11 @@
-//! A session's causal context: a set of opaque `causal-metadata` tokens.
+//! A session's causal context: a set of `causal-metadata` tokens.
 //!
 //! A replica merges the tokens of a request, and the token in its response covers all of them. A
-//! response therefore replaces exactly the tokens that reached the node. Tokens that concurrent
-//! requests added in the meantime stay.
+//! response therefore replaces exactly the tokens that reached the node. Whatever concurrent
+//! requests added in the meantime stays.
+//!
+//! Tokens of the known shape are merged here, so the context grows only with the number of writers.
+//! A token of any other shape is kept as it is, until a request carries it to a node.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,41 +13,74 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 
 use crate::Error;
+use crate::clocks::Clocks;
 
 /// One `causal-metadata` value, as JSON text that is valid in an HTTP header.
 pub(crate) type Token = Arc<str>;
 
 /// A set of metadata tokens. Together they describe all writes that a session has seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct CausalContext(Vec<Token>);
+pub(crate) struct CausalContext {
+    tokens: Vec<Token>,
+    /// The one token of the known shape, if `tokens` has one.
+    known: Option<(Token, Clocks)>,
+}
 
 impl CausalContext {
     pub(crate) fn tokens(&self) -> &[Token] {
-        &self.0
+        &self.tokens
     }
 
     /// Removes the tokens that a request carried (`sent`), and adds the token from its response
     /// (`received`).
     pub(crate) fn update(&mut self, sent: &[Token], received: &RawValue) {
-        let sent: HashSet<&Token> = sent.iter().collect();
-        self.0.retain(|token| !sent.contains(token));
+        let is_sent: HashSet<&Token> = sent.iter().collect();
+        self.tokens.retain(|token| !is_sent.contains(token));
+        if let Some((token, mut rest)) = self.take_known()
+            && !is_sent.contains(&token)
+        {
+            // The response may have dropped these entries, because they are stable or lost.
+            for covered in sent.iter().filter_map(|token| Clocks::parse(token)) {
+                rest.remove(&covered);
+            }
+            self.set_known(rest.to_token().into(), rest);
+        }
         self.add(token(received));
     }
 
     /// Adds the tokens of another context.
     pub(crate) fn merge(&mut self, other: Self) {
-        other.0.into_iter().for_each(|token| self.add(token));
+        other.tokens.into_iter().for_each(|token| self.add(token));
     }
 
     fn add(&mut self, token: Token) {
-        if !self.0.contains(&token) {
-            self.0.push(token);
+        if self.tokens.contains(&token) {
+            return;
         }
+        let Some(mut clocks) = Clocks::parse(&token) else {
+            return self.tokens.push(token);
+        };
+        if self.take_known().is_some_and(|(_, old)| clocks.merge(old)) {
+            self.set_known(clocks.to_token().into(), clocks);
+        } else {
+            self.set_known(token, clocks);
+        }
+    }
+
+    fn take_known(&mut self) -> Option<(Token, Clocks)> {
+        let known = self.known.take()?;
+        self.tokens.retain(|token| *token != known.0);
+        Some(known)
+    }
+
+    fn set_known(&mut self, token: Token, clocks: Clocks) {
+        self.tokens.push(token.clone());
+        self.known = Some((token, clocks));
     }
 
     /// Returns the tokens as a JSON array.
     pub(crate) fn to_text(&self) -> String {
-        format!("[{}]", self.0.join(","))
+        format!("[{}]", self.tokens.join(","))
     }
 
     /// Parses the output of [`CausalContext::to_text`], or a single `causal-metadata` value.
@@ -98,6 +134,21 @@ mod tests {
         let sent = session.tokens().to_vec();
         session.update(&sent, &raw(r#"{"a":2,"b":1}"#));
         assert_eq!(session, context(r#"[{"a":2,"b":1}]"#));
+    }
+
+    #[test]
+    fn tokens_of_the_known_shape_become_one_and_a_response_may_still_drop_entries() {
+        let mut session = context(r#"{"stamp":2,"clocks":{"0/1":{"a":1,"b":2}}}"#);
+        let sent = session.tokens().to_vec();
+        session.merge(context(r#"{"stamp":9,"read":7,"clocks":{"0/1":{"b":9}}}"#));
+        let expected = r#"[{"stamp":9,"clocks":{"0/1":{"a":1,"b":9}}}]"#;
+        assert_eq!(session.to_text(), expected);
+        let received = r#"{"stamp":3,"base":2,"clocks":{"1/2":{"c":3}}}"#;
+        session.update(&sent, &raw(received));
+        let expected = r#"[{"stamp":9,"base":2,"clocks":{"0/1":{"b":9},"1/2":{"c":3}}}]"#;
+        assert_eq!(session.to_text(), expected);
+        session.merge(context(r#"{"stamp":1,"clocks":{},"later":1}"#));
+        assert_eq!(session.tokens().len(), 2);
     }
 
     #[test]

@@ -8,6 +8,17 @@ use serde_json::value::RawValue;
 
 use crate::Version;
 
+/// The start of a node's error text if it lacks a dependency (contract §2).
+pub(crate) const UNSATISFIED: &str = "Causal dependencies not satisfied";
+/// The start of the reason for a response that is not a node's.
+pub(crate) const FOREIGN: &str = "not a causet response";
+
+/// True if the description of a response, which starts with its status, has [`UNSATISFIED`].
+pub(crate) fn is_unsatisfied(response: &str) -> bool {
+    let reason = response.strip_prefix("503 ");
+    reason.is_some_and(|reason| reason.starts_with(UNSATISFIED))
+}
+
 /// Whether a write took effect although its call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
@@ -42,7 +53,8 @@ pub enum Error {
     Changed(Changed),
 
     /// A node rejected the request in a way that a retry would not fix. The client tried no further
-    /// node, unless the status is 507: then no other node served the request either.
+    /// node, unless the status is 507 or the response is a proxy's: then no other node served the
+    /// request either.
     #[error("{node} answers {status} {reason}{}", fate_suffix(*write))]
     Refused {
         /// The node, as `http://HOST:PORT`.
@@ -146,6 +158,24 @@ impl Error {
             Self::NoAnswer { said, .. } => first_status(said),
             _ => None,
         }
+    }
+
+    /// True if nodes respond, but lack a write that the session depends on. With
+    /// [`Session::prefer_available`](crate::Session::prefer_available), a call does without it.
+    pub fn is_unsatisfied(&self) -> bool {
+        match self {
+            Self::NoAnswer { said, .. } => {
+                let mut responses = said.iter().filter_map(|text| text.split_once(": "));
+                responses.any(|(_node, response)| is_unsatisfied(response))
+            }
+            Self::Refused { reason, .. } => reason.starts_with(UNSATISFIED),
+            _ => false,
+        }
+    }
+
+    /// True for an [`Error::Refused`] that came from a proxy or another server, not from a node.
+    pub fn is_foreign(&self) -> bool {
+        matches!(self, Self::Refused { reason, .. } if reason.starts_with(FOREIGN))
     }
 
     /// Returns whether the failed write took effect. For a failed read, returns

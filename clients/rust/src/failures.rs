@@ -1,8 +1,8 @@
 //! The failed attempts of one call: they decide which nodes are left, and which error ends the call.
 
 use crate::cluster::Cluster;
-use crate::error::{Error, Fate};
-use crate::request::OperationKind;
+use crate::error::{Error, Fate, is_unsatisfied};
+use crate::request::{IfMissing, OperationKind};
 use crate::request_failure::FailureKind;
 use crate::response::{Refusal, Setback};
 
@@ -14,12 +14,16 @@ pub(crate) struct Failures<'a> {
     write: Fate,
     nodes: Vec<NodeFailures>,
     timeouts: usize,
+    /// If the call may do without a dependency, whether each node was silent before the call.
+    silent_before: Option<Vec<bool>>,
 }
 
 #[derive(Debug, Default)]
 struct NodeFailures {
     /// The node's latest response.
     response: Option<String>,
+    /// The latest response, if it is not that of a node.
+    foreign: Option<Refusal>,
     /// The reason why the latest attempt got no response; `None` if it got one.
     silence: Option<String>,
     /// True if an attempt got no response, other than on a connection that had been idle.
@@ -70,13 +74,14 @@ impl NodeFailures {
 }
 
 impl<'a> Failures<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, kind: OperationKind) -> Self {
+    pub(crate) fn new(cluster: &'a Cluster, kind: OperationKind, may_waive: bool) -> Self {
         Self {
             cluster,
             kind,
             write: Fate::DidNotHappen,
             nodes: (0..cluster.len()).map(|_| <_>::default()).collect(),
             timeouts: 0,
+            silent_before: may_waive.then(|| cluster.silent_nodes()),
         }
     }
 
@@ -87,7 +92,28 @@ impl<'a> Failures<'a> {
     /// False for every node once a conditional write may have been applied.
     pub(crate) fn may_try(&self, node: usize) -> bool {
         let is_left = self.nodes[node].exclusion.is_none();
-        is_left && !self.is_in_doubt() && !self.blames_credentials()
+        is_left && !self.is_in_doubt() && !self.blames_credentials() && !self.skips(node)
+    }
+
+    /// A call that can do without a write does not wait again for the nodes that had it.
+    fn skips(&self, node: usize) -> bool {
+        let (failures, mut all) = (&self.nodes[node], self.nodes.iter());
+        (self.silent_before.as_ref()).is_some_and(|silent| silent[node] || failures.was_unreachable)
+            && failures.response.is_none()
+            && all.any(|it| it.response.as_deref().is_some_and(is_unsatisfied))
+    }
+
+    /// A call waives a dependency only after it has tried every node that has lately responded.
+    pub(crate) fn if_missing(&self) -> IfMissing {
+        let Some(silent) = &self.silent_before else {
+            return IfMissing::Wait;
+        };
+        let tried = || self.nodes.iter().map(|it| it.describe().is_some());
+        if tried().any(|it| it) && tried().zip(silent).all(|(tried, silent)| tried || *silent) {
+            IfMissing::Waive
+        } else {
+            IfMissing::Refuse
+        }
     }
 
     /// True if a node has rejected the credentials and no other node has shown that it might accept
@@ -128,11 +154,23 @@ impl<'a> Failures<'a> {
     ) -> Result<(), Error> {
         self.write = self.write.max(setback.write());
         let failures = &mut self.nodes[node];
+        if !matches!(setback, Setback::NoResponse(_)) {
+            failures.foreign = None;
+        }
         let response = match setback {
             Setback::Unsendable(reason) => {
                 return Err(Error::Input(format!("cannot build the request: {reason}")));
             }
-            Setback::Refused(refusal) => return Err(self.refused(node, &refusal)),
+            Setback::Refused(refusal) if refusal.is_from_node => {
+                return Err(self.refused(node, &refusal));
+            }
+            // A proxy may be in the middle of a change, so its answer is only a failed attempt.
+            // Its limits of size stay, but another node's proxy may have other limits.
+            Setback::Refused(refusal) if !matches!(refusal.status, 413 | 414) => {
+                let response = format!("{} {}", refusal.status, refusal.reason);
+                failures.foreign = Some(refusal);
+                response
+            }
             Setback::Denied(refusal) => {
                 failures.response = Some(format!("{} {}", refusal.status, refusal.reason));
                 (failures.exclusion, failures.silence) = (Some(Exclusion::Denied(refusal)), None);
@@ -155,7 +193,7 @@ impl<'a> Failures<'a> {
                 return Ok(());
             }
             Setback::Transient { reason, .. } => reason,
-            Setback::Full(refusal) => {
+            Setback::Full(refusal) | Setback::Refused(refusal) => {
                 let response = format!("{} {}", refusal.status, refusal.reason);
                 failures.exclusion = Some(Exclusion::Full(refusal));
                 response
@@ -211,7 +249,22 @@ impl<'a> Failures<'a> {
         }
     }
 
+    /// Returns a proxy's refusal if nothing else has responded.
     fn no_answer(&self) -> Error {
+        let nodes = self.nodes.iter().enumerate();
+        let mut responders = nodes.filter(|(_, it)| it.response.is_some());
+        if !self.is_in_doubt()
+            && responders.clone().all(|(_, it)| it.foreign.is_some())
+            && let Some((
+                node,
+                NodeFailures {
+                    foreign: Some(refusal),
+                    ..
+                },
+            )) = responders.next()
+        {
+            return self.refused(node, refusal);
+        }
         let describe = |(node, failures): (usize, &NodeFailures)| {
             let address = self.cluster.address(node);
             Some(format!("{address}: {}", failures.describe()?))

@@ -80,6 +80,7 @@ mod access_token;
 mod attempt;
 mod builder;
 mod call;
+mod clocks;
 mod cluster;
 mod connection;
 mod context;
@@ -95,6 +96,7 @@ mod metered;
 mod mirror;
 mod nodes;
 mod patience;
+mod report;
 mod request;
 mod request_failure;
 mod response;
@@ -111,10 +113,11 @@ pub use entry::Entry;
 pub use error::{Changed, Error, Fate};
 pub use list::{Entries, Keys};
 pub use mirror::Mirror;
+pub use report::Report;
 pub use session::Session;
 pub use version::Version;
 pub use watch::{Event, Update, Watch};
-pub use write::{Delete, Put};
+pub use write::{Counted, Delete, Put};
 
 // Shared with the `causet` command; not part of the supported API.
 #[doc(hidden)]

@@ -11,13 +11,16 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::sync::watch::{self, Receiver, Ref, Sender};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{Error, parse_value};
 use crate::watch::{Event, Watch};
 
 /// A mirror is current for this long after a `synced` event, which a node sends every second.
 const CURRENT_FOR: Duration = Duration::from_secs(3);
+
+/// The pause before a mirror opens its watch again after an error.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 type Values = BTreeMap<String, Arc<RawValue>>;
 
@@ -72,8 +75,8 @@ impl Mirror {
     /// Returns the value of a whole key, or `None` if the copy does not have the key.
     ///
     /// # Errors
-    /// [`Error::OtherType`] if the value does not deserialize into `T`. If the mirror has stopped,
-    /// the error of [`Watch::next`] that stopped it, such as [`Error::Denied`].
+    /// [`Error::OtherType`] if the value does not deserialize into `T`. While the nodes refuse
+    /// the mirror's watch, that error of [`Watch::next`], such as [`Error::Denied`].
     pub fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Error> {
         let value = self.read()?.values.get(key).cloned();
         value.map(|value| parse_value(key, &value)).transpose()
@@ -99,7 +102,7 @@ impl Mirror {
     /// the mirror was created. Several changes may be reported as one. The call is cancel-safe.
     ///
     /// # Errors
-    /// The error that stopped the mirror.
+    /// The error with which the nodes refuse the mirror's watch.
     pub async fn changed(&mut self) -> Result<(), Error> {
         self.wait_for(|mirror| Ok(mirror.read()?.revision != mirror.seen))
             .await?;
@@ -118,7 +121,7 @@ impl Mirror {
     /// ```
     ///
     /// # Errors
-    /// An error of `condition`, or the error that stopped the mirror.
+    /// An error of `condition`, or the error with which the nodes refuse the mirror's watch.
     pub async fn wait_for(
         &self,
         mut condition: impl FnMut(&Self) -> Result<bool, Error>,
@@ -152,9 +155,23 @@ async fn follow(mut watch: Watch, contents: Sender<Contents>) {
     loop {
         match watch.next().await {
             Ok(event) => contents.send_modify(|it| it.apply(event, Instant::now())),
-            Err(error) => return contents.send_modify(|it| it.failure = Some(error)),
+            Err(error) if error.is_unsatisfied() => watch.restart(),
+            Err(error) => {
+                if is_refusal_by_node(&error) {
+                    contents.send_modify(|it| it.failure = Some(error));
+                }
+                sleep(RETRY_PAUSE).await;
+            }
         }
     }
+}
+
+/// False for an outage, during which the copy stays readable.
+fn is_refusal_by_node(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Denied { .. } | Error::Refused { .. } | Error::Input(_)
+    ) && !error.is_foreign()
 }
 
 #[derive(Debug, Default)]
@@ -166,12 +183,13 @@ struct Contents {
     revision: u64,
     /// The time of the last `synced`; `None` if it reported unreachable replicas or a reset followed.
     confirmed: Option<Instant>,
-    /// The error that ended the watch.
+    /// The error with which the nodes have refused the watch since its last event.
     failure: Option<Error>,
 }
 
 impl Contents {
     fn apply(&mut self, event: Event, now: Instant) {
+        self.failure = None;
         match event {
             Event::Reset => (self.listing, self.confirmed) = (Some(Values::new()), None),
             Event::Put(update) | Event::Delete(update) => self.set(update.key, update.value),

@@ -104,6 +104,10 @@ impl NodeSelector {
         ))
     }
 
+    pub(crate) fn is_avoided(&self, node: usize, now: Instant) -> bool {
+        self.0[node].is_some_and(|at| now < at + AVOIDED_FOR)
+    }
+
     pub(crate) fn failed(&mut self, node: usize, now: Instant) {
         self.0[node] = Some(now);
     }

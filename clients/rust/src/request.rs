@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::header::{CACHE_CONTROL, HOST, HeaderValue};
 use hyper::{Method, http};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::connection::{CAUSAL_METADATA, Request};
 use crate::error::Error;
@@ -15,6 +15,8 @@ use crate::version::Version;
 /// With less time left, a request asks the node not to wait. The caller then gets the node's reason
 /// instead of a timeout.
 const WAIT_NEEDS: Duration = Duration::from_secs(2);
+
+const PREFER: &str = "prefer";
 
 /// No node accepts a longer key, whatever its settings.
 const KEY_MAX_CHARS: usize = 1_024;
@@ -57,6 +59,16 @@ pub(crate) enum OperationKind {
     ConditionalWrite,
 }
 
+/// The wish of a request for the case that its node lacks a dependency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfMissing {
+    Wait,
+    /// Wait only for a write that is on its way, since the call can do without others.
+    Refuse,
+    /// Do without the write if its writer is down.
+    Waive,
+}
+
 /// A request that does not yet include causal metadata. Each attempt adds the session's current
 /// metadata.
 #[derive(Debug, Clone)]
@@ -66,6 +78,8 @@ pub(crate) struct Operation {
     target: String,
     /// JSON fields of the body, each followed by a comma.
     members: String,
+    /// The write concern.
+    pub(crate) replicas: Option<usize>,
 }
 
 impl Operation {
@@ -122,6 +136,7 @@ impl Operation {
             method,
             target,
             members: String::new(),
+            replicas: None,
         }
     }
 
@@ -137,6 +152,12 @@ impl Operation {
         self.with("if-unchanged", version.as_str())
     }
 
+    /// Returns the number of characters in the key, or `None` if the operation has no key.
+    pub(crate) fn key_chars(&self) -> Option<usize> {
+        let key = percent_decode_str(self.target.strip_prefix("/kvs/")?);
+        Some(key.decode_utf8_lossy().chars().count())
+    }
+
     /// True if the request has a value or a condition, for which there is no header.
     pub(crate) fn needs_body(&self) -> bool {
         !self.members.is_empty()
@@ -149,6 +170,9 @@ impl Operation {
             .uri(&self.target);
         if !envelope.header.is_empty() {
             request = request.header(CAUSAL_METADATA, envelope.header.join(","));
+        }
+        if let Some(replicas) = self.replicas {
+            request = request.header(PREFER, format!("replicas={replicas}"));
         }
         let body = match envelope.body.as_deref() {
             None if !self.needs_body() => String::new(),
@@ -187,16 +211,20 @@ impl Operation {
 /// `Prefer: wait=1` lets a replica wait up to one second for writes that the session has seen and
 /// the replica lacks. With either wait, a replica whose process was paused for longer than a second
 /// refuses a write, so that the write is not applied late.
-pub(crate) fn address(request: &mut Request, to: &Address, time_left: Duration) {
+pub(crate) fn address(request: &mut Request, to: &Address, time_left: Duration, wish: IfMissing) {
     let host = HeaderValue::from_str(to.as_str()).expect("an authority is a valid header value");
-    let wait = if time_left < WAIT_NEEDS {
-        "wait=0"
-    } else {
-        "wait=1"
+    let preferred = match (wish, time_left < WAIT_NEEDS) {
+        (IfMissing::Wait | IfMissing::Refuse, true) => Some("wait=0"),
+        (IfMissing::Wait, false) => Some("wait=1"),
+        (IfMissing::Refuse, false) => None,
+        (IfMissing::Waive, true) => Some("wait=0, available"),
+        (IfMissing::Waive, false) => Some("wait=1, available"),
     };
     let headers = request.headers_mut();
     headers.insert(HOST, host);
-    headers.insert("prefer", HeaderValue::from_static(wait));
+    if let Some(preferred) = preferred {
+        headers.append(PREFER, HeaderValue::from_static(preferred));
+    }
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
 }
 

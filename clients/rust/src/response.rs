@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::connection::RawResponse;
-use crate::error::Fate;
+use crate::error::{FOREIGN, Fate, UNSATISFIED, is_unsatisfied};
 use crate::request_failure::Failure;
 use crate::version::Version;
 
@@ -23,6 +23,10 @@ pub(crate) struct ResponseBody {
     pub(crate) keys: Vec<String>,
     pub(crate) values: Vec<Box<RawValue>>,
     pub(crate) after: Option<String>,
+    pub(crate) missing: Option<Box<RawValue>>,
+    pub(crate) lost: Option<Box<RawValue>>,
+    pub(crate) replicas: Option<usize>,
+    pub(crate) replicas_requested: Option<usize>,
     error: Option<String>,
     detail: Option<String>,
 }
@@ -91,6 +95,11 @@ impl Setback {
         }
     }
 
+    /// True if the node has responded that it lacks a dependency.
+    pub(crate) fn is_unsatisfied(&self) -> bool {
+        matches!(self, Self::Transient { reason, .. } if is_unsatisfied(reason))
+    }
+
     /// Marks the setback of a request that only prepared the call's operation.
     pub(crate) fn without_effect(mut self) -> Self {
         if let Self::NoResponse(Failure { write, .. })
@@ -113,6 +122,16 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
+    /// Returns the refusal that ends a watch whose nodes have long lacked a dependency.
+    pub(crate) fn unsatisfied() -> Self {
+        Self {
+            status: StatusCode::SERVICE_UNAVAILABLE.as_u16(),
+            reason: format!("{UNSATISFIED}; the watch cannot resume"),
+            is_from_node: true,
+            write: Fate::DidNotHappen,
+        }
+    }
+
     /// True for the responses that proxies give to a header that is too large.
     pub(crate) fn may_concern_header(&self) -> bool {
         matches!(self.status, 431 | 494) || (self.status == 400 && !self.is_from_node)
@@ -133,6 +152,8 @@ pub(crate) fn classify(received: &RawResponse) -> Result<Reply, Setback> {
             body,
         });
     }
+    // Many gateways have an `error` in their 404 too, so its text decides.
+    (body.error).take_if(|error| status == StatusCode::NOT_FOUND && error != "No such route");
     let write = match status.as_u16() {
         503 if received.has_retry_after => Fate::DidNotHappen,
         // A success without metadata may be the response of a node, damaged on its way.
@@ -166,7 +187,7 @@ fn reason(body: &ResponseBody, text: &[u8]) -> String {
             let text = String::from_utf8_lossy(text);
             let excerpt: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
             let excerpt: String = excerpt.chars().take(80).collect();
-            format!("not a causet response: {excerpt:?}")
+            format!("{FOREIGN}: {excerpt:?}")
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
 use crate::request::{Operation, OperationKind};
-use crate::{Delete, Entry, Error, Keys, Mirror, Put, Watch};
+use crate::{Delete, Entry, Error, Keys, Mirror, Put, Report, Watch};
 
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -45,6 +45,20 @@ impl Session {
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.0.deadline = deadline;
         self
+    }
+
+    /// Lets a call do without a write that only a node which is down has, once no node can serve it
+    /// otherwise. [`Report::missing`] then says so. Conditional writes and watches still wait.
+    #[must_use]
+    pub fn prefer_available(mut self, prefers: bool) -> Self {
+        self.0.prefers_available = prefers;
+        self
+    }
+
+    /// Returns the facts of the latest response besides its result: missing and lost writes, and
+    /// the count of replicas.
+    pub fn report(&self) -> Report {
+        self.0.report()
     }
 
     /// Reads a key. Returns `None` if it does not exist.
@@ -123,7 +137,7 @@ impl Session {
     }
 
     /// Returns a session with an empty causal context and the same nodes, credentials, connections
-    /// and deadline.
+    /// and options.
     #[must_use]
     pub fn another(&self) -> Self {
         Self(self.0.another())

@@ -1,12 +1,13 @@
 //! [`Watch`]: the changes of the keys with a prefix, from whichever node works.
 //!
 //! - `sse` splits bytes into messages, and `event` decodes them.
-//! - `stream` is one connection to one node.
+//! - `stream` is one connection to one node, and `backlog` thins the events that wait in it.
 //! - `choice` decides when to reconnect, and when to look for a better node.
 //! - `follower` joins successive streams into one sequence of events.
 //!
 //! The watch owns the future of the next event, so cancelling a call of `next` loses nothing.
 
+mod backlog;
 mod choice;
 mod event;
 mod follower;
@@ -78,6 +79,7 @@ impl Watch {
                 values: true,
                 cursor: None,
                 is_listing: false,
+                is_detached: false,
             },
             next: None,
             interruption: Interruption::default(),
@@ -102,6 +104,13 @@ impl Watch {
         self
     }
 
+    /// Starts again with [`Event::Reset`], without the cursor and the session's dependencies. Use
+    /// it after an error for which [`Error::is_unsatisfied`] holds. Keys may return to older states.
+    pub fn restart(&mut self) {
+        (self.subscription.cursor, self.subscription.is_detached) = (None, true);
+        (self.next, self.has_failed) = (None, false);
+    }
+
     /// Returns the position after the last event returned, as opaque text for [`Watch::after`].
     /// Before the first event, returns the cursor that the watch was given, if any.
     pub fn cursor(&self) -> Option<&str> {
@@ -118,8 +127,13 @@ impl Watch {
     ///
     /// # Errors
     /// The first connection fails like a list, if no node serves it within the deadline. After
-    /// that, the watch reconnects without end, and fails only with [`Error::Denied`], or with
-    /// [`Error::Refused`] for status 400 or 404. A node of a release without watches answers 404.
+    /// that, the watch reconnects without end, with three exceptions:
+    ///
+    /// - [`Error::Denied`], once a denial has lasted for 10 s or for the deadline;
+    /// - [`Error::Refused`] with status 400 or 404. A node of a release without watches answers 404;
+    /// - an error for which [`Error::is_unsatisfied`] holds, once the nodes have lacked the write
+    ///   of a delivered event for 10 s.
+    ///
     /// Calling again resumes at the same position.
     pub async fn next(&mut self) -> Result<Event, Error> {
         poll_fn(|context| self.poll_event(context)).await

@@ -25,6 +25,15 @@ pub struct Put<'a>(Write<'a>);
 #[must_use = "nothing is deleted before this is awaited"]
 pub struct Delete<'a>(Write<'a>);
 
+/// A pending write that waits for other replicas. Awaiting it returns the result of the write, and
+/// the number of replicas that are known to have it, which may be below the requested one.
+#[derive(Debug)]
+#[must_use = "nothing is written before this is awaited"]
+pub struct Counted<'a, T> {
+    write: Write<'a>,
+    result: fn(&Reply) -> T,
+}
+
 #[derive(Debug)]
 struct Write<'a> {
     caller: &'a Caller,
@@ -34,7 +43,17 @@ struct Write<'a> {
     operation: Result<Operation, Error>,
 }
 
-impl Write<'_> {
+impl<'a> Write<'a> {
+    fn counted<T>(mut self, replicas: usize, result: fn(&Reply) -> T) -> Counted<'a, T> {
+        if let Ok(operation) = &mut self.operation {
+            operation.replicas = Some(replicas);
+        }
+        Counted {
+            write: self,
+            result,
+        }
+    }
+
     fn map(mut self, change: impl FnOnce(Operation) -> Operation) -> Self {
         self.operation = self.operation.map(change);
         self
@@ -80,6 +99,11 @@ impl<'a> Put<'a> {
     pub fn if_unchanged(self, version: &Version) -> Self {
         Self(self.0.map(|operation| operation.if_unchanged(version)))
     }
+
+    /// Waits about a second for this many replicas to have the write.
+    pub fn replicas(self, count: usize) -> Counted<'a, Version> {
+        self.0.counted(count, Reply::version)
+    }
 }
 
 impl<'a> IntoFuture for Put<'a> {
@@ -106,6 +130,11 @@ impl<'a> Delete<'a> {
     pub fn if_unchanged(self, version: &Version) -> Self {
         Self(self.0.map(|operation| operation.if_unchanged(version)))
     }
+
+    /// Waits about a second for this many replicas to have the delete.
+    pub fn replicas(self, count: usize) -> Counted<'a, bool> {
+        self.0.counted(count, |reply| reply.status.is_success())
+    }
 }
 
 impl<'a> IntoFuture for Delete<'a> {
@@ -116,5 +145,17 @@ impl<'a> IntoFuture for Delete<'a> {
 
     fn into_future(self) -> WriteFuture<'a, bool> {
         Box::pin(async { Ok(self.0.execute().await?.status.is_success()) })
+    }
+}
+
+impl<'a, T: 'a> IntoFuture for Counted<'a, T> {
+    type Output = Result<(T, usize), Error>;
+    type IntoFuture = WriteFuture<'a, (T, usize)>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let reply = self.write.execute().await?;
+            Ok(((self.result)(&reply), reply.body.replicas.unwrap_or(1)))
+        })
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use causet_client::Session;
 use futures::future::{Either, select};
 
+use super::notices;
 use super::session_file::SessionFile;
 use crate::cli::output::{self, OutputError};
 use crate::terminal::eprint_line;
@@ -73,6 +74,9 @@ impl Invocation {
                 work.await
             }
         };
+        for warning in notices::warnings(&self.session.report()) {
+            eprint_line(&warning);
+        }
         let saved = self.save();
         match result {
             // The client's error takes precedence, because it tells whether a write has happened.

@@ -137,7 +137,7 @@ async fn next_event(watch: &mut Watch, notices: &mut Notices) -> Result<Event, E
 
 fn explained(error: Error) -> KeyError {
     match error {
-        Error::Refused { status: 404, .. } => KeyError::NoWatches(error),
+        Error::Refused { status: 404, .. } if !error.is_foreign() => KeyError::NoWatches(error),
         _ => error.into(),
     }
 }

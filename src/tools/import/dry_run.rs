@@ -71,7 +71,10 @@ impl<'a> Predictor<'a> {
         };
         let reason = self.refusal(&entry, put.body().len()).await;
         let Some(reason) = reason.map_err(|error| error.to_string())? else {
-            return Ok(Outcome::Created);
+            return Ok(Outcome::Written {
+                is_new: true,
+                lacks_copies: false,
+            });
         };
         let key = Some(entry.key);
         Ok(Outcome::Refused(Refusal { key, reason }))

@@ -53,7 +53,10 @@ impl<'a> Pending<'a> {
                 reason: format!("the text is {error}"),
             }),
             // The totals are those of writing the lines one after another.
-            Item::Entry(_) if is_superseded => Outcome::Replaced,
+            Item::Entry(_) if is_superseded => Outcome::Written {
+                is_new: false,
+                lacks_copies: false,
+            },
             Item::Entry(entry) if is_too_far_ahead(&entry) => Outcome::Refused(Refusal {
                 key: Some(entry.key),
                 reason: "\"expires\" is more than 100 years ahead; it must be in seconds since \

@@ -11,8 +11,11 @@ const LISTED_LINES_MAX: u64 = 10;
 /// The outcome of one entry, or of a line that should have been one.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    Created,
-    Replaced,
+    Written {
+        is_new: bool,
+        /// True if the write has reached fewer replicas than the node requests.
+        lacks_copies: bool,
+    },
     /// The key has already expired. Nothing was written.
     Expired,
     /// The record is invalid, or exceeds a limit of the replica. Nothing was written.
@@ -23,6 +26,8 @@ pub(super) enum Outcome {
 pub(super) struct Report {
     created: u64,
     replaced: u64,
+    /// The number of written keys that have reached too few replicas.
+    lacking_copies: u64,
     expired: u64,
     refused: u64,
     /// The number of refused lines that have no key.
@@ -35,8 +40,14 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn add(&mut self, place: Place, outcome: Outcome) {
         match outcome {
-            Outcome::Created => self.created += 1,
-            Outcome::Replaced => self.replaced += 1,
+            Outcome::Written {
+                is_new,
+                lacks_copies,
+            } => {
+                self.created += u64::from(is_new);
+                self.replaced += u64::from(!is_new);
+                self.lacking_copies += u64::from(lacks_copies);
+            }
             Outcome::Expired => self.expired += 1,
             Outcome::Refused(refusal) => self.add_refusal(place, refusal),
         }
@@ -68,6 +79,12 @@ impl Report {
         if self.unrecognized > LISTED_LINES_MAX {
             let unlisted = pluralize(self.unrecognized - LISTED_LINES_MAX, "more line");
             KeyCounter::overwrite(&format!("{unlisted} without a key"));
+        }
+        if self.lacking_copies > 0 {
+            let keys = pluralize(self.lacking_copies, "key");
+            KeyCounter::overwrite(&format!(
+                "warning: {keys} reached fewer replicas than --replicas requests"
+            ));
         }
         let written = if is_dry_run {
             format!("dry run: {created} keys would be written")

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hyper::Method;
+use serde::Deserialize;
 use tokio::task::JoinSet;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep};
@@ -130,8 +131,12 @@ async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<O
                 format!("no response from {node}: {error}")
             }
             Ok(response) => match response.status {
-                201 => return Ok(Outcome::Created),
-                200 => return Ok(Outcome::Replaced),
+                status @ (200 | 201) => {
+                    return Ok(Outcome::Written {
+                        is_new: status == 201,
+                        lacks_copies: lacks_copies(&response),
+                    });
+                }
                 // The largest value leaves no room in the body for a fraction of a second.
                 413 if ttl_s.is_some() && !has_whole_seconds => {
                     has_whole_seconds = true;
@@ -163,6 +168,19 @@ async fn unread_refusal(
         Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => Err(error.to_string()),
         Err(_) => Ok(None),
     }
+}
+
+/// True if a write has reached fewer replicas than the node's `--replicas` requests. An earlier
+/// release omits the request, but reports a count only if more than 1 is requested.
+fn lacks_copies(response: &Response) -> bool {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    struct Copies {
+        replicas: usize,
+        replicas_requested: Option<usize>,
+    }
+    let copies = serde_json::from_str::<Copies>(&response.body);
+    copies.is_ok_and(|it| it.replicas < it.replicas_requested.unwrap_or(2))
 }
 
 fn refusal(entry: &Entry, response: &Response) -> Outcome {

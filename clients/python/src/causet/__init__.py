@@ -8,9 +8,10 @@
 A `Session` is never shown anything older than what it has seen, whichever node answers.
 """
 
-from .errors import Denied, Error, Happened, KeyChanged, Refused, TlsError, Unavailable, Undecodable
+from .errors import Denied, Error, Happened, KeyChanged, Refused, TlsError, Unavailable, Undecodable, Unsatisfied
 from .events import Event
 from .mirror import Mirror
+from .report import Report, Written
 from .session import ANYHOW, Entry, Session
 from .watch import Watch
 
@@ -24,9 +25,12 @@ __all__ = [
     "KeyChanged",
     "Mirror",
     "Refused",
+    "Report",
     "Session",
     "TlsError",
     "Unavailable",
     "Undecodable",
+    "Unsatisfied",
     "Watch",
+    "Written",
 ]

@@ -15,9 +15,9 @@ A read can be repeated, so it hopes for the echo. A write does so only if the no
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import NamedTuple
 
+from .context import Context
 from .errors import Happened
 from .node import Answer, Failure, Node, Request
 from .patience import Limits
@@ -35,13 +35,15 @@ class Operation(NamedTuple):
     path: str
     members: bytes = b""  # JSON fields of the body, each followed by a comma. There is no header for them.
     once: bool = False  # The operation must not be applied twice.
+    replicas: int | None = None  # The write concern.
+    may_waive: bool = False  # The operation may be sent with `Prefer: available`.
 
     def request(self, envelope: Envelope) -> Request:
         body = b""
         if self.members or envelope.body:
             token = envelope.body[0] if envelope.body else "null"
             body = b'{%s"causal-metadata":%s}' % (self.members, token.encode())
-        return Request(self.method, self.path, body, ",".join(envelope.header))
+        return Request(self.method, self.path, body, ",".join(envelope.header), replicas=self.replicas)
 
     def dry_run(self, method: str) -> Operation:
         """Returns an operation that changes nothing, with the same target and the same need of a grant.
@@ -57,14 +59,14 @@ class Operation(NamedTuple):
 class Needed:
     """The session's tokens at the start of a call. Later ones are left out, so that merging comes to an end."""
 
-    def __init__(self, tokens: frozenset[str], tell_session: Callable[[frozenset[str], frozenset[str]], None]) -> None:
+    def __init__(self, tokens: frozenset[str], context: Context) -> None:
         self.tokens = tokens
-        self.tell_session = tell_session
+        self.context = context
 
     def replace(self, covered: list[str], answer: Answer) -> None:
-        new, old = frozenset([answer.token]), frozenset(covered)
-        self.tokens = (self.tokens - old) | new
-        self.tell_session(new, old)
+        token = answer.token
+        self.tokens = self.tokens.difference(covered) | {token}
+        self.context.learn(token, covered, answer.members)
 
 
 class Undeliverable(Exception):

@@ -10,7 +10,7 @@ from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
 from .credentials import Credentials
 from .failures import Failures
 from .node import Answer, Failure, Node
-from .patience import Limits
+from .patience import Limits, Missing
 from .route import Route
 from .tls import HandshakeFailed
 
@@ -55,19 +55,25 @@ class Cluster:
         failures = Failures(operation, [node.name for node in self._nodes])
         routes: Dict[str, Route] = defaultdict(Route)
         for node in self._turns(ends - min(RETRY_MARGIN, deadline / 2), last):
-            if not failures.may_try(node.name):
+            # A call that can do without a write does not wait again for the nodes that had it.
+            silent = {it.name for it in self._nodes if it.is_silent and it.rests_until > time.monotonic()}
+            is_skipped = operation.may_waive and failures.is_unsatisfied and node.name in silent
+            if not failures.may_try(node.name) or (is_skipped and not failures.has_responded(node.name)):
                 continue
             step = SILENCE * 2 ** min(failures.timeouts // len(self._nodes), 8)
             limits = Limits(step, ends, failures.has_untried_besides(node.name))
+            if operation.may_waive:
+                limits = limits._replace(missing=Missing.WAIVE if failures.has_tried_all_but(silent) else Missing.REFUSE)
             try:
                 answer = attempt(node, routes[node.name], limits)
             except Failure as failure:
+                node.is_silent = failure.answer is None
                 failures.record(node.name, failure, is_late=time.monotonic() >= ends)
             except (Rejected, Undeliverable, HandshakeFailed) as reason:
-                node.rests_until = 0.0  # A node that refuses the request itself has not failed.
+                node.rests_until, node.is_silent = 0.0, False  # A node that refuses the request itself has not failed.
                 failures.exclude(node.name, reason)
             else:
-                node.rests_until = 0.0
+                node.rests_until, node.is_silent = 0.0, False
                 # A denial counts only now: a request that all nodes deny must not change their order.
                 for other in self._nodes:
                     if failures.was_denied_by(other.name):

@@ -44,6 +44,8 @@ class KeyChanged(Error):
 class Refused(Error):
     """A node has said that this request cannot be done, and so would all others; after 429 or 507, none has done it."""
 
+    is_foreign = False  # True: only a proxy or another server has answered, until the deadline.
+
     def __init__(self, asked: str, status: int, reason: str, detail: str, happened: Happened) -> None:
         super().__init__(asked, status, reason, detail, happened)
         self.asked = asked
@@ -96,6 +98,10 @@ class Unavailable(Error):
     def __str__(self) -> str:
         done = ("was not done", "may have been done", "was done, but its answer is lost")[self.happened]
         return f"{self.asked} {done}: " + ", ".join(f"{node}: {text}" for node, text in self.said.items())
+
+
+class Unsatisfied(Unavailable):
+    """Nodes respond, but lack a write that the session depends on. `prefer_available` does without it."""
 
 
 class Undecodable(Error):

@@ -15,9 +15,10 @@ import threading
 import time
 
 from .event_parser import EventParser, Message
-from .patience import Limits, Patience, PatientSocket
+from .patience import Impatience, Limits, Patience, PatientSocket
 
 READ_BYTES = 64 * 1024
+BATCH_MAX_BYTES = 4 << 20  # One read takes no more of the bytes that have arrived.
 # A node sends something every second, so a node that is silent for this long counts as frozen.
 SILENCE_S = 3.0
 
@@ -43,13 +44,14 @@ class EventStream:
         self._parser = EventParser()
         self._reading = threading.Lock()
         self._is_closed = False
+        self._end: StreamEnded | None = None  # An end that followed the messages of the last read.
         self._process = os.getpid()
 
     def read(self) -> list[Message]:
-        """Waits for more bytes and returns the messages that they complete, or raises `StreamEnded`."""
+        """Waits for more bytes and returns all messages that have arrived, or raises `StreamEnded`."""
         try:
             with self._reading:
-                return self._parser.feed(self._read_chunk())
+                return self._parser.feed(self._read_batch())
         except BaseException:
             # After a KeyboardInterrupt too, the position in the response is unknown.
             self._is_closed = True
@@ -69,6 +71,25 @@ class EventStream:
         elif self._process == os.getpid():  # A forked child must not end its parent's stream.
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
+
+    def _read_batch(self) -> bytes:
+        if self._end:
+            raise self._end
+        batch = bytearray(self._read_chunk())
+        try:
+            while len(batch) < BATCH_MAX_BYTES and self._has_input():
+                batch += self._read_chunk()
+        except StreamEnded as end:
+            self._end = end
+        return bytes(batch)
+
+    def _has_input(self) -> bool:
+        """True if more has arrived than the line break that ends the last chunk."""
+        self._socket.patience = Impatience(self._limits, 0.0)
+        try:
+            return not self._response.isclosed() and len(self._response.fp.peek(1)) > len(b"\r\n")
+        except OSError as error:
+            raise StreamEnded(is_clean=False) from error
 
     def _read_chunk(self) -> bytes:
         # The time that the program spent between two reads is not the node's silence.

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from urllib.parse import unquote
+
 from .attempt import Operation, Rejected, Undeliverable
-from .errors import Denied, Error, Happened, Refused, TlsError, Unavailable
+from .errors import Denied, Error, Happened, Refused, TlsError, Unavailable, Unsatisfied
 from .node import Answer, Failure
 from .tls import HandshakeFailed
+
+# These responses say that the request is too large for one node or its proxy. Another may take it.
+TOO_LARGE = (413, 414, 507)
+FOREIGN = "the answer is not that of a causet node"
 
 
 class Failures:
@@ -27,6 +33,17 @@ class Failures:
 
     def has_untried_besides(self, node: str) -> bool:
         return any(other != node and other not in self._said for other in self._nodes)
+
+    def has_tried_all_but(self, nodes: set[str]) -> bool:
+        return bool(self._said) and self._nodes <= nodes | self._said.keys()
+
+    def has_responded(self, node: str) -> bool:
+        return node in self._responses
+
+    @property
+    def is_unsatisfied(self) -> bool:
+        """True if the latest response of some node says that it lacks a dependency."""
+        return any(answer.is_unsatisfied for answer, _ in self._responses.values())
 
     def was_denied_by(self, node: str) -> bool:
         return node in self._denials
@@ -62,6 +79,9 @@ class Failures:
 
     def exclude(self, node: str, reason: Rejected | Undeliverable | HandshakeFailed) -> None:
         """Records that the call need not try this node again. Raises `Refused` if no other node could do better."""
+        if isinstance(reason, Rejected) and reason.answer.is_foreign and reason.answer.status not in TOO_LARGE:
+            self._record_foreign(node, reason.answer)
+            return
         self._excluded.add(node)
         self._responses.pop(node, None)
         if isinstance(reason, HandshakeFailed):
@@ -70,21 +90,32 @@ class Failures:
             self._said[node] = str(reason)
             return
         answer = reason.answer
-        if answer.status < 300 and self._operation.method != "GET":
-            # A success without metadata may be the response of a node, damaged on its way.
-            self._happened = max(self._happened, Happened.MAYBE)
-        if answer.status in (401, 403) and not answer.is_foreign:
+        self._suspect(answer)
+        if answer.status in (401, 403):
             self._denials[node] = answer
-        elif answer.status == 507:
+        elif answer.status == 507 or answer.is_foreign:
             self._full = self._full or answer
         else:
             raise self._refused(answer) from None
         self._said[node] = f"{answer.status} {answer.members.get('error')}"
 
+    def _record_foreign(self, node: str, answer: Answer) -> None:
+        """A proxy may be in the middle of a change, so its answer is only a failed attempt."""
+        self._suspect(answer)
+        said = f"{answer.status} {answer.members.get('error', FOREIGN)}"
+        self.record(node, Failure(said, Happened.NO, answer), is_late=False)
+
+    def _suspect(self, answer: Answer) -> None:
+        if answer.status < 300 and self._operation.method != "GET":
+            # A success without metadata may be the response of a node, damaged on its way.
+            self._happened = max(self._happened, Happened.MAYBE)
+
     def error(self) -> Error:
         """Returns the error of a call that no node has served."""
         answers = [answer for answer, _ in self._responses.values()]
         refusal = self._full or next((answer for answer in answers if answer.status == 429), None)
+        if answers and all(answer.is_foreign and answer.status < 500 and answer.status != 408 for answer in answers):
+            refusal = refusal or answers[0]
         if refusal and not self._is_in_doubt:
             return self._refused(refusal)
         if self._blames_credentials and not self._is_in_doubt:
@@ -92,12 +123,17 @@ class Failures:
                 return self._refused(next(iter(self._denials.values())), Denied)
             node, cause = next(iter(self._handshakes.items()))
             return TlsError(node, cause, self._happened)
-        error = Unavailable(self._asked, self._said, self._happened)
+        error = (Unsatisfied if self.is_unsatisfied else Unavailable)(self._asked, self._said, self._happened)
         error.status = answers[0].status if answers else None
         return error
 
     def _refused(self, answer: Answer, kind: type[Refused] = Refused) -> Refused:
         said = dict(answer.members)
-        reason = said.pop("error", "the answer is not that of a causet node")
+        reason = said.pop("error", FOREIGN)
         detail = said.get("detail") or ", ".join(f"{name}: {value}" for name, value in said.items())
-        return kind(self._asked, answer.status, reason, detail, self._happened)
+        if reason == "Key is too long":
+            length = len(unquote(self._operation.path.removeprefix("/kvs/")))
+            detail = f"it has {length} characters; raise --key-max-chars on the replicas"
+        error = kind(self._asked, answer.status, reason, detail, self._happened)
+        error.is_foreign = answer.is_foreign
+        return error

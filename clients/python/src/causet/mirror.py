@@ -18,7 +18,7 @@ import weakref
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from typing import Any, final
 
-from .errors import Error, Undecodable
+from .errors import Denied, Error, Undecodable, Unsatisfied
 from .events import Event
 from .watch import Watch
 
@@ -35,7 +35,7 @@ class MirrorState:
         self.is_loaded = False
         self.current_until = -math.inf  # By `time.monotonic`.
         self.has_stopped = False
-        self.error: Exception | None = None  # The cause of the stop. None if the mirror runs or was closed.
+        self.error: Exception | None = None  # The cause of a stop, or of a denial that lasts.
         self._replacement: dict[str, Any] | None = None  # The new contents between a `reset` and its `synced`.
 
     def load(self, watch: Watch) -> None:
@@ -46,7 +46,7 @@ class MirrorState:
         error = None
         try:
             while True:
-                self._apply(next_event(watch))
+                self._follow_one(watch)
         except StopIteration:
             pass
         except Exception as cause:  # noqa: BLE001 - The readers of the mirror raise it.
@@ -56,8 +56,19 @@ class MirrorState:
             self.has_stopped, self.error = True, error
             self.changed.notify_all()
 
+    def _follow_one(self, watch: Watch) -> None:
+        try:
+            self._apply(next_event(watch))
+        except Unsatisfied:
+            watch._start_again()
+        except Denied as denial:
+            with self.changed:
+                self.error = denial
+                self.changed.notify_all()
+
     def _apply(self, event: Event) -> None:
         with self.changed:
+            self.error = None
             target = self.contents if self._replacement is None else self._replacement
             if event.kind == "reset":
                 self._replacement, self.current_until = {}, -math.inf
@@ -73,7 +84,7 @@ class MirrorState:
 
 def next_event(watch: Watch) -> Event:
     try:
-        return next(watch)
+        return watch._advance()
     except Undecodable as error:
         return Event("put", error.key, error.with_traceback(None))
 
@@ -88,8 +99,8 @@ def decoded(value: Any) -> Any:
 class Mirror(Mapping[str, Any]):
     """The map of `Session.mirror`. Any number of threads may read it; they must not modify its values.
 
-    Iteration, `items` and `values` each use a snapshot. After an error has ended the watch, every
-    read raises that error. After `close`, the last contents remain.
+    Iteration, `items` and `values` each use a snapshot. While the nodes deny access, and after an
+    error has ended the watch, every read raises that error. After `close`, the last contents remain.
     """
 
     def __init__(self, watch: Watch) -> None:
@@ -109,7 +120,7 @@ class Mirror(Mapping[str, Any]):
         if self._process != os.getpid():
             return False
         with self._state.changed:
-            return self._is_running and time.monotonic() < self._state.current_until
+            return self._is_running and not self._state.error and time.monotonic() < self._state.current_until
 
     def wait_for(self, predicate: Callable[[Mirror], object], timeout: float | None = None) -> bool:
         """Waits until `predicate(mirror)` is true. Returns false after `timeout` seconds, or once closed.

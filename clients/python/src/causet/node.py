@@ -18,7 +18,7 @@ from .credentials import Credentials
 from .dialer import Dialer
 from .errors import Happened
 from .event_stream import EventStream, is_event_stream
-from .patience import Limits, Patience, PatientSocket
+from .patience import Limits, Missing, Patience, PatientSocket
 from .values import decode
 
 WAIT_NEEDS = 2.0  # With fewer seconds left, a node is asked not to wait: its reason says more than a timeout.
@@ -34,6 +34,7 @@ class Request(NamedTuple):
     body: bytes
     metadata: str  # For the header `Causal-Metadata`. Empty: there is no such header.
     is_stream: bool = False  # A response of server-sent events is left open, as `Answer.stream`.
+    replicas: Optional[int] = None
 
 
 class Answer(NamedTuple):
@@ -47,6 +48,10 @@ class Answer(NamedTuple):
     @property
     def token(self) -> str:
         return json.dumps(self.members["causal-metadata"], separators=(",", ":"))
+
+    @property
+    def is_unsatisfied(self) -> bool:
+        return self.status == 503 and str(self.members.get("error")).startswith("Causal dependencies not satisfied")
 
 
 class Failure(Exception):
@@ -86,6 +91,7 @@ class Node:
         self._access_token = credentials.access_token
         self._dialer = Dialer(self.host, self.port)
         self.rests_until = 0.0  # After a failure, by `time.monotonic`.
+        self.is_silent = False  # Whether its latest attempt got no response.
         self.echoes: Optional[bool] = None  # Whether it echoed the latest `Causal-Metadata` header.
 
     def __del__(self) -> None:
@@ -117,10 +123,11 @@ class Node:
             if connection.sock is None:
                 self._connect(connection, limits)
             sock = cast(PatientSocket, connection.sock)
-            sock.patience = Patience(limits, time.monotonic())
+            # The node's wait for other replicas adds to its silence.
+            sock.patience = Patience(limits._replace(step=limits.step + bool(request.replicas)), time.monotonic())
             sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
             happened = Happened.MAYBE
-            send(connection, request, bearer, limits.deadline)
+            send(connection, request, bearer, limits)
             response = connection.getresponse()
             if request.is_stream and is_event_stream(response):
                 return Answer(200, {}, False, False, False, EventStream(sock, response, time.monotonic() - began))
@@ -180,14 +187,14 @@ def is_open(sock: socket.socket) -> bool:
     return False
 
 
-def send(connection: http.client.HTTPConnection, request: Request, bearer: Optional[Bearer], ends: float) -> None:
+def send(connection: http.client.HTTPConnection, request: Request, bearer: Optional[Bearer], limits: Limits) -> None:
     connection.putrequest(request.method, request.path, skip_accept_encoding=True)
     if bearer:
         connection.putheader("Authorization", bearer.header)
     if request.body:
         connection.putheader("Content-Length", str(len(request.body)))
-    # A node that lacks what was seen may get it meanwhile. It gives up before it is given up.
-    connection.putheader("Prefer", "wait=0" if ends - time.monotonic() < WAIT_NEEDS else "wait=1")
+    if preferred := preferences(request, limits):
+        connection.putheader("Prefer", ", ".join(preferred))
     connection.putheader("Cache-Control", "no-cache")
     if request.metadata:
         connection.putheader("Causal-Metadata", request.metadata)
@@ -195,13 +202,34 @@ def send(connection: http.client.HTTPConnection, request: Request, bearer: Optio
         connection.endheaders(request.body)
 
 
+def preferences(request: Request, limits: Limits) -> List[str]:
+    preferred = []
+    # A node that lacks what was seen may get it meanwhile. It gives up before it is given up.
+    if limits.deadline - time.monotonic() < WAIT_NEEDS:
+        preferred.append("wait=0")
+    elif limits.missing != Missing.REFUSE:
+        preferred.append("wait=1")
+    if limits.missing == Missing.WAIVE:
+        preferred.append("available")
+    if request.replicas:
+        preferred.append(f"replicas={request.replicas}")
+    return preferred
+
+
+def is_from_node(status: int, members: Dict[str, Any]) -> bool:
+    """Many gateways have an `error` in their 404 too, so its text decides."""
+    if "causal-metadata" in members:
+        return True
+    return members.get("error") == "No such route" if status == 404 else "error" in members
+
+
 def judged(request: Request, response: http.client.HTTPResponse, text: bytes) -> Answer:
     """An answer that asking again would not change; else a `Failure`."""
     members, has_oversized = decode(text)
-    is_foreign = not isinstance(members, dict) or not members.keys() & {"error", "causal-metadata"}
-    if not isinstance(members, dict):  # Somebody else has answered, such as a proxy.
-        members = {"error": response.reason}
     status = response.status
+    is_foreign = not isinstance(members, dict) or not is_from_node(status, members)
+    if not isinstance(members, dict):  # Another server has answered, such as a proxy.
+        members = {"error": response.reason}
     answer = Answer(status, members, is_foreign, "Causal-Metadata" in response.headers, has_oversized)
     age = response.getheader("Age", "").lstrip("0")
     if request.method == "GET" and age.isdigit():

@@ -6,6 +6,7 @@ A fixed limit would either abandon a large value on a slow link, or wait long fo
 from __future__ import annotations
 
 import contextlib
+import enum
 import socket
 import time
 from typing import Any, NamedTuple
@@ -17,12 +18,21 @@ RESPONSE_BYTES_PER_S = 8_000
 UNSENT_MAX_BYTES = 64 * 1024
 
 
+class Missing(enum.Enum):
+    """The wish of a request for the case that its node lacks a dependency."""
+
+    WAIT = enum.auto()  # Wait for it.
+    REFUSE = enum.auto()  # Wait only for a write that is on its way, since the call can do without others.
+    WAIVE = enum.auto()  # Do without it if its writer is down.
+
+
 class Limits(NamedTuple):
     """The time limits of one attempt."""
 
     step: float  # Connecting may take this many seconds, and so may a silence in the exchange that follows.
     deadline: float  # The end of the whole call, by `time.monotonic`.
     has_alternative: bool  # The call has yet to try another node, and must leave time for it.
+    missing: Missing = Missing.WAIT
 
 
 class Patience:
@@ -47,6 +57,13 @@ class Patience:
     def received(self, size: int, now: float) -> None:
         earned = self._silent_since + size / RESPONSE_BYTES_PER_S
         self._silent_since = min(now, earned) if self._limits.has_alternative else now
+
+
+class Impatience(Patience):
+    """Makes a socket raise `BlockingIOError` instead of waiting."""
+
+    def left(self, now: float) -> float:
+        return 0.0
 
 
 class PatientSocket(socket.socket):

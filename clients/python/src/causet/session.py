@@ -7,7 +7,6 @@ import enum
 import itertools
 import json
 import os
-import threading
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Dict, FrozenSet, Iterable, Iterator, Literal, Optional, Tuple, Union, overload
 from urllib.parse import quote, urlencode
@@ -15,10 +14,12 @@ from urllib.parse import quote, urlencode
 from .access_token import token_source
 from .attempt import Needed, Operation
 from .cluster import Cluster
+from .context import Context
 from .credentials import Credentials
 from .errors import KeyChanged, Undecodable
 from .mirror import Mirror
 from .node import Answer
+from .report import Report, Written
 from .values import defect
 from .watch import Watch
 from .watch_source import WatchSource
@@ -60,6 +61,9 @@ class Session:
     `token` or `token_file` gives the access token. Certificates are verified against `ca_file`, or else against the
     system's; `ssl_context` replaces both. The session follows changes of the two files.
 
+    With `prefer_available`, a call that no node can serve because it depends on a write of a node that is down is served
+    without that write, and `report.missing` says so. Conditional writes and watches still wait.
+
     Any number of threads may use a session at once. It needs no closing.
     """
 
@@ -72,6 +76,7 @@ class Session:
         token_file: Union[str, os.PathLike[str], None] = None,
         ca_file: Union[str, os.PathLike[str], None] = None,
         ssl_context: Optional[ssl.SSLContext] = None,
+        prefer_available: bool = False,
     ) -> None:
         credentials = Credentials(token_source(token, token_file), ca_file, ssl_context)
         del token  # Error reporters show the variables of a traceback.
@@ -79,41 +84,70 @@ class Session:
             raise ValueError(f"deadline is a number of seconds above 0, not {deadline!r}")
         self.deadline = deadline
         self._cluster = Cluster([nodes] if isinstance(nodes, str) else nodes, credentials)
-        self._begin()
+        self.prefer_available = prefer_available
+        self._context = Context()
+
+    @property
+    def report(self) -> Report:
+        """The facts of the latest response besides its result: missing and lost writes, and the count of replicas."""
+        return self._context.report
 
     def get(self, key: str) -> Optional[Entry]:
         """What the key is now. None: there is no such key."""
         return entry(key, self._ask("GET", path(key)))
 
-    def put(self, key: str, value: Any, *, ttl: Optional[float] = None, if_unchanged: Known = ANYHOW) -> str:
+    def put(
+        self,
+        key: str,
+        value: Any,
+        *,
+        ttl: Optional[float] = None,
+        if_unchanged: Known = ANYHOW,
+        replicas: Optional[int] = None,
+    ) -> Written:
         """Sets a key to any value that `json` can write, and returns its new version.
 
         After `ttl` seconds the key is gone. With `if_unchanged` it is set only if it still is what you know of it: an
         `Entry`, a version, or None if there was no such key. Else `KeyChanged` is raised, and has the present entry.
 
+        With `replicas` it waits about a second for so many replicas to have the write. The version's `replicas` says
+        how many do.
+
         Without `if_unchanged` a write may be done twice, when the answer to the first attempt is lost.
         """
         members = {"value": value} if ttl is None else {"value": value, "ttl": ttl}
-        return self._write("PUT", key, members, if_unchanged).token
+        answer = self._write("PUT", key, members, (if_unchanged, replicas))
+        written = Written(answer.token)
+        written.replicas = answer.members.get("replicas", 1)
+        return written
 
-    def delete(self, key: str, *, if_unchanged: Known = ANYHOW) -> bool:
-        """Deletes a key, and returns whether there was one; `if_unchanged` as with `put`."""
-        return self._write("DELETE", key, {}, if_unchanged).status == 200
+    def delete(self, key: str, *, if_unchanged: Known = ANYHOW, replicas: Optional[int] = None) -> bool:
+        """Deletes a key, and returns whether there was one; `if_unchanged` and `replicas` as with `put`."""
+        return self._write("DELETE", key, {}, (if_unchanged, replicas)).status == 200
 
     @overload
-    def list(self, prefix: str = "", *, values: Literal[False] = False) -> Iterator[str]: ...
+    def list(
+        self, prefix: str = "", *, values: Literal[False] = False, after: str = "", limit: Optional[int] = None
+    ) -> Iterator[str]: ...
 
     @overload
-    def list(self, prefix: str = "", *, values: Literal[True]) -> Iterator[Tuple[str, Any]]: ...
+    def list(
+        self, prefix: str = "", *, values: Literal[True], after: str = "", limit: Optional[int] = None
+    ) -> Iterator[Tuple[str, Any]]: ...
 
-    def list(self, prefix: str = "", *, values: bool = False) -> Iterator[Any]:
+    def list(
+        self, prefix: str = "", *, values: bool = False, after: str = "", limit: Optional[int] = None
+    ) -> Iterator[Any]:
         """All keys that begin with `prefix`, sorted; with `values`, pairs of keys and values.
+
+        The list starts behind the key `after`, and ends after `limit` keys.
 
         They are fetched as you go on, a page at a time: later ones may show what was written meanwhile.
 
         After an `Undecodable`, the same iterator goes on with the next key.
         """
-        listed = self._listed(prefix, values)
+        query = {"prefix": prefix, "limit": min(count("limit", limit) or PAGE, PAGE), "values": json.dumps(values)}
+        listed = itertools.islice(self._listed({**query, "after": after} if after else query, values), limit)
         # A generator would end at the first exception.
         return itertools.starmap(pair, listed) if values else listed
 
@@ -126,7 +160,7 @@ class Session:
         depends on the write of each event that the watch has returned.
         """
         source = WatchSource(self._cluster, prefix, values, self.deadline)
-        return Watch(source, Needed(self._seen, self._learn), cursor)
+        return Watch(source, self._needed(), cursor)
 
     def mirror(self, prefix: str = "") -> Mirror:
         """Returns a read-only map of the keys that begin with `prefix`, once it is complete. A thread keeps it current.
@@ -137,24 +171,23 @@ class Session:
 
     def merge(self, other: Session) -> None:
         """From now on this session is shown nothing older than what the other one has seen until now, either."""
-        self._learn(other._seen)
+        self._context.add(other._context.tokens)
 
     def save(self) -> str:
         """What this session has seen, as text, for `restore`: in a cookie, a file or a message to somebody else."""
-        return f"[{','.join(sorted(self._seen))}]"
+        return f"[{','.join(sorted(self._context.tokens))}]"
 
     def restore(self, saved: str) -> None:
         """The same as `merge`, with a session that was saved."""
-        self._learn(pieces(saved))
+        self._context.add(pieces(saved))
 
     def another(self) -> Session:
         """A session that has seen nothing, over the same connections: a server can afford one for each of its users."""
         session = copy.copy(self)
-        session._begin()
+        session._context = Context()
         return session
 
-    def _listed(self, prefix: str, values: bool) -> Iterator[Any]:
-        query: Dict[str, Any] = {"prefix": prefix, "limit": PAGE, "values": json.dumps(values)}
+    def _listed(self, query: Dict[str, Any], values: bool) -> Iterator[Any]:
         while True:
             answer = self._ask("GET", "/kvs?" + urlencode(query, quote_via=quote))
             page = answer.members
@@ -163,25 +196,20 @@ class Session:
                 return
             query["after"] = page["after"]
 
-    def _begin(self) -> None:
-        # Pieces of `causal-metadata`, which only nodes understand. There is more than one after answers to requests
-        # that ran at the same time, and after a merge. The next answer covers all that have reached its node.
-        self._seen: FrozenSet[str] = frozenset()
-        self._lock = threading.Lock()
+    def _needed(self) -> Needed:
+        return Needed(self._context.tokens, self._context)
 
-    def _learn(self, new: FrozenSet[str], covered: FrozenSet[str] = frozenset()) -> None:
-        with self._lock:
-            self._seen = (self._seen - covered if covered else self._seen) | new
-
-    def _ask(self, method: str, target: str, **members: Any) -> Answer:
+    def _ask(self, method: str, target: str, replicas: Optional[int] = None, **members: Any) -> Answer:
         fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
-        operation = Operation(method, target, fields, once="if-unchanged" in members)
-        return self._cluster.ask(operation, Needed(self._seen, self._learn), self.deadline)
+        once = "if-unchanged" in members
+        operation = Operation(method, target, fields, once, replicas, self.prefer_available and not once)
+        return self._cluster.ask(operation, self._needed(), self.deadline)
 
-    def _write(self, method: str, key: str, members: Dict[str, Any], known: Known) -> Answer:
+    def _write(self, method: str, key: str, members: Dict[str, Any], options: Tuple[Known, Optional[int]]) -> Answer:
+        known, replicas = options
         if known is not ANYHOW:
             members["if-unchanged"] = compared(known)
-        answer = self._ask(method, path(key), **members)
+        answer = self._ask(method, path(key), count("replicas", replicas), **members)
         if answer.status == 409:
             raise KeyChanged(key, entry(key, answer), answer.token)
         return answer
@@ -191,6 +219,12 @@ def path(key: str) -> str:
     if not isinstance(key, str) or not key:
         raise ValueError(f"a key is a text of 1 to 1,024 characters, not {key!r}")
     return "/kvs/" + quote(key, safe="")
+
+
+def count(name: str, number: Optional[int]) -> Optional[int]:
+    if number is not None and (type(number) is not int or number < 1):
+        raise ValueError(f"{name} is an integer above 0, not {number!r}")
+    return number
 
 
 def compared(known: Union[Entry, str, None]) -> Any:

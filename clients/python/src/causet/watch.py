@@ -19,6 +19,7 @@ from typing import Any, final
 
 from .attempt import Needed
 from .background import in_background
+from .backlog import Decoded, without_superseded
 from .cluster import PAUSE, PAUSE_MAX, REST
 from .errors import Error, Undecodable
 from .event_parser import Message
@@ -38,7 +39,7 @@ class Watch(Iterator[Event]):
     """The events of `Session.watch`. One thread iterates, and any thread may close the watch.
 
     After an `Undecodable`, the iteration can go on with the next event. Any other `Error` closes
-    the watch.
+    the watch. It is `Unsatisfied` if the nodes have lacked the write of a delivered event for 10 s.
     """
 
     def __init__(self, source: WatchSource, needed: Needed, cursor: str | None) -> None:
@@ -50,8 +51,10 @@ class Watch(Iterator[Event]):
         # The cursors of a first listing do not carry the session's metadata. Until that listing is
         # complete, the watch therefore starts again from the metadata instead of resuming.
         self._resume_from: str | Needed = self._cursor or needed
-        self._metadata = WatchMetadata(source, needed.tell_session)
-        self._received: deque[Message] = deque()
+        self._metadata = WatchMetadata(source, needed.context)
+        self._context = needed.context
+        self._received: deque[Decoded] = deque()
+        self._malformed: Error | None = None  # The error of the message that follows the received events.
         self._last_node: Node | None = None  # The node of the last stream that ended.
         self._pause_s = PAUSE
         self._choice = NodeChoice()
@@ -81,13 +84,24 @@ class Watch(Iterator[Event]):
 
     def __next__(self) -> Event:
         try:
+            return self._advance()
+        except Undecodable:
+            raise
+        except Error:
+            self.close()
+            raise
+
+    def _start_again(self) -> None:
+        """Gives up the cursor and all dependencies, after an `Unsatisfied`. A `reset` follows."""
+        self._resume_from = Needed(frozenset(), self._context)
+
+    def _advance(self) -> Event:
+        """Like `next`, but a failure to reconnect leaves the watch open."""
+        try:
             event, undecodable = self._next_event()
         except Closed:
             self.close()  # A connection may have been opened during the first `close`.
             raise StopIteration from None
-        except Error:
-            self.close()
-            raise
         if event.version is not None:
             self._metadata.add(event.version)
         self._metadata.merge_if_due()
@@ -98,7 +112,7 @@ class Watch(Iterator[Event]):
             raise undecodable
         return event
 
-    def _next_event(self) -> tuple[Event, Undecodable | None]:
+    def _next_event(self) -> Decoded:
         while not self._source.closed.done():
             if self._connection is None:
                 self._reconnect()
@@ -107,17 +121,17 @@ class Watch(Iterator[Event]):
             elif not self._received:
                 self._receive(self._connection)
             else:
-                event, undecodable = decode_event(self._received.popleft())
-                if event is None:
-                    continue
+                event, undecodable = self._received.popleft()
                 if event.kind == "synced":
                     self._review_node(self._connection.node, event)
                 return event, undecodable
         raise Closed
 
     def _receive(self, connection: Connection) -> None:
+        if self._malformed:
+            raise self._malformed
         try:
-            self._received.extend(connection.stream.read())
+            self._received.extend(without_superseded(self._decoded(connection.stream.read())))
         except StreamEnded as end:
             now = time.monotonic()
             is_steady = now - connection.opened_at >= STEADY_AFTER_S
@@ -127,6 +141,14 @@ class Watch(Iterator[Event]):
             if not (is_steady and end.is_clean) and not self._source.closed.done():
                 connection.node.rests_until = now + REST
             self._connection, self._last_node = None, connection.node
+
+    def _decoded(self, messages: list[Message]) -> Iterator[Decoded]:
+        try:
+            for event, undecodable in map(decode_event, messages):
+                if event:
+                    yield event, undecodable
+        except Error as error:
+            self._malformed = error
 
     def _reconnect(self) -> None:
         """Pauses, and then tries the nodes for the length of one call."""
@@ -165,7 +187,7 @@ class Watch(Iterator[Event]):
             raise
         if connection := opening.result():
             self._received.clear()
-            self._connection = connection
+            self._connection, self._malformed = connection, None
 
 
 def discard(opening: Future[Connection | None]) -> None:

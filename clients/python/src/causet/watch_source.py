@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import time
 from concurrent.futures import Future, InvalidStateError
 from typing import NamedTuple
@@ -15,13 +16,17 @@ from urllib.parse import quote, urlencode
 
 from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
 from .cluster import SILENCE, Cluster
-from .errors import Error, Happened, Refused, TlsError, Unavailable
+from .errors import Denied, Error, Happened, Refused, TlsError, Unavailable, Unsatisfied
 from .event_stream import EventStream, StreamEnded
 from .events import decode_event
 from .node import Failure, Node, Request
 from .patience import Limits
 from .route import Route
 from .tls import HandshakeFailed
+
+# A watch that has run reports a refusal only once it has lasted this long. A write may still be on its way, and a
+# script may be rewriting the nodes' tokens file.
+REFUSAL_S = 10.0
 
 
 class Connection(NamedTuple):
@@ -34,6 +39,14 @@ class Closed(Exception):
     """The watch was closed while a request was being prepared or awaited."""
 
 
+class Stuck(Exception):
+    """The nodes have long lacked a write that the watch has delivered."""
+
+    def __init__(self, error: Unsatisfied) -> None:
+        super().__init__(error)
+        self.error = error
+
+
 class WatchSource:
     def __init__(self, cluster: Cluster, prefix: str, values: bool, deadline: float) -> None:
         if not isinstance(prefix, str):
@@ -44,6 +57,9 @@ class WatchSource:
         self._watch = Operation("GET", f"/watch?{query}&values={json.dumps(bool(values))}")
         # The cheapest read that the grant of the watch allows. Its response merges metadata.
         self._short_list = Operation("GET", f"/kvs?{query}&limit=1")
+        self._has_opened = False
+        # By `time.monotonic`, the first such refusal since a stream last opened.
+        self._unsatisfied_since = self._denied_since = math.inf
         self.closed: Future[None] = Future()  # A future, so that it can be awaited together with others.
 
     def close(self) -> None:
@@ -60,23 +76,46 @@ class WatchSource:
         def attempt(node: Node, route: Route, limits: Limits) -> Connection:
             if self.closed.done():
                 raise Closed
-            if isinstance(start, str):
-                return self._request(node, self._resumption(start), limits)
-            header = self._metadata_header(Attempt(node, route, limits, start), route, start)
-            return self._request(node, Request("GET", self._watch.path, b"", header, is_stream=True), limits)
+            try:
+                if isinstance(start, str):
+                    return self._request(node, self._resumption(start), limits)
+                header = self._metadata_header(Attempt(node, route, limits, start), route, start)
+                return self._request(node, Request("GET", self._watch.path, b"", header, is_stream=True), limits)
+            except Failure as failure:
+                self._check_not_stuck(node, failure)
+                raise
 
-        return self._cluster.run(self._watch, attempt, self._deadline, last)
+        connection = self._cluster.run(self._watch, attempt, self._deadline, last)
+        self._has_opened = True
+        self._unsatisfied_since = self._denied_since = math.inf
+        return connection
 
     def reopen(self, start: str | Needed, last: Node | None) -> Connection | None:
         """Like `open`, but returns None after a failure that may pass."""
         try:
             return self.open(start, last)
+        except Stuck as stuck:
+            raise stuck.error from None
         except (Unavailable, TlsError):
             return None
-        except Refused as refusal:
-            if refusal.status == 429:
+        except Denied:
+            self._denied_since = min(self._denied_since, time.monotonic())
+            if time.monotonic() - self._denied_since < min(REFUSAL_S, self._deadline):
                 return None
             raise
+        except Refused as refusal:
+            if refusal.status == 429 or refusal.is_foreign:
+                return None
+            raise
+
+    def _check_not_stuck(self, node: Node, failure: Failure) -> None:
+        if not (self._has_opened and failure.answer and failure.answer.is_unsatisfied):
+            return
+        self._unsatisfied_since = min(self._unsatisfied_since, time.monotonic())
+        if time.monotonic() - self._unsatisfied_since >= REFUSAL_S:
+            error = Unsatisfied(f"GET {self._watch.path}", {node.name: failure.said}, Happened.NO)
+            error.status = failure.status
+            raise Stuck(error)
 
     def open_at(self, nodes: list[Node], cursor: str) -> Connection | None:
         """Tries each of the nodes once. Returns None if all refuse, for any reason."""

@@ -4,8 +4,8 @@
 //! them could put a write of an isolated node into the cursor, and no other node could then resume
 //! the watch. The current stream is dropped only after a better one has opened.
 //!
-//! Each event adds a metadata token to the session, and only a node can merge tokens. The follower
-//! therefore makes a small read from time to time, which replaces the session's tokens by one.
+//! Each event adds a metadata token to the session, and only a node can merge tokens of an unknown
+//! shape. If they pile up, the follower makes a small read, which replaces them by one.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::BoxFuture;
 use super::choice::{Backoff, NodeChoice, Report};
 use super::event::{Event, Received};
-use super::stream::{EventStream, StreamEnd, Subscription};
+use super::stream::{EventStream, REFUSAL_MAX, Resumption, StreamEnd, Subscription};
 use crate::call::Caller;
 use crate::error::Error;
 use crate::lock::lock;
@@ -127,7 +127,7 @@ impl Follower {
         received.event
     }
 
-    /// Replaces a stream that has ended. Fails only if a node rejects the watch itself.
+    /// Replaces a stream that has ended. Fails only if the nodes refuse for good or for long.
     async fn reconnect(&mut self, end: StreamEnd) -> Result<(), Error> {
         let (cluster, node) = (self.caller.cluster(), self.stream.node);
         cluster.failed(node);
@@ -135,15 +135,25 @@ impl Follower {
         let said = vec![format!("{}: {end}", cluster.address(node))];
         let mut failure = Error::NoAnswer { write: None, said };
         let mut lifetime = self.stream.opened.elapsed();
+        let resumption = Resumption {
+            subscription: &self.subscription,
+            unsatisfied_since: Mutex::default(),
+        };
+        let mut denied_since = None;
         loop {
             *lock(&self.interruption) = Some(failure);
             sleep(self.backoff.after(lifetime)).await;
-            match self.caller.call(&self.subscription).await {
+            let result = self.caller.call(&resumption).await;
+            let is_denial_new = matches!(result, Err(Error::Denied { .. })) && {
+                let since = denied_since.get_or_insert_with(Instant::now);
+                since.elapsed() < REFUSAL_MAX.min(self.caller.deadline)
+            };
+            match result {
                 Ok(stream) => {
                     self.stream = stream;
                     return Ok(());
                 }
-                Err(error) if is_fatal(&error) => {
+                Err(error) if is_fatal(&error) && !is_denial_new => {
                     *lock(&self.interruption) = None;
                     return Err(error);
                 }
@@ -183,7 +193,7 @@ impl Follower {
 
 fn is_fatal(error: &Error) -> bool {
     match error {
-        Error::Refused { status, .. } => matches!(status, 400 | 401 | 403 | 404),
+        Error::Refused { status, .. } => matches!(status, 400 | 404 | 503) && !error.is_foreign(),
         Error::Denied { .. } | Error::Input(_) => true,
         _ => false,
     }

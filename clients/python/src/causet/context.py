@@ -1,0 +1,99 @@
+"""A session's causal context: the metadata tokens that describe what it has seen.
+
+Tokens of the shape that nodes issue today are merged here, by the maximum of each entry, so the
+context grows only with the number of writers. A token of any other shape is kept as it is, until a
+request carries it to a node, whose response then covers it.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterable
+from typing import Any, NamedTuple
+
+from .report import Report
+
+
+class Clocks(NamedTuple):
+    """A token of the known shape."""
+
+    stamp: int
+    base: int
+    entries: dict[tuple[str, str], int]  # By shard range and writer.
+
+    def merged(self, other: Clocks) -> Clocks:
+        entries = {**self.entries}
+        for writer, timestamp in other.entries.items():
+            entries[writer] = max(timestamp, entries.get(writer, 0))
+        return Clocks(max(self.stamp, other.stamp), max(self.base, other.base), entries)
+
+    def without(self, covered: Clocks) -> Clocks:
+        entries = {writer: last for writer, last in self.entries.items() if last > covered.entries.get(writer, 0)}
+        return self._replace(entries=entries)
+
+    def token(self) -> str:
+        clocks: dict[str, dict[str, int]] = {}
+        for (shard_range, writer), timestamp in sorted(self.entries.items()):
+            clocks.setdefault(shard_range, {})[writer] = timestamp
+        base = {"base": self.base} if self.base else {}
+        return json.dumps({"stamp": self.stamp, **base, "clocks": clocks}, separators=(",", ":"))
+
+
+def parse(token: str) -> Clocks | None:
+    """Returns None unless the token has the known shape."""
+    members = json.loads(token)
+    if not isinstance(members, dict) or not members.keys() <= {"stamp", "base", "read", "clocks"}:
+        return None
+    ranges = members.get("clocks")
+    if not isinstance(ranges, dict) or not all(isinstance(writers, dict) and writers for writers in ranges.values()):
+        return None
+    entries = {(name, writer): last for name, writers in ranges.items() for writer, last in writers.items()}
+    clocks = Clocks(members.get("stamp", -1), members.get("base", 0), entries)
+    numbers = [clocks.stamp, clocks.base, *entries.values()]
+    return clocks if all(type(number) is int and number >= 0 for number in numbers) else None
+
+
+class Context:
+    """Any number of threads may use a context at once."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._known: tuple[str, Clocks] | None = None
+        self._opaque: set[str] = set()
+        self.report = Report()
+
+    @property
+    def tokens(self) -> frozenset[str]:
+        with self._lock:
+            return frozenset([*self._opaque, self._known[0]] if self._known else self._opaque)
+
+    def add(self, tokens: Iterable[str]) -> None:
+        with self._lock:
+            for token in tokens:
+                self._add(token)
+
+    def learn(self, token: str, covered: Iterable[str], members: dict[str, Any]) -> None:
+        """Records a response, which covers the tokens that its request is proven to have carried."""
+        with self._lock:
+            for old in covered:
+                self._remove(old)
+            self._add(token)
+            self.report = self.report.after(members)
+
+    def _remove(self, token: str) -> None:
+        self._opaque.discard(token)
+        if self._known and self._known[0] == token:
+            self._known = None
+        elif self._known and (covered := parse(token)):
+            # The response may have dropped these entries, because they are stable or lost.
+            rest = self._known[1].without(covered)
+            self._known = rest.token(), rest
+
+    def _add(self, token: str) -> None:
+        clocks = parse(token)
+        if clocks is None:
+            self._opaque.add(token)
+            return
+        merged = self._known[1].merged(clocks) if self._known else clocks
+        self._known = (token if merged == clocks else merged.token()), merged

@@ -1,0 +1,27 @@
+"""The facts of a response besides its result."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+
+@dataclass(frozen=True)
+class Report:
+    """The value of `Session.report`. A field is None if the response lacked it."""
+
+    missing: dict[str, Any] | None = None  # The writes without which the call was served.
+    # The writes that the session had seen and the cluster has lost. A node reports them only once, so they stay here.
+    lost: dict[str, Any] | None = None
+    replicas: int | None = None  # The replicas that have the write, if more than one was requested.
+    replicas_requested: int | None = None  # The number that was requested, if `replicas` is below it.
+
+    def after(self, members: dict[str, Any]) -> Report:
+        lost = members.get("lost", self.lost)
+        return Report(members.get("missing"), lost, members.get("replicas"), members.get("replicas-requested"))
+
+
+class Written(str):
+    """The version that `Session.put` returns."""
+
+    replicas = 1  # The replicas that are known to have the write. There may be fewer than requested.

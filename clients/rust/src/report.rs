@@ -1,0 +1,33 @@
+//! The facts of a response besides its result.
+
+use serde_json::value::RawValue;
+
+use crate::response::ResponseBody;
+
+/// The result of [`Session::report`](crate::Session::report). A field is `None` if the response
+/// lacked it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The writes without which the call was served, as JSON text.
+    pub missing: Option<String>,
+    /// The writes that the session had seen and the cluster has lost, as JSON text. A node reports
+    /// them only once, so they stay in later reports.
+    pub lost: Option<String>,
+    /// The replicas that have the write, if more than one was requested.
+    pub replicas: Option<usize>,
+    /// The number that was requested, if `replicas` is below it.
+    pub replicas_requested: Option<usize>,
+}
+
+impl Report {
+    pub(crate) fn update(&mut self, body: &ResponseBody) {
+        let text = |json: Option<&RawValue>| json.map(|it| it.get().to_owned());
+        *self = Self {
+            missing: text(body.missing.as_deref()),
+            lost: text(body.lost.as_deref()).or(self.lost.take()),
+            replicas: body.replicas,
+            replicas_requested: body.replicas_requested,
+        };
+    }
+}
