@@ -22,6 +22,7 @@ pub mod envelope;
 pub mod forward;
 pub mod large_write;
 pub mod link;
+mod version;
 
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ use crate::core::sharding::slots::SlotSet;
 pub use crate::core::store::{RepairPage, RepairPart};
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
-use self::link::VersionRange;
+use self::version::VersionRange;
 
 /// The oldest version of the peer protocol that this release speaks.
 pub const PROTOCOL: u8 = 7;

@@ -10,8 +10,8 @@ use crate::metrics::Metrics;
 #[rustfmt::skip] // One route and method per line, so that it reads as a table.
 pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/kvs", "GET", "200 400 401 403 404 408 413 415 503"),
-    ("/kvs", "PUT", "200 201 400 401 403 408 409 413 415 503 507"),
-    ("/kvs", "DELETE", "200 400 401 403 404 408 409 413 415 503"),
+    ("/kvs", "PUT", "200 201 400 401 403 408 409 412 413 415 503 507"),
+    ("/kvs", "DELETE", "200 400 401 403 404 408 409 412 413 415 503"),
     ("/kvs (list)", "GET", "200 400 401 403 408 413 415 503"),
     ("/watch", "GET", "200 400 401 403 408 413 415 503"),
     ("/view", "GET", "200 401 403 503"),

@@ -79,8 +79,9 @@ fn the_refusal_of_a_lagging_replica_is_reported() {
         .expect_code(0);
     let output = user.run(&[cluster[1].url()], &["get", "a"]).expect_code(1);
     let expected = format!(
-        "causet: no node served the request: {}: 503 Causal dependencies not satisfied; try again later\n",
+        "causet: no node served the request: {}: 503 Causal dependencies not satisfied; try again later; ",
         cluster[1].url()
     );
-    assert_eq!(output.stderr, expected);
+    let hint = output.stderr.strip_prefix(&expected).unwrap_or_default();
+    assert!(hint.contains("use --prefer-available"), "{output:?}");
 }

@@ -1,10 +1,9 @@
 //! Sessions that have read at a site go on at the other one when it is lost, if they prefer that.
 
-use std::time::Instant;
-
 use serde_json::{Value, json};
 
 use super::cases::{Driver, drivers};
+use crate::support::waiting::now;
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, slots};
 
 const SESSIONS: usize = 20;
@@ -43,7 +42,7 @@ fn sessions_are_served_after_the_loss_of_their_site_and_read_its_writes_when_it_
         let login = home.create("login", r#""in""#);
         other.get_waiting("login", &login).expect_status(200);
         link.partition();
-        let cut_at = Instant::now();
+        let cut_at = now();
         home.put("feed", r#""news""#, &Metadata::none());
         let new = vec![json!({"session": []}); SESSIONS];
         let read = call_in_each(run, &[home, other], &new, &json!(["get", "feed"]));
@@ -51,7 +50,7 @@ fn sessions_are_served_after_the_loss_of_their_site_and_read_its_writes_when_it_
 
         // A frozen node is the harder loss: it accepts connections and never responds.
         home.freeze();
-        let lost_at = Instant::now();
+        let lost_at = now();
         let served = call_in_each(run, &[home, other], &read, &json!(["get", "login"]));
         let (cut, waited) = (lost_at - cut_at, lost_at.elapsed());
         println!("{library}: lost {cut:.1?} after the cut, all served {waited:.1?} later");

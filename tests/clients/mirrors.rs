@@ -31,7 +31,9 @@ fn a_mirror_starts_again_and_a_watch_fails_once_a_delivered_write_is_lost_with_i
         cluster[0].create("m-lost", "1");
         next_update(&mut watch).await?;
         await_key(&mirror, "m-lost").await?;
-        programs.iter_mut().for_each(|it| it.await_key("m-lost"));
+        for program in &mut programs {
+            program.await_key("m-lost");
+        }
         command.await_stdout_line("m-lost");
         cluster[0].kill();
         cluster[1].create("m-later", "2");

@@ -200,7 +200,7 @@ fn the_judge_knows_the_room_and_the_map_of_a_node_that_has_just_started() {
     let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
     let batch = run_watched(61_100_581..61_100_582, plan);
     assert_occur(&batch, &["ZoneOutage", "refusals for lack of room"]);
-    let batch = run_watched(61_100_820..61_100_821, plan);
+    let batch = run_watched(61_100_820..61_100_823, plan);
     assert_occur(&batch, &["PowerCut", "reshards completed"]);
 }
 

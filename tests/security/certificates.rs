@@ -9,7 +9,7 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, date_time_ymd};
 use crate::support::credentials::{Authority, Certificate};
 use crate::support::files::{TempDir, path_in, replace, temp_dir};
 use crate::support::{
-    Credentials, Endpoint, Replica, Request, TIMEOUT, causet, ports, run, tools, until,
+    Credentials, Endpoint, Replica, Request, TIMEOUT, causet, http, ports, run, tools, until,
 };
 
 const OUTDATED: &str = r#"causet_credentials_outdated{kind="certificate"}"#;
@@ -104,11 +104,13 @@ fn an_expired_certificate_is_reported_in_the_log_and_the_metrics() {
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.not_after = date_time_ymd(2001, 1, 1);
     credentials.set_certificate(&credentials.authority.issue_with(params));
-    let replica = start(&credentials.cert_file, &credentials.key_file);
-    let plain = Endpoint::from(replica.address());
+    let replica = Replica::builder().settings(&credentials.tls_settings());
+    let replica = replica.settings(&[("plain-http", "allow")]).spawn();
     await_log(&replica, "line 1: this certificate expired at 2001-01-01T");
-    let metrics = plain.fetch("/metrics");
-    assert!(metrics.text().contains(&format!("\n{EXPIRY} 978307200\n")));
+    until(TIMEOUT, "the metrics have the date", || {
+        let metrics = http::request(replica.address(), &Request::new("GET", "/metrics"));
+        metrics.is_ok_and(|it| it.text().contains(&format!("\n{EXPIRY} 978307200\n")))
+    });
 }
 
 #[test]

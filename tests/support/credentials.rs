@@ -190,7 +190,9 @@ impl Authority {
     pub(crate) fn issue_with(&self, mut params: CertificateParams) -> Certificate {
         // Python's strict verification requires the key identifier.
         params.use_authority_key_identifier_extension = true;
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        if params.extended_key_usages.is_empty() {
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        }
         let key = new_key();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         Certificate {

@@ -109,8 +109,10 @@ impl Metadata {
     /// writer as the only dependency of `self`.
     #[track_caller]
     pub(crate) fn with_future_write(&self) -> Self {
-        let (writer, _) = self.only_entry();
-        Self::in_shard(UNSHARDED, &[(&writer, timestamp_in(30_000))])
+        let (range, clock) = self.clocks().pop_first().expect("one shard range");
+        let writers: Vec<&String> = clock.keys().collect();
+        assert_eq!(writers.len(), 1, "{self:?}");
+        Self::in_shard(&range, &[(writers[0], timestamp_in(30_000))])
     }
 
     /// True if this metadata includes every dependency of `other`.

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::recent::{Direction, RecentRejections, RejectedPeer};
 use crate::core::id::Address;
-use crate::core::wire::link::VersionRange;
+use crate::core::wire::version::VersionRange;
 use crate::core::wire::{PROTOCOL, WireError};
 
 const MESSAGE: u8 = 0;

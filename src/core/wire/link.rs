@@ -20,7 +20,8 @@ pub use self::forwarding::{
     FORWARD_MAX_BYTES, FORWARD_WINDOW, FORWARDING_VERSION, ForwardFrame, LinkRequest, RequestId,
 };
 pub use self::heartbeat::{ClusterTable, EncodedHeartbeat};
-pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE, VersionRange};
+pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE};
+pub use super::version::VersionRange;
 use super::{ArrivingWrites, PushResponse, WireError, WriteBatch, decode_exactly};
 use crate::core::id::writer::Writer;
 use crate::core::membership::liveness::LivenessReport;

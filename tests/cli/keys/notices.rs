@@ -30,7 +30,7 @@ fn a_write_with_fewer_copies_than_requested_gets_a_warning() {
 }
 
 #[test]
-fn a_session_with_a_missing_write_gets_a_hint_and_is_served_on_request() {
+fn a_session_with_a_missing_write_is_served_on_request_with_a_warning() {
     let (cluster, proxy) = Cluster::with_proxy(2);
     let directory = temp_dir();
     let session = path_in(&directory, "session");
@@ -45,8 +45,6 @@ fn a_session_with_a_missing_write_gets_a_hint_and_is_served_on_request() {
     let served = run(1, &["get", "here", "--prefer-available"]).expect_code(0);
     assert_eq!(served.stdout, "2\n");
     assert_says(&served, "warning: served without earlier writes");
-    let refused = run(1, &["get", "here"]).expect_code(1);
-    assert_says(&refused, "use --prefer-available");
 }
 
 #[test]

@@ -61,7 +61,8 @@ fn a_command_replaces_the_tokens_that_it_read_and_keeps_those_added_meanwhile() 
     let fixture = Fixture::new();
     let version = |arguments: &[&str]| fixture.json(arguments)["version"].clone();
     version(&["put", "a", "1", "--json"]);
-    let added = version(&["put", "b", "1", "--json", "--session", "/dev/null"]);
+    // A session merges tokens of the known shape, but not one with an empty shard range.
+    let added = json!({"stamp": 1, "clocks": {"0/2": {}}});
 
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
     let node = relay.local_addr().unwrap().to_string();

@@ -208,15 +208,25 @@ async fn a_rejection_ends_the_stream_and_a_further_call_resumes() {
     let forbidden = Respond(403, r#"{"error":"Token lacks a grant"}"#);
     let rejections = [malformed, UNKNOWN_TOKEN, forbidden, NO_ROUTE];
     for (rejection, status) in rejections.into_iter().zip([400, 401, 403, 404]) {
-        let (session, [node]) = nodes([&[Events(RESET), rejection, Events(SYNCED)]]).await;
-        let mut watch = session.watch("");
+        let (session, [node]) = nodes([&[Events(RESET), rejection]]).await;
+        // A denial must last for the deadline.
+        let mut watch = session.with_deadline(Duration::from_secs(3)).watch("");
         let mut items = Vec::new();
         while let Some(item) = soon(poll_fn(|cx| Pin::new(&mut watch).poll_next(cx))).await {
             items.push(item.map(drop).map_err(|error| error.status()));
         }
         assert_eq!(items, [Ok(()), Err(Some(status))]);
-        expect(&mut watch, &["synced 0"]).await;
-        assert!(targets(&node)[2].ends_with("&cursor=r"));
+        let count = targets(&node).len();
+        assert!(soon(watch.next()).await.is_err());
+        assert!(targets(&node)[count].ends_with("&cursor=r"));
+    }
+}
+
+#[tokio::test]
+async fn a_watch_outlasts_the_refusal_of_a_proxy_and_a_short_denial() {
+    for refusal in [Respond(404, r#"{"error":"Not Found"}"#), UNKNOWN_TOKEN] {
+        let (session, _nodes) = nodes([&[Events(RESET), refusal, refusal, Events(SYNCED)]]).await;
+        expect(&mut session.watch(""), &["reset", "synced 0"]).await;
     }
 }
 

@@ -4,15 +4,13 @@
 //! This layout is the same in every protocol version, and later versions may only append fields.
 //! Two releases can therefore always find out whether they have a version in common.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
-use super::forwarding::FORWARDING_VERSION;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
+use crate::core::wire::WireError;
 use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
-use crate::core::wire::{PROTOCOL, WireError};
+use crate::core::wire::version::VersionRange;
 
 /// The first byte that either end sends on a link. No HTTP request or TLS record starts with it.
 pub const LINK_FIRST_BYTE: u8 = 0xC5;
@@ -21,55 +19,6 @@ const PREFACE: [u8; 7] = [LINK_FIRST_BYTE, b'c', b'a', b'u', b's', b'e', b't'];
 
 /// The maximum length of a hello's fields. Today's fields need at most 610 bytes.
 const FIELDS_MAX_BYTES: usize = 4_096;
-
-/// The protocol versions that a node can speak. A link uses the latest version of both nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionRange {
-    /// The oldest version.
-    pub oldest: u8,
-    /// The latest version.
-    pub latest: u8,
-}
-
-impl VersionRange {
-    /// The versions of this release.
-    pub const SUPPORTED: Self = Self {
-        oldest: PROTOCOL,
-        latest: FORWARDING_VERSION,
-    };
-
-    /// Only the oldest version of this release, as the previous release speaks it.
-    pub const OLDEST: Self = Self {
-        oldest: PROTOCOL,
-        latest: PROTOCOL,
-    };
-
-    /// Returns the version with which a message or an envelope begins.
-    ///
-    /// # Errors
-    /// [`WireError::Version`] if `bytes` is empty, or the version is outside this range.
-    pub fn check(self, bytes: &[u8]) -> Result<u8, WireError> {
-        let version = bytes.first().copied();
-        let known = version.filter(|it| (self.oldest..=self.latest).contains(it));
-        known.ok_or(WireError::Version(version))
-    }
-
-    /// Returns the latest version in both ranges, if there is one.
-    pub fn negotiate(self, other: Self) -> Option<u8> {
-        let latest = self.latest.min(other.latest);
-        (latest >= self.oldest.max(other.oldest)).then_some(latest)
-    }
-}
-
-impl fmt::Display for VersionRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.oldest == self.latest {
-            write!(f, "version {}", self.latest)
-        } else {
-            write!(f, "versions {} to {}", self.oldest, self.latest)
-        }
-    }
-}
 
 /// The reason why a handshake was refused; nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
