@@ -85,6 +85,9 @@ struct PlanKind {
     /// operator who trusts the cluster's checks; combines with the flags above
     #[arg(long)]
     outages: bool,
+    /// Add snapshots, lists and batch writes; combines with the flags above
+    #[arg(long)]
+    batches: bool,
     /// Make a third of the clients send `Prefer: available`; combines with the flags above
     #[arg(long)]
     available: bool,
@@ -117,6 +120,11 @@ impl PlanKind {
         } else {
             plan
         };
+        let plan = if self.batches {
+            plan.with_batches()
+        } else {
+            plan
+        };
         let plan = if self.available {
             plan.with_available_clients()
         } else {
@@ -132,6 +140,7 @@ impl PlanKind {
     fn flags(&self) -> String {
         let distance = if self.distance { " --distance" } else { "" };
         let outages = if self.outages { " --outages" } else { "" };
+        let batches = if self.batches { " --batches" } else { "" };
         let available = if self.available { " --available" } else { "" };
         let watchers = if self.no_watchers {
             " --no-watchers"
@@ -139,7 +148,7 @@ impl PlanKind {
             ""
         };
         format!(
-            "{}{}{distance}{outages}{available}{watchers}",
+            "{}{}{distance}{outages}{batches}{available}{watchers}",
             self.flag(),
             self.disk_flag()
         )

@@ -140,6 +140,14 @@ families! {
     shards: IntGauge("causet_shards");
     /// Keys that a reshard assigned to other replicas, kept here until those have them.
     handoff_keys: IntGauge("causet_keys_left_over");
+    /// Bytes of the recent writes that are kept for snapshot reads.
+    journal_bytes: IntGauge("causet_journal_bytes");
+    /// Batch reads and pages of lists that were read for clients, by whether they became a snapshot.
+    snapshots: IntCounterVec("causet_snapshots_total", &["outcome"]);
+    /// Rounds of those reads.
+    snapshot_rounds: IntCounter("causet_snapshot_rounds_total");
+    /// Keys in the batches of clients.
+    batch_keys: IntCounterVec("causet_batch_keys_total", &["operation"]);
     /// Writes accepted from clients.
     writes_accepted: IntCounter("causet_writes_accepted_total");
     /// Writes that peers pushed and this replica applied.
@@ -301,6 +309,8 @@ impl Families {
             (&self.refused, refusals),
             (&self.forwards, outcomes),
             (&self.repairs, "ok failed"),
+            (&self.snapshots, "ok failed"),
+            (&self.batch_keys, "get write"),
             (&self.members_forgotten, "operator age room"),
             // Nothing counts `swim`, but dashboards for earlier releases may read it.
             (

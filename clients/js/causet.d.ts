@@ -53,8 +53,10 @@ export interface PutOptions extends DeleteOptions {
 
 export interface ListOptions extends CallOptions {
   prefix?: string;
-  /** Lists only the keys that sort after this one. */
+  /** Lists only the keys that come after this one. */
   after?: string | null;
+  /** Lists from the greatest key to the least. */
+  reverse?: boolean;
   /** Also fetches the values. The default is false. */
   values?: boolean;
   /** The most keys in one page: 1 to 1,000, which is the default. */
@@ -71,8 +73,38 @@ export interface WatchOptions extends CallOptions {
   onInterrupt?: (cause: CausetError) => void;
 }
 
-export interface MirrorOptions extends CallOptions {
+export interface PrefixOptions extends CallOptions {
   prefix?: string;
+}
+
+export interface BatchOptions extends CallOptions {
+  /** With false, all writes are attempted, and only those to one key keep their order. */
+  ordered?: boolean;
+  /** Waits about a second for this many replicas to have the writes; see `report`. */
+  replicas?: number;
+}
+
+export interface DeletePrefixOptions extends CallOptions {
+  /** Gets the number of deleted keys so far, after each batch. */
+  onProgress?: (deleted: number) => void;
+}
+
+/** One write of a batch. It has either `value`, or `delete` with true. */
+export interface Write extends Pick<PutOptions, "ttl" | "ifUnchanged"> {
+  key: string;
+  value?: unknown;
+  delete?: boolean;
+}
+
+export interface WriteResult {
+  readonly key: string;
+  /** That of a single request. A delete with 404 has not failed. */
+  readonly status: number;
+  /** The key's version afterwards, also after a failed condition. */
+  readonly version: string | null;
+  /** The reason, if the write has failed. */
+  readonly error: string | null;
+  readonly happened: Happened;
 }
 
 /** The facts of a response besides its result. A field is null if the response lacked it. */
@@ -85,6 +117,8 @@ export interface Report {
   readonly replicas: number | null;
   /** The number that was requested, if `replicas` is below it. */
   readonly replicasRequested: number | null;
+  /** For a page of a list, whether it is a snapshot. */
+  readonly snapshot: boolean | null;
 }
 
 export interface Content {
@@ -226,8 +260,19 @@ export class Session {
    * such a write for 10 s, the iteration throws `Unsatisfied`.
    */
   watch(options?: WatchOptions): Watch;
+  /** Reads up to 1,000 keys as a snapshot, which shows no effect without its causes among them. */
+  getMany(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, Entry | null>>;
+  /**
+   * Makes up to 100 writes in one request, or 1,000 if they are not `ordered`. They are not atomic.
+   * Each depends on the one before. The first failure ends the batch, and throws `Incomplete`.
+   */
+  writeMany(writes: Iterable<Write>, options?: BatchOptions): Promise<WriteResult[]>;
+  /** Returns the number of keys with a prefix. */
+  count(options?: PrefixOptions): Promise<number>;
+  /** Deletes the keys with a prefix, and returns their number. Keys written meanwhile may remain. */
+  deletePrefix(prefix: string, options?: DeletePrefixOptions): Promise<number>;
   /** Returns a copy of the keys of a prefix, once it is complete. */
-  mirror(options?: MirrorOptions): Promise<Mirror>;
+  mirror(options?: PrefixOptions): Promise<Mirror>;
   /** Returns what the session has seen as text, for `restore` in any client library. */
   save(): string;
   /** Adds what a saved session had seen. */
@@ -278,6 +323,13 @@ export class Unavailable extends CausetError {}
 
 /** Nodes respond, but lack a write that the session depends on. Its `name` is "Unavailable". */
 export class Unsatisfied extends Unavailable {}
+
+/** Some writes of a batch have failed. Others may have been applied. */
+export class Incomplete extends CausetError {
+  constructor(results: WriteResult[]);
+  /** One for each write that was attempted, in order. */
+  readonly results: WriteResult[];
+}
 
 /** A value has a number that JavaScript cannot represent. Its `text` is still available. */
 export class Undecodable extends CausetError {

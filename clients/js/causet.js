@@ -95,6 +95,19 @@ class Unsatisfied extends Unavailable {
   // It keeps the name of its parent, by which existing programs recognize it.
 }
 
+class Incomplete extends CausetError {
+  name = "Incomplete";
+
+  /** @param {import("./causet.js").WriteResult[]} results */
+  constructor(results) {
+    const { key, status, error } = results.find((it) => it.error) ?? {};
+    const happened = results.every((it) => it.happened === "no") ? "no" : "maybe";
+    const message = `the batch is incomplete: ${JSON.stringify(key)} got ${status} ${error}`;
+    super(message, { status, happened });
+    this.results = results;
+  }
+}
+
 class Undecodable extends CausetError {
   name = "Undecodable";
 
@@ -330,6 +343,108 @@ async function harmless(requests) {
 }
 
 // ------------------------------------------------------------------------------------------------
+// src/route.js
+//
+// Divides a request's metadata tokens between its header and its body, to get them past proxies.
+// ------------------------------------------------------------------------------------------------
+
+/** A node accepts a request head of 128 KiB. This leaves room for the longest keys. */
+const HEADER_MAX_BYTES = 96 * 1024;
+/** The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB. */
+const HEADER_MODEST_BYTES = 7 * 1024;
+
+/** Requests with these methods cannot succeed without their bodies. */
+const WITH_BODY = ["PUT", "POST"];
+
+/** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
+
+/**
+ * Decides where a request carries its tokens, given what one call has learned about the path to
+ * one node. Each call starts afresh, so that it notices a repaired proxy.
+ *
+ * The header takes many tokens, but a proxy may remove it or limit its size. The body takes one
+ * token of any size, but a proxy may drop that of a GET or DELETE.
+ */
+class Route {
+  /** The header is filled up to this size. Two tokens may exceed it: fewer could not be merged. */
+  #headerTarget = HEADER_MAX_BYTES;
+  /** A header of this size is known not to arrive. */
+  #headerTooLarge = HEADER_MAX_BYTES;
+  #headerFault = "";
+  #sendsGetBody;
+  /** @type {string[]} The methods whose bodies are known not to arrive. */
+  bodiless = [];
+  prefersBody = false;
+
+  /** @param {Transport} transport */
+  constructor({ sendsGetBody }) {
+    this.#sendsGetBody = sendsGetBody;
+  }
+
+  /** @param {string} method */
+  carriesBody(method) {
+    return (method !== "GET" || this.#sendsGetBody) && !this.bodiless.includes(method);
+  }
+
+  /**
+   * Packs as many tokens as one request can carry.
+   * @param {string} method @param {Iterable<string>} tokens @returns {Envelope}
+   */
+  pack(method, tokens) {
+    const header = [...tokens].sort((a, b) => a.length - b.length);
+    const isHeaderEnough = this.fitting(header.slice(0, 2)) === Math.min(2, header.length);
+    const wantsBody = WITH_BODY.includes(method) || this.prefersBody || !isHeaderEnough;
+    const body = wantsBody && this.carriesBody(method) ? header.splice(-1) : [];
+    return { body, header: header.slice(0, this.fitting(header)) };
+  }
+
+  /**
+   * Returns how many of the first tokens fit into the header.
+   * @param {string[]} tokens
+   */
+  fitting(tokens) {
+    let size = 0;
+    const firstExcess = tokens.findIndex((token, count) => {
+      size += token.length + 1;
+      return size >= this.#headerTooLarge || (count >= 2 && size > this.#headerTarget);
+    });
+    return firstExcess < 0 ? tokens.length : firstExcess;
+  }
+
+  headerRemoved() {
+    this.#headerTooLarge = 0;
+    this.#headerFault = "removes the Causal-Metadata header";
+  }
+
+  /** @param {Envelope} envelope @param {number} status */
+  headerRejected({ header }, status) {
+    const size = header.join().length + 1;
+    this.#headerTooLarge = size;
+    this.#headerTarget = Math.min(HEADER_MODEST_BYTES, size / 2);
+    this.#headerFault = `answers ${status} to a Causal-Metadata header of ${size} bytes`;
+  }
+
+  /** @param {Failure} failure */
+  failed({ answer }) {
+    // A proxy may hang up on a large header, or respond with 502 to a large echo.
+    if (!answer) this.#headerTarget = Math.min(this.#headerTarget, HEADER_MODEST_BYTES);
+    else if (answer.status === 502) this.prefersBody = true;
+  }
+
+  /**
+   * Returns the reason why the route cannot carry a request.
+   * @param {string} method
+   */
+  obstacle(method) {
+    const faults = [this.#headerFault, ...this.bodiless.map((it) => `drops the body of a ${it}`)];
+    const fault = faults.filter(Boolean).join(" and ");
+    const cause = fault ? `a proxy ${fault}` : "the session's metadata is too large for a request";
+    if (method !== "GET" || this.#sendsGetBody) return new Undeliverable(cause);
+    return new Undeliverable(`${cause}, and fetch cannot send a GET with a body`);
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
 // src/attempt.js
 //
 // One call at one node, with proof that the session's metadata arrived.
@@ -338,7 +453,7 @@ async function harmless(requests) {
 // therefore counts only if each channel that the request relied on is proven:
 //
 // - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-// - A PUT cannot succeed without its body.
+// - A PUT or a batch cannot succeed without its body.
 // - In all other cases, a probe goes first. It has malformed content in the channel, which the node
 //   rejects with a known error only if the content arrives.
 //
@@ -363,6 +478,13 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
  */
 
+const BATCH_GET = "/batch/get";
+
+/** @param {Operation} operation */
+function isRead({ method, path }) {
+  return method === "GET" || path === BATCH_GET;
+}
+
 /** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
 class Needed {
   /** @param {Iterable<string>} tokens @param {Context} context */
@@ -381,11 +503,15 @@ class Needed {
 
 /**
  * Returns an operation that changes nothing, with the same target and the same need of a grant.
- * A write becomes a write with `method`, under a condition that never holds.
+ * A write becomes a write with `method`, under a condition that never holds. A batch becomes empty.
  * @param {Operation} operation @param {string} method @returns {Operation}
  */
 function dryRun(operation, method) {
   if (operation.method === "GET") return operation;
+  if (operation.method === "POST") {
+    const fields = isRead(operation) ? '"keys":[],' : '"writes":[],';
+    return { method: "POST", path: operation.path, fields };
+  }
   const value = method === "PUT" ? '"value":null,' : "";
   return { method, path: operation.path, fields: `${value}"if-unchanged":${NO_VERSION},` };
 }
@@ -474,12 +600,12 @@ class Attempt {
   /** @param {Operation} operation @param {Envelope} envelope */
   async #probeAndSend(operation, envelope) {
     const message = messageOf(operation, envelope);
-    if (message.body && message.method !== "PUT" && !(await this.#bodyArrives(operation))) {
+    const mayLoseBody = message.body && !WITH_BODY.includes(message.method);
+    if (mayLoseBody && !(await this.#bodyArrives(operation))) {
       this.#route.bodiless.push(message.method);
       return null;
     }
-    const isRead = message.method === "GET";
-    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead);
+    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead(operation));
     if (message.metadata && !needsEcho && !(await this.#headerArrives(message))) {
       this.#route.headerRemoved();
       return null;
@@ -488,7 +614,7 @@ class Attempt {
     if (message.metadata) this.#node.echoes = answer.hasEcho;
     if (!needsEcho || answer.hasEcho) {
       this.#needed.replace([...envelope.body, ...envelope.header], answer);
-    } else if (!isRead && answer.status < 300) {
+    } else if (!isRead(operation) && answer.status < 300) {
       // The write cannot be undone, but the session keeps the tokens of the header.
       this.#needed.replace(envelope.body, answer);
     } else {
@@ -500,7 +626,8 @@ class Attempt {
   /** @param {Message} message */
   #headerArrives({ method, path, metadata }) {
     // A PUT without a value needs the grant to write, and cannot write.
-    const kind = method === "GET" ? { method } : { method: "PUT", body: "{}" };
+    const writing = method === "POST" ? method : "PUT";
+    const kind = method === "GET" ? { method } : { method: writing, body: "{}" };
     const probe = { ...kind, path, metadata: `${metadata},${MALFORMED}` };
     return this.#arrives(probe, "causal-metadata is malformed");
   }
@@ -542,6 +669,67 @@ class Attempt {
       throw error;
     }
   }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/batch.js
+//
+// Encodes the writes of a request, and decodes the results of a batch.
+// ------------------------------------------------------------------------------------------------
+
+const WRITE_MEMBERS = ["key", "value", "ttl", "ifUnchanged", "delete"];
+
+/** @param {import("./causet.js").DeleteOptions["ifUnchanged"]} known */
+function conditionField(known) {
+  if (known === undefined) return "";
+  if (known === null) return '"if-unchanged":null,';
+  const version = typeof known === "string" ? known : known.version;
+  if (!parseObject(version)) throw new TypeError("ifUnchanged is an entry, a version or null");
+  return `"if-unchanged":${version},`;
+}
+
+/** @param {unknown} value @param {number | null} ttl */
+function valueFields(value, ttl = null) {
+  return `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
+}
+
+/** @param {import("./causet.js").Write} write */
+function encodeWrite(write) {
+  const isKnown = isObject(write) && Object.keys(write).every((it) => WRITE_MEMBERS.includes(it));
+  if (!isKnown || (write.delete && (write.value !== undefined || write.ttl !== undefined))) {
+    const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, ifUnchanged }";
+    throw new TypeError(`a write is ${forms}`);
+  }
+  const content = write.delete ? '"delete":true,' : valueFields(write.value, write.ttl);
+  const key = JSON.stringify(wellFormed(write.key, "a key"));
+  return `{${content}${conditionField(write.ifUnchanged)}"key":${key}}`;
+}
+
+/** @param {Answer} answer @returns {Map<string, import("./causet.js").Entry | null>} */
+function entriesOf({ texts, members }) {
+  const entries = new Map();
+  for (const [at, result] of parts(texts.get("results") ?? "[]").map(memberTexts).entries()) {
+    const [{ key, ttl = null }, text] = [members.results[at], result.get("value")];
+    const version = tokenOf(decode(result.get("version") ?? "null"));
+    entries.set(key, text ? withContent({ key, version, ttl }, text) : null);
+  }
+  return entries;
+}
+
+/**
+ * Throws `Incomplete` if a write has failed.
+ * @param {Answer} answer @returns {import("./causet.js").WriteResult[]}
+ */
+function resultsOf({ members }) {
+  const results = members.results.map((/** @type {any} */ it) => ({
+    key: it.key,
+    status: it.status,
+    version: it.version ? tokenOf(it.version) : null,
+    error: it.error ?? null,
+    happened: it.status < 300 ? "yes" : it.detail ? "maybe" : "no",
+  }));
+  if (!members.complete) throw new Incomplete(results);
+  return results;
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -756,7 +944,7 @@ class Failures {
 
   /** @param {Happened} happened */
   #suspect(happened) {
-    const isWrite = this.#operation.method !== "GET";
+    const isWrite = !isRead(this.#operation);
     if (isWrite && happened !== "no" && this.#happened !== "yes") this.#happened = happened;
   }
 
@@ -764,7 +952,10 @@ class Failures {
   #recordRejection(node, answer) {
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
-    else throw this.#refused(answer);
+    else if (answer.status === 404 && this.#operation.method === "POST") {
+      answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;
+      this.#full ??= answer;
+    } else throw this.#refused(answer);
   }
 
   /** @param {Answer} answer */
@@ -1316,106 +1507,8 @@ function judged(message, { status, headers }, answer) {
   if (status === 507 || (status < 500 && status !== 408 && status !== 429)) return answer;
   // A node that says when to try again has done nothing.
   const isSure = status < 500 || (status === 503 && headers.has("Retry-After"));
-  throw new Failure(`${status} ${answer.reason}`, isSure ? "no" : "maybe", answer);
-}
-
-// ------------------------------------------------------------------------------------------------
-// src/route.js
-//
-// Divides a request's metadata tokens between its header and its body, to get them past proxies.
-// ------------------------------------------------------------------------------------------------
-
-/** A node accepts a request head of 128 KiB. This leaves room for the longest keys. */
-const HEADER_MAX_BYTES = 96 * 1024;
-/** The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB. */
-const HEADER_MODEST_BYTES = 7 * 1024;
-
-/** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
-
-/**
- * Decides where a request carries its tokens, given what one call has learned about the path to
- * one node. Each call starts afresh, so that it notices a repaired proxy.
- *
- * The header takes many tokens, but a proxy may remove it or limit its size. The body takes one
- * token of any size, but a proxy may drop that of a GET or DELETE.
- */
-class Route {
-  /** The header is filled up to this size. Two tokens may exceed it: fewer could not be merged. */
-  #headerTarget = HEADER_MAX_BYTES;
-  /** A header of this size is known not to arrive. */
-  #headerTooLarge = HEADER_MAX_BYTES;
-  #headerFault = "";
-  #sendsGetBody;
-  /** @type {string[]} The methods whose bodies are known not to arrive. */
-  bodiless = [];
-  prefersBody = false;
-
-  /** @param {Transport} transport */
-  constructor({ sendsGetBody }) {
-    this.#sendsGetBody = sendsGetBody;
-  }
-
-  /** @param {string} method */
-  carriesBody(method) {
-    return (method !== "GET" || this.#sendsGetBody) && !this.bodiless.includes(method);
-  }
-
-  /**
-   * Packs as many tokens as one request can carry.
-   * @param {string} method @param {Iterable<string>} tokens @returns {Envelope}
-   */
-  pack(method, tokens) {
-    const header = [...tokens].sort((a, b) => a.length - b.length);
-    const isHeaderEnough = this.fitting(header.slice(0, 2)) === Math.min(2, header.length);
-    const wantsBody = method === "PUT" || this.prefersBody || !isHeaderEnough;
-    const body = wantsBody && this.carriesBody(method) ? header.splice(-1) : [];
-    return { body, header: header.slice(0, this.fitting(header)) };
-  }
-
-  /**
-   * Returns how many of the first tokens fit into the header.
-   * @param {string[]} tokens
-   */
-  fitting(tokens) {
-    let size = 0;
-    const firstExcess = tokens.findIndex((token, count) => {
-      size += token.length + 1;
-      return size >= this.#headerTooLarge || (count >= 2 && size > this.#headerTarget);
-    });
-    return firstExcess < 0 ? tokens.length : firstExcess;
-  }
-
-  headerRemoved() {
-    this.#headerTooLarge = 0;
-    this.#headerFault = "removes the Causal-Metadata header";
-  }
-
-  /** @param {Envelope} envelope @param {number} status */
-  headerRejected({ header }, status) {
-    const size = header.join().length + 1;
-    this.#headerTooLarge = size;
-    this.#headerTarget = Math.min(HEADER_MODEST_BYTES, size / 2);
-    this.#headerFault = `answers ${status} to a Causal-Metadata header of ${size} bytes`;
-  }
-
-  /** @param {Failure} failure */
-  failed({ answer }) {
-    // A proxy may hang up on a large header, or respond with 502 to a large echo.
-    if (!answer) this.#headerTarget = Math.min(this.#headerTarget, HEADER_MODEST_BYTES);
-    else if (answer.status === 502) this.prefersBody = true;
-  }
-
-  /**
-   * Returns the reason why the route cannot carry a request.
-   * @param {string} method
-   */
-  obstacle(method) {
-    const faults = [this.#headerFault, ...this.bodiless.map((it) => `drops the body of a ${it}`)];
-    const fault = faults.filter(Boolean).join(" and ");
-    const cause = fault ? `a proxy ${fault}` : "the session's metadata is too large for a request";
-    if (method !== "GET" || this.#sendsGetBody) return new Undeliverable(cause);
-    return new Undeliverable(`${cause}, and fetch cannot send a GET with a body`);
-  }
+  const nodes = answer.members.nodes ? `: ${answer.members.nodes}` : "";
+  throw new Failure(`${status} ${answer.reason}${nodes}`, isSure ? "no" : "maybe", answer);
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -1835,7 +1928,7 @@ class Context {
   /** @type {Set<string>} */
   #opaque = new Set();
   /** @type {Report} */
-  report = { missing: null, lost: null, replicas: null, replicasRequested: null };
+  report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
 
   get tokens() {
     return this.#known ? [...this.#opaque, this.#known.token] : [...this.#opaque];
@@ -1862,9 +1955,9 @@ class Context {
   learn({ token, members }, covered) {
     for (const old of covered) this.#remove(old);
     this.add(token);
-    const { missing = null, lost = this.report.lost, replicas = null } = members;
+    const { missing = null, lost = this.report.lost, replicas = null, snapshot = null } = members;
     const replicasRequested = members["replicas-requested"] ?? null;
-    this.report = { missing, lost, replicas, replicasRequested };
+    this.report = { missing, lost, replicas, replicasRequested, snapshot };
   }
 
   /** @param {string} token */
@@ -2037,16 +2130,17 @@ const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
 const WRITE_FORMS = {
   put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
   delete: "delete(key, { ifUnchanged, replicas, signal })",
+  writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
 };
 
-/** @param {"put" | "delete"} call @param {import("./causet.js").PutOptions} options */
+/** @param {keyof WRITE_FORMS} call @param {import("./causet.js").PutOptions} options */
 function checkWriteOptions(call, options) {
   const form = WRITE_FORMS[call];
   if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
   if ("version" in options) {
     throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
   }
-  const known = ["ifUnchanged", "ttl", "replicas"];
+  const known = call === "writeMany" ? ["replicas"] : ["ifUnchanged", "ttl", "replicas"];
   const stray = Object.keys(options).find((it) => MEANINGFUL_NAME.test(it) && !known.includes(it));
   if (stray) throw new TypeError(`there is no option ${stray}; write ${form}`);
   const { replicas } = options;
@@ -2636,15 +2730,6 @@ function keyPath(key) {
   return `/kvs/${encodeURIComponent(key)}`;
 }
 
-/** @param {import("./causet.js").DeleteOptions["ifUnchanged"]} known */
-function conditionField(known) {
-  if (known === undefined) return "";
-  if (known === ABSENT) return '"if-unchanged":null,';
-  const version = typeof known === "string" ? known : known.version;
-  if (!parseObject(version)) throw new TypeError("ifUnchanged is an entry, a version or null");
-  return `"if-unchanged":${version},`;
-}
-
 /** @param {string} key @param {Answer} answer @returns {Entry | null} */
 function entryOf(key, { texts, members, token }) {
   const text = texts.get("value");
@@ -2697,8 +2782,7 @@ class Session {
    */
   async put(key, value, options = {}) {
     checkWriteOptions("put", options);
-    const { ttl = null } = options;
-    const fields = `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
+    const fields = valueFields(value, options.ttl);
     const answer = await this.#write(key, { method: "PUT", fields }, options);
     const count = Number(answer.members.replicas ?? 1);
     return { version: answer.token, created: answer.status === 201, replicas: count };
@@ -2708,6 +2792,53 @@ class Session {
   async delete(key, options = {}) {
     checkWriteOptions("delete", options);
     return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
+  }
+
+  /** @param {Iterable<string>} keys @param {import("./causet.js").CallOptions} options */
+  async getMany(keys, { signal } = {}) {
+    if (typeof keys === "string") throw new TypeError("the keys are an array, not a string");
+    const fields = `"keys":${JSON.stringify([...keys].map((key) => wellFormed(key, "a key")))},`;
+    return entriesOf(await this.#ask({ method: "POST", path: BATCH_GET, fields }, signal));
+  }
+
+  /**
+   * @param {Iterable<import("./causet.js").Write>} writes
+   * @param {import("./causet.js").BatchOptions} options
+   */
+  async writeMany(writes, options = {}) {
+    checkWriteOptions("writeMany", options);
+    const [list, { ordered = true, replicas, signal }] = [[...writes], options];
+    const fields = `"writes":[${list.map(encodeWrite)}],"ordered":${Boolean(ordered)},`;
+    const once = list.some((write) => write.ifUnchanged !== undefined);
+    const operation = { method: "POST", path: "/batch/write", fields, once, replicas };
+    return resultsOf(await this.#ask(operation, signal));
+  }
+
+  /** @param {import("./causet.js").PrefixOptions} options */
+  async count(options = {}) {
+    const { prefix = "", signal } = checkedOptions(options);
+    let [total, after] = [0, ""];
+    do {
+      const { members } = await this.#list({ prefix, after, count: "true" }, signal);
+      [total, after] = [total + members.count, members.after];
+    } while (after);
+    return total;
+  }
+
+  /** @param {string} prefix @param {import("./causet.js").DeletePrefixOptions} options */
+  async deletePrefix(prefix, { onProgress, signal } = {}) {
+    if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
+    let [deleted, after] = [0, ""];
+    do {
+      const page = await this.listPage({ prefix, after, signal });
+      after = page.after ?? "";
+      if (page.items.length === 0) continue;
+      const deletes = page.items.map(({ key }) => ({ key, delete: true }));
+      const results = await this.writeMany(deletes, { ordered: false, signal });
+      deleted += results.filter(({ status }) => status === 200).length;
+      onProgress?.(deleted);
+    } while (after);
+    return deleted;
   }
 
   /** @param {import("./causet.js").ListOptions} options */
@@ -2726,10 +2857,8 @@ class Session {
    */
   async listPage(options = {}) {
     const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = checkedOptions(options);
-    const query = Object.entries({ prefix, limit: `${limit}`, values: `${Boolean(values)}` });
-    if (after) query.push(["after", after]);
-    const pairs = query.map(([name, it]) => `${name}=${encodeURIComponent(wellFormed(it, name))}`);
-    const answer = await this.#ask({ method: "GET", path: `/kvs?${pairs.join("&")}` }, signal);
+    const query = { prefix, limit: `${limit}`, values: `${Boolean(values)}`, after: after ?? "" };
+    const answer = await this.#list({ ...query, reverse: options.reverse ? "true" : "" }, signal);
     const texts = parts(answer.texts.get("values") ?? "[]");
     const item = (/** @type {string} */ key, /** @type {number} */ at) =>
       values ? withContent({ key }, texts[at]) : { key };
@@ -2745,7 +2874,7 @@ class Session {
   }
 
   /**
-   * @param {import("./causet.js").MirrorOptions} options
+   * @param {import("./causet.js").PrefixOptions} options
    * @returns {Promise<import("./causet.js").Mirror>}
    */
   async mirror(options = {}) {
@@ -2776,6 +2905,16 @@ class Session {
   /** @returns {import("./causet.js").Session} */
   another() {
     return new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+  }
+
+  /**
+   * Leaves out the empty parameters, apart from the prefix.
+   * @param {Record<string, string>} query @param {AbortSignal | undefined} signal
+   */
+  #list(query, signal) {
+    const given = Object.entries(query).filter(([name, it]) => it !== "" || name === "prefix");
+    const pairs = given.map(([name, it]) => `${name}=${encodeURIComponent(wellFormed(it, name))}`);
+    return this.#ask({ method: "GET", path: `/kvs?${pairs.join("&")}` }, signal);
   }
 
   /** @param {unknown} metadata */
@@ -2813,6 +2952,7 @@ export {
   ABSENT,
   CausetError,
   Denied,
+  Incomplete,
   KeyChanged,
   RawJson,
   Refused,

@@ -55,7 +55,7 @@ use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
-    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot,
+    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
     ReadSummary, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
@@ -95,8 +95,8 @@ pub struct CausalityEdges {
     pub read_key: Edge<ReadKey>,
     /// Has `Store` check the condition of a DELETE or a conditional PUT.
     pub check_condition: Edge<CheckCondition>,
-    /// Has `Store` answer a list request.
-    pub read_list: Edge<ReadList>,
+    /// Has `Store` read a part of a snapshot.
+    pub read_part: Edge<ReadPart>,
     /// Has `Store` open the feed of a watch.
     pub open_feed: Edge<OpenFeed>,
     /// Tells the feeds in `Store` of the replica's progress.

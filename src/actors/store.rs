@@ -29,14 +29,13 @@ use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::{Digest, RepairResponse};
 use crate::disk::Disk;
 use crate::messages::causality::{
-    ClientOutcome, ClientRefusal, DigestComputed, Persisted, StoreLimitCrossed,
-    TombstoneLimitCrossed,
+    ClientOutcome, DigestComputed, Persisted, StoreLimitCrossed, TombstoneLimitCrossed,
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
     ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage, ComputeDigest,
-    ConditionConfirmed, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
+    ConditionConfirmed, ReadKey, ReadPage, ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use crate::metrics::{Metrics, as_gauge};
 
@@ -281,24 +280,16 @@ impl Handler<Mail<CheckCondition>> for Store {
     }
 }
 
-impl Handler<Mail<ReadList>> for Store {
+impl Handler<Mail<ReadPart>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ReadList>, _: &mut Context<Self>) {
-        let ReadList {
-            query,
-            shard_range,
-            now,
-            stable_watermark,
-            reply,
-        } = mail.open();
-        let page = self
-            .versions
-            .list(&query, shard_range, now, &stable_watermark);
-        reply.send(page.map_or(
-            ClientOutcome::Refused(ClientRefusal::Starting),
-            ClientOutcome::Listed,
-        ));
+    fn handle(&mut self, mail: Mail<ReadPart>, _: &mut Context<Self>) {
+        let ReadPart { read, reply } = mail.open();
+        let outcome = match read.run(&mut self.versions, reply.now(), &reply.admission().stable) {
+            Ok(part) => ClientOutcome::Part(Box::new(part)),
+            Err(error) => ClientOutcome::Refused(error.into()),
+        };
+        reply.send(outcome);
     }
 }
 
@@ -323,8 +314,9 @@ impl Handler<Mail<ReadSnapshot>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadSnapshot>, _: &mut Context<Self>) {
-        let ReadSnapshot { slots, now, reply } = mail.open();
-        let _ = reply.send(self.versions.snapshot_of(&slots, now));
+        let read = mail.open();
+        let snapshot = self.versions.snapshot_of(&read.slots, read.now);
+        let _ = read.reply.send((snapshot, read.coverage));
     }
 }
 

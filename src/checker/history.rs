@@ -171,6 +171,13 @@ impl fmt::Display for Operation {
     }
 }
 
+/// The reads that one response returned together. Each must reflect the causes of all of them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Snapshot {
+    /// Reads that got a response. They stand together in [`History::operations`].
+    pub reads: Vec<OperationId>,
+}
+
 /// The state of one key at one replica after all activity has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Held {

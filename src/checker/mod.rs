@@ -31,7 +31,9 @@ use std::collections::HashSet;
 use order::CausalOrder;
 use traced::{ReadSource, Role, TracedHistory};
 
-pub use history::{Absence, Action, FinalState, Held, History, Operation, OperationId, Outcome};
+pub use history::{
+    Absence, Action, FinalState, Held, History, Operation, OperationId, Outcome, Snapshot,
+};
 pub use report::{Counts, Guarantee, Kind, Report, Violation};
 
 /// The maximum number of rounds in which the checker infers which delete made a read find its key
@@ -54,9 +56,15 @@ const ABSENCE_ROUNDS: usize = 4;
 /// A DELETE with that outcome may also have written a tombstone, if another DELETE of the key is
 /// concurrent with it.
 pub fn check(history: &History) -> Report {
+    check_with_snapshots(history, &[])
+}
+
+/// Like [`check`], for a history in which some reads form snapshots. A write that any read of a
+/// snapshot returned is in the causal past of all its reads.
+pub fn check_with_snapshots(history: &History, snapshots: &[Snapshot]) -> Report {
     let mut report = Report::default();
     count_operations(history, &mut report.counts);
-    let mut traced = match TracedHistory::new(history, &mut report.violations) {
+    let mut traced = match TracedHistory::new(history, snapshots, &mut report.violations) {
         Ok(traced) => traced,
         Err(malformed) => {
             report.violations = malformed;

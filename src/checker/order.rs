@@ -18,6 +18,8 @@ pub(super) enum Step {
     Metadata,
     /// The later read returned the earlier write.
     ReadsFrom,
+    /// Another read of the later read's snapshot returned the earlier write.
+    Snapshot,
 }
 
 /// The causal order of a history without causal cycles.
@@ -154,7 +156,7 @@ impl CausalOrder {
             }
             for (earlier, step) in &self.before[rank] {
                 let is_unvisited = next[*earlier] == usize::MAX && *earlier >= from;
-                if is_unvisited && !(metadata_only && *step == Step::ReadsFrom) {
+                if is_unvisited && (!metadata_only || *step == Step::Metadata) {
                     next[*earlier] = rank;
                     queue.push_back(*earlier);
                 }
@@ -178,6 +180,13 @@ fn steps(traced: &TracedHistory<'_>, node: usize) -> Vec<(usize, Step)> {
     let mut steps: Vec<_> = node.parents.iter().map(|p| (*p, Step::Metadata)).collect();
     if let Role::Read(ReadSource::Write(writer)) = node.role {
         steps.push((writer, Step::ReadsFrom));
+    }
+    for other in node.snapshot.clone().into_iter().flatten() {
+        if let Role::Read(ReadSource::Write(writer)) = traced.nodes[other].role
+            && traced.nodes[other].role != node.role
+        {
+            steps.push((writer, Step::Snapshot));
+        }
     }
     steps
 }

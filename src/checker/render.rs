@@ -48,6 +48,7 @@ pub(super) fn link(order: &CausalOrder, earlier: usize, later: usize) -> &'stati
     {
         Some((_, Step::Metadata)) => "its metadata was used by",
         Some((_, Step::ReadsFrom)) => "was read by",
+        Some((_, Step::Snapshot)) => "was read in the same snapshot as",
         None => "precedes",
     }
 }

@@ -15,8 +15,8 @@
 //! These checkers assume that each session is a linear sequence of operations. In a causet history,
 //! sessions can fork and merge. The encoding converts such a history as follows:
 //!
-//! - Each operation is its own transaction. It continues the session of a parent if that parent is
-//!   the last operation of its session. Otherwise it starts a new session.
+//! - Each operation, or each snapshot, is its own transaction. It continues the session of a parent
+//!   if that parent is the last transaction of its session. Otherwise it starts a new session.
 //! - An edge from any other parent becomes an extra key, which the parent's transaction writes and
 //!   the child's reads. Session order plus reads-from then equals the causal order of
 //!   [`check`](super::check).
@@ -32,8 +32,9 @@
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
+use std::ops::Range;
 
-use super::history::{Absence, Action, History, Operation, OperationId, Outcome};
+use super::history::{Absence, Action, History, Operation, OperationId, Outcome, Snapshot};
 use super::reads;
 use super::traced::{ReadSource, Role, TracedHistory};
 
@@ -52,7 +53,18 @@ pub struct TextError {
 /// # Errors
 /// The violations of a [malformed](super::Kind::Malformed) history.
 pub fn write(history: &History) -> Result<String, Vec<super::Violation>> {
-    let mut traced = TracedHistory::new(history, &mut Vec::new())?;
+    write_with_snapshots(history, &[])
+}
+
+/// Like [`write()`], with each snapshot as one transaction.
+///
+/// # Errors
+/// Those of [`write()`].
+pub fn write_with_snapshots(
+    history: &History,
+    snapshots: &[Snapshot],
+) -> Result<String, Vec<super::Violation>> {
+    let mut traced = TracedHistory::new(history, snapshots, &mut Vec::new())?;
     // A causal cycle is encoded as it is, because the other checkers detect it too.
     let order = super::causal_order(&mut traced);
     let is_ambiguous = |node: usize| match &order {
@@ -61,11 +73,31 @@ pub fn write(history: &History) -> Result<String, Vec<super::Violation>> {
     };
     let mut writer = TextWriter::new(&traced);
     writer.write_initial_state();
-    for node in 0..traced.nodes.len() {
-        writer.transaction(node, is_ambiguous(node));
+    for node in (0..traced.nodes.len()).filter(|node| members(&traced, *node).start == *node) {
+        writer.transaction(node, is_ambiguous);
     }
     writer.write_aborted();
     Ok(writer.text)
+}
+
+/// Returns the graph nodes of the transaction that has `node`. The first stands for all of them.
+fn members(traced: &TracedHistory<'_>, node: usize) -> Range<usize> {
+    traced.nodes[node]
+        .snapshot
+        .clone()
+        .unwrap_or(node..node + 1)
+}
+
+/// Returns the transactions whose metadata the transaction of `node` carried.
+fn parents(traced: &TracedHistory<'_>, node: usize) -> Vec<usize> {
+    let all = members(traced, node).flat_map(|member| &traced.nodes[member].parents);
+    let mut parents = Vec::new();
+    for parent in all.map(|parent| members(traced, *parent).start) {
+        if !parents.contains(&parent) {
+            parents.push(parent);
+        }
+    }
+    parents
 }
 
 struct TextWriter<'a, 'h> {
@@ -114,14 +146,13 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         self.transaction = 1;
     }
 
-    fn transaction(&mut self, node: usize, is_ambiguous: bool) {
+    fn transaction(&mut self, node: usize, is_ambiguous: impl Fn(usize) -> bool) {
         let traced = self.traced;
         let (session, continued) = self.sessions.by_node[node];
         if continued.is_none() {
             self.event('r', self.marker_key(), self.marker_key() + 1, session);
         }
-        for parent in traced.nodes[node]
-            .parents
+        for parent in parents(traced, node)
             .iter()
             .filter(|p| Some(**p) != continued)
         {
@@ -129,8 +160,18 @@ impl<'a, 'h> TextWriter<'a, 'h> {
                 self.event('r', key, self.value(*parent), session);
             }
         }
-        let key = traced.nodes[node].key;
-        match traced.nodes[node].role {
+        for member in members(traced, node) {
+            self.operation(member, session, is_ambiguous(member));
+        }
+        if let Some(key) = self.sessions.link_keys.get(&node).copied() {
+            self.event('w', key, self.value(node), session);
+        }
+        self.transaction += 1;
+    }
+
+    fn operation(&mut self, node: usize, session: usize, is_ambiguous: bool) {
+        let key = self.traced.nodes[node].key;
+        match self.traced.nodes[node].role {
             Role::Put | Role::Delete => self.event('w', key, self.value(node), session),
             Role::Read(ReadSource::Write(writer)) => {
                 self.event('r', key, self.value(writer), session);
@@ -145,10 +186,6 @@ impl<'a, 'h> TextWriter<'a, 'h> {
                 self.event('r', key, value, session);
             }
         }
-        if let Some(key) = self.sessions.link_keys.get(&node).copied() {
-            self.event('w', key, self.value(node), session);
-        }
-        self.transaction += 1;
     }
 
     /// Returns the number that encodes the result of an invalid read: one that returned something
@@ -203,15 +240,20 @@ impl Sessions {
         let mut continued = vec![false; traced.nodes.len()];
         let mut link_keys = HashMap::new();
         let mut sessions = 1;
-        for node in &traced.nodes {
-            let own = node.parents.iter().copied().find(|p| !continued[*p]);
+        for node in 0..traced.nodes.len() {
+            if let Some(first) = by_node.get(members(traced, node).start) {
+                by_node.push(*first);
+                continue;
+            }
+            let parents = parents(traced, node);
+            let own = parents.iter().copied().find(|p| !continued[*p]);
             let session = own.map_or(sessions, |parent| by_node[parent].0);
             match own {
                 Some(parent) => continued[parent] = true,
                 None => sessions += 1,
             }
             by_node.push((session, own));
-            for parent in node.parents.iter().filter(|p| Some(**p) != own) {
+            for parent in parents.iter().filter(|p| Some(**p) != own) {
                 let key = traced.keys.len() + 1 + link_keys.len();
                 link_keys.entry(*parent).or_insert(key);
             }

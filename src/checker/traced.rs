@@ -5,8 +5,9 @@
 //! writes share, and a malformed history.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
-use super::history::{Absence, Action, History, Operation, OperationId, Outcome};
+use super::history::{Absence, Action, History, Operation, OperationId, Outcome, Snapshot};
 use super::report::{Kind, Violation};
 
 /// The origin of a read's result.
@@ -49,6 +50,8 @@ pub(super) struct Node {
     /// The graph nodes of the direct predecessors. This operation's request carried the metadata
     /// from their responses.
     pub(super) parents: Vec<usize>,
+    /// The graph nodes of this read's snapshot, if it belongs to one.
+    pub(super) snapshot: Option<Range<usize>>,
 }
 
 impl Node {
@@ -85,6 +88,7 @@ impl<'h> TracedHistory<'h> {
     /// Fails if the history is malformed. The caller should then run no other check.
     pub(super) fn new(
         history: &'h History,
+        snapshots: &[Snapshot],
         violations: &mut Vec<Violation>,
     ) -> Result<Self, Vec<Violation>> {
         let mut traced = Self {
@@ -100,6 +104,15 @@ impl<'h> TracedHistory<'h> {
         let mut malformed = Vec::new();
         for (position, operation) in history.operations.iter().enumerate() {
             traced.add_operation(position, operation, &mut malformed);
+        }
+        for snapshot in snapshots {
+            if traced.add_snapshot(snapshot).is_none() {
+                let message = format!(
+                    "the snapshot {:?} is not a row of independent reads",
+                    snapshot.reads
+                );
+                malformed.push(violation_of(Kind::Malformed, &[], &message));
+            }
         }
         if !malformed.is_empty() {
             return Err(malformed);
@@ -259,8 +272,23 @@ impl<'h> TracedHistory<'h> {
             key,
             role,
             parents,
+            snapshot: None,
         });
         Some(self.nodes.len() - 1)
+    }
+
+    /// Returns `None` if the snapshot is malformed.
+    fn add_snapshot(&mut self, snapshot: &Snapshot) -> Option<()> {
+        let node_of = |id| self.node_at[*self.positions.get(id)?];
+        let members: Vec<usize> = snapshot.reads.iter().map(node_of).collect::<Option<_>>()?;
+        let first = members.first().copied().unwrap_or_default();
+        for (expected, member) in (first..).zip(&members) {
+            let node = &mut self.nodes[*member];
+            let is_independent = node.parents.iter().all(|parent| *parent < first);
+            (expected == *member && is_independent && !node.is_write()).then_some(())?;
+            node.snapshot = Some(first..first + members.len());
+        }
+        Some(())
     }
 
     fn index_identities(&mut self, violations: &mut Vec<Violation>) {
@@ -328,6 +356,7 @@ impl<'h> TracedHistory<'h> {
             key,
             role: Role::Delete,
             parents: Vec::new(),
+            snapshot: None,
         });
     }
 

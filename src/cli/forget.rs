@@ -1,14 +1,14 @@
 //! `causet forget`: makes the cluster stop waiting for a replica that is gone. The command first
 //! tells the user what the consequences are.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use super::node_args::NodeArgs;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::core::id::Address;
-use crate::terminal::eprint_line;
+use crate::terminal::{confirm, eprint_line};
 use crate::tools::admin::{AdminError, ForgetOutcome, Target};
 
 /// Stop the cluster from waiting for a replica that is gone.
@@ -47,8 +47,7 @@ terminal and no --yes.";
 
 pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
     if !args.yes && !io::stdin().is_terminal() {
-        let reason = "cannot ask for confirmation without a terminal; pass --yes to proceed";
-        return fail(USAGE_ERROR, &reason);
+        return fail(USAGE_ERROR, &confirm::NO_TERMINAL);
     }
     let address = args.address;
     let target = match block_on(args.node.choose(variables)) {
@@ -59,7 +58,7 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
         Ok(state) => eprint_line(&consequences(&state)),
         Err(reason) => return fail(FAILED, &reason),
     }
-    if !args.yes && !confirm(address, &mut io::stdin().lock()) {
+    if !args.yes && !confirm::ask(&format!("Forget {address}?")) {
         return fail(FAILED, &"nothing was done");
     }
     match block_on(forget(address, &target)) {
@@ -99,16 +98,6 @@ or expiry of the same key.
     )
 }
 
-/// Asks for confirmation. True only if the user types `y` or `yes`, in any letter case.
-fn confirm(address: Address, input: &mut impl BufRead) -> bool {
-    let mut err = io::stderr();
-    let _ = write!(err, "Forget {address}? [y/N] ").and_then(|()| err.flush());
-    let mut line = String::new();
-    let read = input.read_line(&mut line).is_ok();
-    let answer = line.trim();
-    read && (answer.eq_ignore_ascii_case("y") || answer.eq_ignore_ascii_case("yes"))
-}
-
 async fn forget(address: Address, target: &Target) -> Result<(), String> {
     let node = &target.node;
     match target.client().forget(node, address).await {
@@ -119,29 +108,5 @@ async fn forget(address: Address, target: &Target) -> Result<(), String> {
             response.summary()
         )),
         Err(error) => Err(error.to_string()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_y_or_yes_confirms() {
-        let address = "10.10.0.4:8090".parse().unwrap();
-        for (typed, confirmed) in [
-            ("y\n", true),
-            (" YES \n", true),
-            ("\n", false),
-            ("", false),
-            ("no\n", false),
-            ("yy\n", false),
-        ] {
-            assert_eq!(
-                confirm(address, &mut typed.as_bytes()),
-                confirmed,
-                "{typed:?}"
-            );
-        }
     }
 }

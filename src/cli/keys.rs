@@ -1,7 +1,10 @@
-//! `causet get`, `put`, `delete`, `list` and `watch`: read and write keys through the
+//! `causet get`, `put`, `delete`, `list`, `batch` and `watch`: read and write keys through the
 //! `causet-client` library.
 
+pub(super) mod batch;
 mod invocation;
+pub(super) mod list;
+mod many;
 mod notices;
 mod session_file;
 mod value;
@@ -13,7 +16,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use causet_client::{Error, Fate, Session, Version};
+use causet_client::{Entry, Error, Fate, Session, Version};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -24,7 +27,7 @@ use super::node_args::{DEFAULT_NODE, NODE_VARIABLE};
 use super::output::print;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
-use crate::terminal::{eprint_line, escape};
+use crate::terminal::{confirm, eprint_line, escape};
 use crate::tools::admin::NODE_HINT;
 use crate::tools::admin::{Denial, Endpoint, exposure_warning};
 
@@ -35,9 +38,6 @@ const CHANGED: u8 = 4;
 
 const UNSATISFIED_HINT: &str = "the session depends on a write that these replicas lack; to do \
     without it, use --prefer-available, or --fresh for a watch or a conditional write";
-
-/// The maximum number of keys that `list` fetches in one request.
-const PAGE_SIZE: usize = 100;
 
 /// The flags that the key commands share.
 #[derive(Debug, clap::Args)]
@@ -69,16 +69,18 @@ struct CommonArgs {
     json: bool,
 }
 
-/// Print the value of a key.
+/// Print the value of a key, or a snapshot of several.
 ///
-/// A string is printed without quotes, and any other value as JSON. With --json, the output also
+/// A string is printed without quotes, and any other value as JSON. Several keys are printed one on
+/// each line, with a tab and the value as JSON. With --json, the output also
 /// has the key's remaining "ttl", and its "version" for use with --if-unchanged. On a
 /// terminal, control characters other than line breaks and tabs are escaped.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = GET_AFTER_HELP)]
 pub(super) struct GetArgs {
     /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
-    key: String,
+    #[arg(value_name = "KEY", required = true)]
+    keys: Vec<String>,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -105,37 +107,20 @@ pub(super) struct PutArgs {
     common: CommonArgs,
 }
 
-/// Delete a key.
+/// Delete a key, or all keys with a prefix.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = DELETE_AFTER_HELP)]
 pub(super) struct DeleteArgs {
     /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
     key: String,
+    /// Delete all keys that start with KEY, after a confirmation
+    #[arg(long, conflicts_with_all = ["if_unchanged", "replicas"])]
+    prefix: bool,
+    /// Do not ask for the confirmation
+    #[arg(long, requires = "prefix")]
+    yes: bool,
     #[command(flatten)]
     write: WriteArgs,
-    #[command(flatten)]
-    common: CommonArgs,
-}
-
-/// Print the keys that start with a prefix, in sorted order.
-///
-/// A key that contains control characters, such as a line break, is printed as a JSON string. Use
-/// -0 or --json to pass exact keys to another program.
-#[derive(Debug, clap::Args)]
-#[command(after_long_help = LIST_AFTER_HELP)]
-pub(super) struct ListArgs {
-    /// The prefix [default: all keys]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: String,
-    /// Also print each value as JSON, after a tab
-    #[arg(long)]
-    values: bool,
-    /// Print exact keys, and end each key and each value with a NUL byte, as for xargs -0
-    #[arg(short = '0', long, conflicts_with = "json")]
-    null: bool,
-    /// Print at most this many keys
-    #[arg(long, value_name = "KEYS")]
-    limit: Option<usize>,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -153,7 +138,7 @@ struct WriteArgs {
 }
 
 const DELETE_AFTER_HELP: &str = "\
-A token needs the grant write on the key.
+A token needs the grant write on the key, and for --prefix also read.
 
 Exit codes: 0 deleted, 1 failure, 2 bad arguments, 3 the key does not exist, 4 the key has changed \
 (--if-unchanged).";
@@ -165,7 +150,7 @@ Example:
 
 A token needs the grant read on the key.
 
-Exit codes: 0 found, 1 failure, 2 bad arguments, 3 the key does not exist.";
+Exit codes: 0 found, 1 failure, 2 bad arguments, 3 a key does not exist.";
 
 const PUT_AFTER_HELP: &str = "\
 Examples:
@@ -178,16 +163,6 @@ A token needs the grant write on the key.
 
 Exit codes: 0 written, 1 failure, 2 bad arguments, 4 the key has changed (--if-unchanged).";
 
-const LIST_AFTER_HELP: &str = "\
-Examples:
-
-  causet list user/ --values --limit 20
-  causet list -0 tmp/ | xargs -0 -r -n 1 causet delete --
-
-A token needs the grant read on the prefix, or on a shorter one.
-
-Exit codes: 0 success, even if no key matches, 1 failure, 2 bad arguments.";
-
 fn parse_seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok();
     let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
@@ -196,21 +171,18 @@ fn parse_seconds(text: &str) -> Result<Duration, String> {
 
 /// Prints the value of a key.
 pub(super) fn get(args: &GetArgs, variables: &Variables) -> ExitCode {
-    let GetArgs { key, common } = args;
+    let GetArgs { keys, common } = args;
     common.run(variables, async |invocation| {
+        let [key] = &keys[..] else {
+            return many::get(invocation, keys, common.json).await;
+        };
         let Some(entry) = invocation.session.get::<Box<RawValue>>(key).await? else {
             return Err(KeyError::Absent(key.clone()));
         };
         if !common.json {
             return invocation.print(&value_line(&entry.value));
         }
-        let line = JsonLine {
-            value: Some(entry.value),
-            ttl: entry.expires_in.map(|remaining| remaining.as_secs_f64()),
-            version: version_json(&entry.version),
-            ..JsonLine::new(key)
-        };
-        invocation.print(&line.text())
+        invocation.print(&JsonLine::of_entry(key, entry).text())
     })
 }
 
@@ -244,7 +216,13 @@ pub(super) fn put(args: &PutArgs, variables: &Variables) -> ExitCode {
 /// Deletes a key.
 pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
     let DeleteArgs { key, common, .. } = args;
+    if args.prefix && !args.yes && !io::stdin().is_terminal() {
+        return fail(USAGE_ERROR, &confirm::NO_TERMINAL);
+    }
     common.run(variables, async |invocation| {
+        if args.prefix {
+            return many::delete_prefix(invocation, key, args.yes).await;
+        }
         let mut delete = invocation.session.delete(key);
         if let Some(version) = &args.write.if_unchanged {
             delete = delete.if_unchanged(version);
@@ -259,50 +237,6 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
             Err(KeyError::Absent(key.clone()))
         }
     })
-}
-
-/// Prints matching keys until the list ends, the limit is reached, or standard output is closed.
-pub(super) fn list(args: &ListArgs, variables: &Variables) -> ExitCode {
-    args.common.run(variables, async |invocation| {
-        let limit = args.limit.unwrap_or(usize::MAX);
-        let keys = invocation.session.list(&args.prefix);
-        let mut keys = keys.page_size(limit.clamp(1, PAGE_SIZE));
-        if args.values {
-            let mut entries = keys.with_values();
-            for _ in 0..limit {
-                let Some((key, value)) = entries.next::<Box<RawValue>>().await? else {
-                    break;
-                };
-                invocation.print(&args.record(&key, Some(value))?)?;
-            }
-        } else {
-            for _ in 0..limit {
-                let Some(key) = keys.next().await? else { break };
-                invocation.print(&args.record(&key, None)?)?;
-            }
-        }
-        Ok(())
-    })
-}
-
-impl ListArgs {
-    /// Formats the output for one key, including its terminator.
-    fn record(&self, key: &str, value: Option<Box<RawValue>>) -> Result<String, KeyError> {
-        if self.common.json {
-            let key = JsonLine::new(key);
-            return Ok(JsonLine { value, ..key }.text());
-        }
-        // The reader would take the two halves for other keys, and might delete those.
-        if self.null && key.contains('\0') {
-            return Err(KeyError::ContainsNul(key.to_owned()));
-        }
-        Ok(match value.map(|value| escape::json(value.get())) {
-            Some(value) if self.null => format!("{key}\0{value}\0"),
-            None if self.null => format!("{key}\0"),
-            Some(value) => format!("{}\t{value}\n", escape::key(key)),
-            None => format!("{}\n", escape::key(key)),
-        })
-    }
 }
 
 impl CommonArgs {
@@ -350,7 +284,10 @@ impl CommonArgs {
             Err(KeyError::Output(error)) => exit_after(Err(error), ExitCode::SUCCESS),
             Err(error @ KeyError::Absent(_)) => fail(ABSENT, &error),
             Err(
-                error @ (KeyError::NotSaved(_) | KeyError::ContainsNul(_) | KeyError::NoWatches(_)),
+                error @ (KeyError::Declined
+                | KeyError::NotSaved(_)
+                | KeyError::ContainsNul(_)
+                | KeyError::NoWatches(_)),
             ) => fail(FAILED, &error),
         }
     }
@@ -366,6 +303,9 @@ impl CommonArgs {
                 exit_after(print(&line.text()), fail(CHANGED, error))
             }
             Error::Changed(_) => fail(CHANGED, error),
+            Error::Incomplete(results) if results.iter().all(|it| it.status < 500) => {
+                fail(CHANGED, error)
+            }
             Error::Input(_) => fail(USAGE_ERROR, error),
             _ if error.is_unsatisfied() => {
                 fail(FAILED, &format_args!("{error}; {UNSATISFIED_HINT}"))
@@ -419,6 +359,15 @@ impl<'a> JsonLine<'a> {
             value: None,
             ttl: None,
             version: None,
+        }
+    }
+
+    fn of_entry(key: &'a str, entry: Entry<Box<RawValue>>) -> Self {
+        Self {
+            key,
+            ttl: entry.expires_in.map(|remaining| remaining.as_secs_f64()),
+            version: version_json(&entry.version),
+            value: Some(entry.value),
         }
     }
 

@@ -95,7 +95,8 @@ enum Command {
     Get(keys::GetArgs),
     Put(keys::PutArgs),
     Delete(keys::DeleteArgs),
-    List(keys::ListArgs),
+    List(keys::list::ListArgs),
+    Batch(keys::batch::BatchArgs),
     Watch(keys::watch::WatchArgs),
 }
 
@@ -116,7 +117,8 @@ pub fn run() -> ExitCode {
         Command::Get(args) => keys::get(&args, &variables),
         Command::Put(args) => keys::put(&args, &variables),
         Command::Delete(args) => keys::delete(&args, &variables),
-        Command::List(args) => keys::list(&args, &variables),
+        Command::List(args) => keys::list::run(&args, &variables),
+        Command::Batch(args) => keys::batch::run(&args, &variables),
         Command::Watch(args) => keys::watch::run(&args, &variables),
         Command::Demo(args) => cluster::run_demo(&args),
         Command::Status(args) => status::run(&args, &variables),

@@ -12,7 +12,7 @@ use super::output::print;
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
-use crate::checker::{History, text};
+use crate::checker::text;
 use crate::terminal::{eprint_line, escape};
 use crate::tools::admin::Endpoint;
 use crate::tools::verify::{OPERATIONS_MAX, StartError, Verdict, VerifyPlan, verify};
@@ -137,7 +137,7 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
     };
     let printed = print(&escape::lines(&verdict.to_string()));
     if let Some(file) = &args.history
-        && let Err(reason) = write_histories(file, &verdict.histories)
+        && let Err(reason) = write_histories(file, &verdict)
     {
         return fail(FAILED, &reason);
     }
@@ -190,8 +190,9 @@ async fn verify_until_stopped(plan: &VerifyPlan) -> Result<Verdict, VerifyError>
     }
 }
 
-fn write_histories(file: &Path, histories: &[History]) -> Result<(), String> {
-    for (number, history) in histories.iter().enumerate() {
+fn write_histories(file: &Path, verdict: &Verdict) -> Result<(), String> {
+    let recorded = verdict.histories.iter().zip(&verdict.snapshots);
+    for (number, (history, snapshots)) in recorded.enumerate() {
         let mut name = file.as_os_str().to_owned();
         if number > 0 {
             name.push(format!(".{}", number + 1));
@@ -199,7 +200,8 @@ fn write_histories(file: &Path, histories: &[History]) -> Result<(), String> {
         let failed = |reason: &dyn std::fmt::Display| {
             format!("cannot write {}: {reason}", Path::new(&name).display())
         };
-        let text = text::write(history).map_err(|_| failed(&"the history is malformed"))?;
+        let text = text::write_with_snapshots(history, snapshots)
+            .map_err(|_| failed(&"the history is malformed"))?;
         std::fs::write(&name, text).map_err(|error| failed(&error))?;
     }
     Ok(())

@@ -14,13 +14,16 @@
 //! - [`store`]: the current version of each key.
 //! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
+//! - [`snapshot`], [`batch`]: reads and writes of many keys, across shards.
 //! - [`replication`]: pushes, repairs, watermarks and checkpoints.
 
+pub mod batch;
 pub mod causality;
 pub mod id;
 pub mod membership;
 pub mod replication;
 pub mod sharding;
+pub mod snapshot;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;

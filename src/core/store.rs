@@ -13,10 +13,12 @@
 mod changes;
 mod chunked;
 mod expiry;
+mod journal;
 mod ledger;
 mod limits;
 mod list;
 mod page;
+mod part;
 mod pruning;
 mod recent_deletes;
 pub mod slot_counters;
@@ -33,11 +35,13 @@ use std::sync::Arc;
 use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
+pub use self::journal::{Journal, JournalPosition, Resume};
 use self::ledger::Ledger;
 pub use self::limits::StoreLimits;
 use self::list::KeyIndex;
-pub use self::list::{ListQuery, ListResult};
+pub use self::list::{EXAMINED_KEYS_MAX, ListQuery, PAGE_KEY_BYTES_MAX};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
+pub use self::part::{Entry, KeyOrder, PartReader, ReadError, Selection, Versions};
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::snapshot::StoreSnapshot;
@@ -157,6 +161,7 @@ pub struct Store {
     /// one of these deletes needs a full repair.
     collected: Clock,
     recent_deletes: RecentDeletes,
+    journal: Journal,
     /// The keys that have changed since the caller last took them; `None` unless it tracks them.
     changed_keys: Option<Vec<Key>>,
     /// The sorted key index for lists and watches. `None` until the store first starts to build it.
@@ -174,6 +179,7 @@ impl Default for Store {
             pruning: PruningPass::default(),
             collected: Clock::default(),
             recent_deletes: RecentDeletes::default(),
+            journal: Journal::default(),
             changed_keys: None,
             index: None,
             change_log: None,
@@ -223,6 +229,7 @@ impl Store {
     }
 
     fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
+        self.journal.record(&write);
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
         let found = data.versions.find(hash, &write.key);
         if found.is_some_and(|(_, old)| old.id() >= write.id()) {
@@ -298,6 +305,11 @@ impl Store {
     /// Like [`Store::recent_deletes`], for a caller that passes on the time.
     pub fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
         &mut self.recent_deletes
+    }
+
+    /// Returns the journal of recent writes, for snapshot reads.
+    pub fn journal_mut(&mut self) -> &mut Journal {
+        &mut self.journal
     }
 
     /// Starts or stops recording the keys that a write or a repair changes, and discards any record.

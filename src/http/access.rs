@@ -41,6 +41,10 @@ enum Right {
     WriteKey,
     /// Reading all keys with the prefix in the query.
     List,
+    /// Reading some keys. The handler checks those in the body.
+    ReadSome,
+    /// Writing some keys. The handler checks those in the body.
+    WriteSome,
     Monitor,
     Admin,
 }
@@ -53,6 +57,8 @@ fn rule(route: Route) -> Rule {
         Route::ReadKey => Rule::Clients(Right::ReadKey),
         Route::WriteKey => Rule::Clients(Right::WriteKey),
         Route::ListKeys | Route::Watch => Rule::Clients(Right::List),
+        Route::BatchGet => Rule::Clients(Right::ReadSome),
+        Route::BatchWrite => Rule::Clients(Right::WriteSome),
         Route::Metrics
         | Route::Status
         | Route::Digest
@@ -170,6 +176,8 @@ impl Right {
                 let mut parameters = target::parameters(request.query_string()).unwrap_or_default();
                 grants.may_read(&parameters.remove(target::PREFIX).unwrap_or_default())
             }
+            Self::ReadSome => grants.may_read_some(),
+            Self::WriteSome => grants.may_write_some(),
             Self::Monitor => grants.may_monitor(),
             Self::Admin => grants.may_administer(),
         }
@@ -181,6 +189,8 @@ impl Right {
             Self::ReadKey => "a read grant for this key",
             Self::WriteKey => "a write grant for this key",
             Self::List => "a read grant for the whole prefix of this request",
+            Self::ReadSome => "a read grant",
+            Self::WriteSome => "a write grant",
             Self::Monitor => "the monitor grant",
             Self::Admin => "the admin grant",
         }

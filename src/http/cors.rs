@@ -16,7 +16,13 @@ const MAX_AGE: usize = 3_600;
 /// preflight itself, so a preflight needs no token.
 pub(crate) fn allowing(origins: &[String]) -> Cors {
     let cors = Cors::default()
-        .allowed_methods([Method::GET, Method::HEAD, Method::PUT, Method::DELETE])
+        .allowed_methods([
+            Method::GET,
+            Method::HEAD,
+            Method::PUT,
+            Method::DELETE,
+            Method::POST,
+        ])
         .allowed_headers([
             AUTHORIZATION,
             CONTENT_TYPE,

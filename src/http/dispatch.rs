@@ -14,7 +14,7 @@ use actix_web::web::ServiceConfig;
 
 use super::error::ApiError;
 use super::handler_wrapper::{BodyKind, HandlerWrapper, RouteService};
-use super::handlers::{console, keys, list, operator, peer, readiness, shard, view, watch};
+use super::handlers::{batch, console, keys, list, operator, peer, readiness, shard, view, watch};
 use super::request::Request;
 use super::route::Route;
 use super::state::{SharedState, Worker};
@@ -66,6 +66,8 @@ fn handler(route: Route) -> RouteService {
             wrapper.around(async move |request: &Request<'_>| peer::call(request, call).await)
         }
         Route::ListKeys => wrapper.around(list::list),
+        Route::BatchGet => wrapper.around(batch::get),
+        Route::BatchWrite => wrapper.around(batch::write),
         Route::Watch => wrapper.around(watch::watch),
         Route::ReadView => wrapper.around(view::read),
         Route::AddToView => wrapper.around(view::add),

@@ -41,6 +41,10 @@ pub(super) enum ApiError {
     /// The condition in a write's headers is one that the store cannot evaluate.
     UnsupportedPrecondition,
     MalformedQuery(String),
+    /// Holds the entry and its defect.
+    MalformedBatch(String),
+    /// Holds the entry of a batch whose key the token does not grant.
+    EntryNotGranted(String),
     MalformedCursor(#[from] MalformedCursor),
     /// The body has no valid node address. Holds an explanation only if the body is not a JSON
     /// object.
@@ -84,10 +88,12 @@ const FORBIDDEN: StatusCode = StatusCode::FORBIDDEN;
 const NOT_FOUND: StatusCode = StatusCode::NOT_FOUND;
 const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
 
+const NOT_GRANTED: &str = "Token does not grant this request";
+
 /// The JSON body of an error response.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
-struct ErrorBody {
+pub(super) struct ErrorBody {
     error: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     detail: Option<String>,
@@ -101,6 +107,8 @@ struct ErrorBody {
     needed_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     shard_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nodes: Option<Vec<String>>,
 }
 
 impl ApiError {
@@ -150,6 +158,8 @@ impl ApiError {
             Self::BodyTooLarge { limit_bytes } => body.limit_bytes = Some(limit_bytes as u64),
             Self::BodyIncomplete(detail)
             | Self::MalformedQuery(detail)
+            | Self::MalformedBatch(detail)
+            | Self::EntryNotGranted(detail)
             | Self::CannotStart(detail)
             | Self::MalformedPeerMessage(detail) => body.detail = Some(detail),
             Self::MalformedAddress(detail)
@@ -197,6 +207,8 @@ impl ApiError {
             Self::PreconditionFailed(_) => (StatusCode::PRECONDITION_FAILED, "Precondition failed"),
             Self::UnsupportedPrecondition => (BAD_REQUEST, "Precondition is not supported"),
             Self::MalformedQuery(_) => (BAD_REQUEST, "Query is malformed"),
+            Self::MalformedBatch(_) => (BAD_REQUEST, "Batch is malformed"),
+            Self::EntryNotGranted(_) => (FORBIDDEN, NOT_GRANTED),
             Self::MalformedCursor(_) => (BAD_REQUEST, "Cursor is malformed"),
             Self::MalformedAddress(_) => (BAD_REQUEST, "socket-address is missing or malformed"),
             Self::MalformedShardCount(_) => (BAD_REQUEST, "shard-count is missing or malformed"),
@@ -214,7 +226,7 @@ fn refusal_status_and_text(refusal: &Refusal) -> (StatusCode, &'static str) {
         Refusal::TlsRequired => (FORBIDDEN, "HTTPS is required"),
         Refusal::PeersOnly => (FORBIDDEN, "Route is for peers only"),
         Refusal::Unauthenticated(_) => (StatusCode::UNAUTHORIZED, "Token is missing or unknown"),
-        Refusal::NotGranted { .. } => (FORBIDDEN, "Token does not grant this request"),
+        Refusal::NotGranted { .. } => (FORBIDDEN, NOT_GRANTED),
     }
 }
 
@@ -239,6 +251,12 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
         ServiceError::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
         ServiceError::DiskHung => (UNAVAILABLE, "Disk does not respond; try again later"),
         ServiceError::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
+        ServiceError::ValuesTooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "Values are too large"),
+        ServiceError::NoSnapshot => (
+            UNAVAILABLE,
+            "No snapshot within the limit of rounds; try again later",
+        ),
+        ServiceError::OutdatedOwners(_) => (UNAVAILABLE, "Nodes must be upgraded for this request"),
         ServiceError::TooManyWatchers => (UNAVAILABLE, "Too many watchers; try again later"),
         ServiceError::ActorStopped => (UNAVAILABLE, "Replica is stopping or has failed"),
         ServiceError::NoSuchShard => (NOT_FOUND, "No such shard"),
@@ -279,6 +297,17 @@ fn invalid_request_text(error: &InvalidRequest) -> &'static str {
 }
 
 impl ErrorBody {
+    /// Returns the status and body that a single request would get for `error`.
+    pub(super) fn of(error: ServiceError) -> (StatusCode, Self) {
+        let (status, text) = service_status_and_text(&error);
+        let mut body = Self {
+            error: text,
+            ..Self::default()
+        };
+        body.describe(error);
+        (status, body)
+    }
+
     /// Sets the JSON fields that accompany a service error.
     ///
     /// A 503 has a `"detail"` only if a write may have been applied. The client libraries rely on
@@ -297,6 +326,8 @@ impl ErrorBody {
                 self.missing = RawValue::from_string(deps_to_json(&missing)).ok();
             }
             ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),
+            ServiceError::ValuesTooLarge(limit) => self.limit_bytes = Some(limit as u64),
+            ServiceError::OutdatedOwners(nodes) => self.nodes = Some(response::strings(nodes)),
             ServiceError::ShardDown(shard) => self.shard_id = Some(shard.to_string()),
             ServiceError::DataDoesNotFit(shortfall) => {
                 self.detail = Some(shortfall.to_string());

@@ -1,6 +1,7 @@
 //! The request handlers. Each one parses its request, makes one call to the service layer, and
 //! formats the result as a response.
 
+pub(super) mod batch;
 pub(super) mod console;
 pub(super) mod keys;
 pub(super) mod list;

@@ -10,7 +10,7 @@ mod diagnosis;
 use std::borrow::Cow;
 use std::fmt;
 
-use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
+use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -51,6 +51,48 @@ pub(super) fn members<'a, const N: usize>(
     let members = json.deserialize_map(MembersVisitor { names });
     let members = members.and_then(|members| json.end().map(|()| members));
     members.map_err(|error| diagnosis::explain(body, &error))
+}
+
+/// Splits a JSON array into its items. Fails at the first item beyond `max`.
+pub(super) fn items(array: &RawValue, max: usize) -> Result<Vec<&RawValue>, String> {
+    let mut json = serde_json::Deserializer::from_str(array.get());
+    json.deserialize_seq(ItemsVisitor { max }).map_err(|_| {
+        if array.get().starts_with('[') {
+            format!("there are more than {max} entries")
+        } else {
+            "expected an array".to_owned()
+        }
+    })
+}
+
+struct ItemsVisitor {
+    max: usize,
+}
+
+impl<'de> Visitor<'de> for ItemsVisitor {
+    type Value = Vec<&'de RawValue>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = array.next_element()? {
+            if items.len() == self.max {
+                return Err(A::Error::invalid_length(self.max + 1, &self));
+            }
+            items.push(item);
+        }
+        Ok(items)
+    }
+}
+
+/// Returns the text of a JSON string, or `None` for any other value.
+pub(super) fn string(json: &RawValue) -> Option<Cow<'_, str>> {
+    serde_json::from_str(json.get())
+        .ok()
+        .map(|MemberName(text)| text)
 }
 
 /// A JSON field's name, borrowed from the body unless it contains escapes.

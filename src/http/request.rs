@@ -15,7 +15,7 @@ use super::response::CAUSAL_METADATA;
 use super::state::SharedState;
 use crate::core::causality::metadata::Metadata;
 use crate::core::wire::forward::InvalidRequest;
-use crate::service::{NodeHandle, Router};
+use crate::service::{NodeHandle, RequestContext, Router, ServiceError, availability};
 
 /// The header for a client's preferences (RFC 7240).
 pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
@@ -63,8 +63,8 @@ impl Request<'_> {
 
     /// Returns the client's causal metadata, merged from the body and all `Causal-Metadata`
     /// headers.
-    pub(super) fn metadata(&self, body: &ClientBody<'_>) -> Result<Metadata, InvalidRequest> {
-        let mut metadata = match body.metadata {
+    pub(super) fn metadata(&self, in_body: Option<&RawValue>) -> Result<Metadata, InvalidRequest> {
+        let mut metadata = match in_body {
             Some(json) => Metadata::from_json(json.get()).map_err(malformed_metadata)?,
             None => Metadata::default(),
         };
@@ -85,6 +85,19 @@ impl Request<'_> {
     /// Returns the `replicas` value of the `Prefer` header: how many replicas a write should reach.
     pub(super) fn preferred_replicas(&self) -> Option<usize> {
         preference(self.http.headers(), "replicas")?.try_into().ok()
+    }
+
+    /// Returns `metadata` with the request's wait, and its waiver if it prefers availability.
+    pub(super) async fn context(&self, metadata: Metadata) -> Result<RequestContext, ServiceError> {
+        let mut waiver = None;
+        if self.prefers_available() {
+            waiver = Some(availability::waiver(self.handle(), &metadata).await?);
+        }
+        Ok(RequestContext {
+            metadata,
+            wait_ms: self.preferred_wait_ms(),
+            waiver,
+        })
     }
 
     /// True if the `Prefer` header has `available`.
@@ -144,7 +157,7 @@ fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
     })
 }
 
-const METADATA_MEMBER: &str = "causal-metadata";
+pub(super) const METADATA_MEMBER: &str = "causal-metadata";
 
 /// The largest edit distance at which a field name counts as a misspelling of `causal-metadata`.
 const TYPOS_MAX: usize = 2;

@@ -10,6 +10,10 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderVal
 use serde::Serialize;
 
 pub(super) use self::chunks::{CHUNK_BYTES, SharedBody};
+use crate::core::causality::clock::Clock;
+use crate::core::causality::losses::lost_to_json;
+use crate::core::causality::metadata::{Metadata, clock_to_json};
+use crate::core::wire::forward::LossReport;
 
 /// The header that can carry causal metadata, in requests and in responses.
 pub(super) const CAUSAL_METADATA: HeaderName = HeaderName::from_static("causal-metadata");
@@ -42,6 +46,81 @@ pub(super) fn result(status: StatusCode, result: &str) -> HttpResponse {
 /// Converts each item to a string, so that the result serializes as a JSON array of strings.
 pub(super) fn strings<T: ToString>(items: impl IntoIterator<Item = T>) -> Vec<String> {
     items.into_iter().map(|item| item.to_string()).collect()
+}
+
+/// Formats milliseconds as a JSON number of seconds.
+pub(super) fn seconds(ms: u64) -> String {
+    format!("{}.{:03}", ms / 1_000, ms % 1_000)
+}
+
+/// Appends a text as a JSON string.
+pub(super) fn push_string(body: &mut String, text: &str) {
+    if text
+        .bytes()
+        .all(|it| it >= b' ' && it != b'"' && it != b'\\')
+    {
+        body.extend(["\"", text, "\""]);
+    } else {
+        body.push_str(&serde_json::Value::from(text).to_string());
+    }
+}
+
+/// Appends the count of replicas, if the write waited for others. `wanted` is the write concern.
+pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: usize) {
+    if let Some(replicas) = replicas {
+        body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
+        if replicas < wanted {
+            body.extend([r#","replicas-requested":"#, &wanted.to_string()]);
+        }
+    }
+}
+
+/// Appends the members for the client's metadata, and for the writes that it did without.
+pub(super) fn push_causality(
+    body: &mut String,
+    metadata: &str,
+    missing: &Clock,
+    lost: &LossReport,
+) {
+    body.extend([r#","causal-metadata":"#, metadata]);
+    if !missing.is_empty() {
+        body.extend([r#","missing":"#, &clock_to_json(missing)]);
+    }
+    if !lost.is_empty() {
+        body.extend([r#","lost":"#, &lost_to_json(&lost.writes, lost.base)]);
+    }
+}
+
+/// Completes the JSON object that `body` begins, and returns it with status 200.
+pub(super) fn with_causality(
+    mut body: String,
+    (metadata, missing, lost): (&Metadata, &Clock, &LossReport),
+    with_header: bool,
+) -> HttpResponse {
+    let metadata = metadata.to_json();
+    push_causality(&mut body, &metadata, missing, lost);
+    body.push('}');
+    let mut response = json_text(StatusCode::OK, body);
+    if with_header {
+        set_metadata_header(&mut response, &metadata);
+    }
+    response
+}
+
+/// Appends a JSON array. `push` appends one item.
+pub(super) fn push_array<T>(
+    body: &mut String,
+    items: impl IntoIterator<Item = T>,
+    mut push: impl FnMut(&mut String, T),
+) {
+    body.push('[');
+    for (index, item) in items.into_iter().enumerate() {
+        if index > 0 {
+            body.push(',');
+        }
+        push(body, item);
+    }
+    body.push(']');
 }
 
 /// Sets the `Causal-Metadata` header to the JSON text `metadata`, unless it is too long.

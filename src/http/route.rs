@@ -18,6 +18,10 @@ pub enum Route {
     Peer(Call),
     /// Lists keys.
     ListKeys,
+    /// Reads many keys as a snapshot.
+    BatchGet,
+    /// Writes many keys.
+    BatchWrite,
     /// Follows the changes of keys.
     Watch,
     /// Lists the nodes that are up.
@@ -64,7 +68,7 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 32] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::Peer(Call::Forward),
@@ -74,6 +78,8 @@ impl Route {
         Self::Peer(Call::Feeds),
         Self::Peer(Call::Inspect),
         Self::ListKeys,
+        Self::BatchGet,
+        Self::BatchWrite,
         Self::Watch,
         Self::ReadView,
         Self::AddToView,
@@ -103,6 +109,8 @@ impl Route {
             Self::Peer(call) => return http::path(call),
             Self::ReadKey | Self::WriteKey => "/kvs/{key}",
             Self::ListKeys => "/kvs",
+            Self::BatchGet => "/batch/get",
+            Self::BatchWrite => "/batch/write",
             Self::Watch => "/watch",
             Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
             Self::Health => "/health",
@@ -131,7 +139,7 @@ impl Route {
         match self {
             Self::WriteKey => const { &[Method::PUT, Method::DELETE] },
             Self::Watch => const { &[Method::GET] },
-            Self::Peer(_) => const { &[Method::POST] },
+            Self::Peer(_) | Self::BatchGet | Self::BatchWrite => const { &[Method::POST] },
             Self::AddToView | Self::Reshard | Self::AddMember => const { &[Method::PUT] },
             Self::RemoveFromView => const { &[Method::DELETE] },
             Self::ReadKey
@@ -160,7 +168,12 @@ impl Route {
     pub(super) fn is_shed(self) -> bool {
         matches!(
             self,
-            Self::ReadKey | Self::WriteKey | Self::ListKeys | Self::Peer(Call::Forward)
+            Self::ReadKey
+                | Self::WriteKey
+                | Self::ListKeys
+                | Self::BatchGet
+                | Self::BatchWrite
+                | Self::Peer(Call::Forward)
         )
     }
 

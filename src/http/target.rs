@@ -39,11 +39,11 @@ pub(super) fn parameters(query: &str) -> Result<BTreeMap<&str, String>, String> 
     Ok(parameters)
 }
 
-/// Parses the `values` parameter of a list or a watch.
-pub(super) fn values_flag(text: &str) -> Result<bool, String> {
+/// Parses a parameter that is true or false.
+pub(super) fn flag(name: &str, text: &str) -> Result<bool, String> {
     match text.trim().to_lowercase().as_str() {
         "true" | "1" | "" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(format!("values must be true or false, got {text:?}")),
+        _ => Err(format!("{name} must be true or false, got {text:?}")),
     }
 }

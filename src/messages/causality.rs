@@ -108,8 +108,8 @@ pub struct DigestReport {
 /// replica is not serving or is in the middle of a repair, `Causality` drops the reply channel.
 #[derive(Debug)]
 pub struct ExportSnapshot {
-    /// Receives the snapshot.
-    pub reply: Reply<StoreSnapshot>,
+    /// Receives the snapshot, and the writes that all of its slots have.
+    pub reply: Reply<(StoreSnapshot, Dependencies)>,
 }
 
 /// Service → `Causality`: asks whether the replica is starting, serving, removed or stopping.
@@ -199,13 +199,11 @@ pub struct PushAcknowledged {
     pub upto: Timestamp,
 }
 
-/// Service → `Causality`: subscribes to the number of replicas that have one of this node's writes.
+/// Service → `Causality`: subscribes to the number of replicas that have some of this node's writes.
 #[derive(Debug)]
 pub struct AwaitCopies {
-    /// The key that was written. Only replicas that own this key are counted.
-    pub key: Key,
-    /// The ID of the write.
-    pub write_id: WriteId,
+    /// The key and ID of each write. The count is the least of any of them, among its key's owners.
+    pub writes: Vec<(Key, WriteId)>,
     /// The number of copies to wait for, including this node's.
     pub wanted: usize,
     /// Receives the number of replicas that have the write, whenever it changes. `Causality` drops

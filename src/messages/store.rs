@@ -11,13 +11,14 @@ use super::mailbox::Reply;
 use crate::core::Millis;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::Write;
+use crate::core::causality::write::{Dependencies, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, Writer};
+use crate::core::id::writer::Writer;
 use crate::core::replication::replica::ReplicaCheckpoint;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{DeleteRetention, ListQuery, PageQuery, StoreSnapshot};
+use crate::core::snapshot::AdmittedQuery;
+use crate::core::store::{DeleteRetention, PageQuery, StoreSnapshot};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 
@@ -95,20 +96,13 @@ pub struct CheckCondition {
 #[derive(Debug)]
 pub struct ConditionConfirmed(pub CheckCondition);
 
-/// Lists one page of keys for a client. `Store` refuses the request until it has built its sorted
-/// index of the keys for the first time.
+/// Reads a part of a snapshot: the current versions, or the changes to an earlier part. `Store`
+/// refuses a page until it has built its sorted index of the keys for the first time.
 #[derive(Debug)]
-pub struct ReadList {
-    /// The prefix, starting point and size of the page.
-    pub query: ListQuery,
-    /// Only keys in this shard range are listed.
-    pub shard_range: ShardRange,
-    /// The time of the request. A value that expires at or before this time counts as absent.
-    pub now: Timestamp,
-    /// All members have the writes at or below this watermark, so the page's causal metadata omits
-    /// those writes.
-    pub stable_watermark: Arc<Watermark>,
-    /// Delivers the page to the client.
+pub struct ReadPart {
+    /// The keys to read, and the replica's state.
+    pub read: Box<AdmittedQuery>,
+    /// Delivers the part. Its admission has the time and the stable watermark.
     pub reply: ClientReply,
 }
 
@@ -141,7 +135,7 @@ pub struct PollFeeds {
 pub struct AdvanceFeeds {
     /// The replica's progress.
     pub progress: FeedProgress,
-    /// The node's monotonic time, by which the record of recent deletes ages.
+    /// The node's monotonic time, by which the record of recent deletes and the journal age.
     pub uptime: Millis,
 }
 
@@ -167,8 +161,10 @@ pub struct ReadSnapshot {
     pub slots: SlotSet,
     /// Values that expire at or before this time are omitted.
     pub now: Timestamp,
-    /// Receives the snapshot.
-    pub reply: Reply<StoreSnapshot>,
+    /// The writes that all of the slots have.
+    pub coverage: Dependencies,
+    /// Receives the snapshot and `coverage`.
+    pub reply: Reply<(StoreSnapshot, Dependencies)>,
 }
 
 /// Completes a [`DigestReport`] with the key counts, size and hash of the data that this node owns.

@@ -109,7 +109,7 @@ impl Graph {
             apply_page: self.to_store(),
             read_key: self.to_store(),
             check_condition: self.to_store(),
-            read_list: self.to_store(),
+            read_part: self.to_store(),
             open_feed: self.to_store(),
             advance_feeds: self.to_store(),
             read_page: self.to_store(),

@@ -22,7 +22,8 @@ use super::{Environment, Node, listener, own_address};
 use crate::config::Settings;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
-use crate::core::store::ListResult;
+use crate::core::store::PAGE_KEY_BYTES_MAX;
+use crate::core::wire::forward::PART_ENTRIES_MAX_BYTES;
 use crate::core::wire::link::VersionRange;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, SharedState};
@@ -182,7 +183,8 @@ fn router_source(
     dialer: Dialer,
     handle: Arc<OnceLock<NodeHandle>>,
 ) -> impl Fn() -> Option<Router> + Clone + Send + use<> {
-    let response_max = peer_message_max(settings) + ListResult::KEY_BYTES_MAX;
+    let entries_max = PAGE_KEY_BYTES_MAX + PART_ENTRIES_MAX_BYTES;
+    let response_max = peer_message_max(settings) + entries_max;
     let base_ms = connect_timeout_ms(&settings.replication);
     let slots = CallSlots::new(budget.forwards);
     move || {

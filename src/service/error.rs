@@ -1,7 +1,7 @@
 //! The errors of the service layer.
 
 use crate::core::causality::write::Dependencies;
-use crate::core::id::ShardId;
+use crate::core::id::{Address, ShardId};
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::Rejection;
 use crate::core::wire::forward::{InvalidRequest, OwnerError};
@@ -55,6 +55,15 @@ pub enum ServiceError {
     /// An actor's mailbox is full, or too many requests are already waiting.
     #[error("overloaded")]
     Overloaded,
+    /// The values of a batch read exceed this number of bytes.
+    #[error("the values exceed {0} bytes")]
+    ValuesTooLarge(usize),
+    /// A batch read has used up its rounds.
+    #[error("the keys change too quickly for a snapshot")]
+    NoSnapshot,
+    /// These owners run a release that lacks the operation, and no other owner can execute it.
+    #[error("some owners must be upgraded")]
+    OutdatedOwners(Vec<Address>),
     /// This node serves as many watches as it may.
     #[error("too many watchers")]
     TooManyWatchers,
@@ -134,6 +143,7 @@ impl From<ClientRefusal> for ServiceError {
             ClientRefusal::StoreFull => Self::StoreFull,
             ClientRefusal::DiskHung => Self::DiskHung,
             ClientRefusal::Overloaded => Self::Overloaded,
+            ClientRefusal::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
         }
     }
 }
@@ -153,6 +163,7 @@ impl From<OwnerError> for ServiceError {
             OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
             OwnerError::StoreFull => Self::StoreFull,
             OwnerError::Overloaded => Self::Overloaded,
+            OwnerError::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
         }
     }
 }

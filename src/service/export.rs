@@ -8,18 +8,30 @@ use futures::future::join_all;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::id::Address;
+use crate::core::id::writer::Writer;
 use crate::core::replication::replica::MemberProgress;
 use crate::core::replication::survey::{AppliedWrites, Members, NodeReport, Survey};
 use crate::core::store::StoreSnapshot;
 use crate::core::wire;
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// Returns a snapshot of the keys that this node owns, and a report of writes that it includes.
+/// The keys that this node owns, at one moment.
+#[derive(Debug)]
+pub struct ShardExport {
+    /// Names writes that the keys include.
+    pub report: NodeReport,
+    /// The keys and their values.
+    pub snapshot: StoreSnapshot,
+    /// False if a key has a cause in this shard that the node lacks.
+    pub is_consistent: bool,
+}
+
+/// Returns the keys that this node owns.
 ///
 /// # Errors
 /// [`ServiceError::Starting`] while the node is not serving, has an incomplete copy or is in the
 /// middle of a repair, and [`ServiceError::Moved`] if its shard map has just changed.
-pub async fn snapshot(handle: &NodeHandle) -> Result<(NodeReport, StoreSnapshot), ServiceError> {
+pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> {
     let digest = handle.digest().await?;
     let mut uncopied = digest.range_states.iter().filter(|it| !it.bootstrapped);
     if uncopied.any(|it| it.slots.intersects(&digest.owned_slots)) {
@@ -27,11 +39,17 @@ pub async fn snapshot(handle: &NodeHandle) -> Result<(NodeReport, StoreSnapshot)
     }
     // The clocks of a slot only grow, so a report from before the snapshot never claims too much.
     let report = report(handle).await?;
-    let snapshot = handle.export().await?;
-    let has_same_slots = handle.digest().await?.owned_slots == report.owned_slots;
-    has_same_slots
-        .then_some((report, snapshot))
-        .ok_or(ServiceError::Moved)
+    let (snapshot, coverage) = handle.export().await?;
+    let digest = handle.digest().await?;
+    if digest.owned_slots != report.owned_slots {
+        return Err(ServiceError::Moved);
+    }
+    let has_causes = |own: Writer| coverage.includes_in(&snapshot.dependencies(), own.range);
+    Ok(ShardExport {
+        is_consistent: digest.writer.is_none_or(has_causes),
+        report,
+        snapshot,
+    })
 }
 
 /// Returns this node's report, which covers every write that the node has acknowledged.

@@ -161,6 +161,19 @@ impl Forwarder {
         self.run_round(operation, &mut round, || Wait::NEVER).await
     }
 
+    /// Forwards an operation to `owner` alone, which may wait as `wait` allows.
+    pub(super) async fn to_owner(
+        &self,
+        operation: &ForwardedOperation,
+        owner: Address,
+        wait: Wait,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::Nearest);
+        let view = &self.handle.topology().view;
+        round.tried = view.iter().copied().filter(|it| *it != owner).collect();
+        self.run_round(operation, &mut round, || wait).await
+    }
+
     /// Forwards a conditional write to the available owner with the lowest address, so that one
     /// replica checks all competing writes. If that owner refuses the write, no other owner is
     /// tried.
@@ -385,6 +398,8 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
         | ForwardResponse::KeyCount(_)
         | ForwardResponse::Listed(_)
         | ForwardResponse::Feed(_)
+        | ForwardResponse::Part(_)
+        | ForwardResponse::Run(_)
         | ForwardResponse::Failed(_) => "answered",
         ForwardResponse::NotServing => "not_serving",
         ForwardResponse::NotOwner | ForwardResponse::OtherMap(_) => "other_map",
@@ -394,7 +409,7 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
 
 /// Returns the next reachable owner that has not been tried, if there is one.
 ///
-/// Fails with [`ServiceError::Moved`] if the operation reads a whole shard and the number of shards
+/// Fails with [`ServiceError::Moved`] if the operation names a shard range and the number of shards
 /// has changed since the client's request began.
 fn next_owner(
     operation: &ForwardedOperation,
@@ -409,17 +424,22 @@ fn next_owner(
     }
     let shard = operation.shard(&topology.map).into_iter();
     let mut owners = shard.flat_map(|shard| topology.candidates(shard, choice));
-    Ok(owners.find(|owner| !tried.contains(owner)))
+    Ok(owners.find(|owner| !tried.contains(owner) && !is_outdated(*owner, operation, topology)))
+}
+
+/// True if `owner` runs a release that lacks the operation.
+pub(super) fn is_outdated(
+    owner: Address,
+    operation: &ForwardedOperation,
+    topology: &Topology,
+) -> bool {
+    (topology.version_for(owner)).is_some_and(|version| !operation.is_known_in(version))
 }
 
 /// Returns the longest time, in milliseconds, that the owner may spend waiting: first for the
 /// operation's dependencies, then for other replicas to confirm a write.
 fn owner_wait_ms(operation: &ForwardedOperation) -> u64 {
-    let replication_ms = match operation {
-        ForwardedOperation::Kvs(request) if request.write_concern.waits_for_peers() => {
-            request.write_concern.timeout_ms
-        }
-        _ => 0,
-    };
+    let concern = Some(operation.write_concern()).filter(|it| it.waits_for_peers());
+    let replication_ms = concern.map_or(0, |it| it.timeout_ms);
     operation.wait_ms() + replication_ms
 }

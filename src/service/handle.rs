@@ -1,5 +1,7 @@
 //! [`NodeHandle`]: the interface to one node's actors, with one method for each actor message.
 
+mod messages;
+
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,40 +9,28 @@ use std::time::Duration;
 use bytes::Bytes;
 use prometheus::proto::MetricFamily;
 use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::error::ServiceError;
 use super::identity::IdentityCheck;
 use super::last_probe::LastProbe;
 use crate::config::Limits;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::waiver::Waiver;
-use crate::core::causality::write::{Dependencies, Write};
-use crate::core::id::writer::WriteId;
-use crate::core::id::{Address, Key};
-use crate::core::replication::replica::{CatchUpStatus, MemberProgress};
-use crate::core::sharding::map::{MapId, ShardMap};
+use crate::core::id::Address;
+use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::{Distance, Topology};
-use crate::core::store::StoreSnapshot;
-use crate::core::watch::{FeedPoll, PollResponse};
+use crate::core::wire;
 use crate::core::wire::envelope::EnvelopeIdentity;
-use crate::core::wire::forward::{Wait, WriteConcern};
-use crate::core::wire::link::{LinkRequest, VersionRange};
-use crate::core::wire::{
-    self, ForwardResponse, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
-};
+use crate::core::wire::link::VersionRange;
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
-    DigestReport, ExportSnapshot, NodeStatus, Operation, ReadCatchUp, ReadDigest,
+    AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, ReadCatchUp, ReadDigest,
     ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
-use crate::messages::mailbox::{Edge, MailboxError, Reply};
+use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::store::PollFeeds;
 use crate::messages::view::{
-    AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
-    RemoveOutcome, SharedTopology,
+    AddMember, ChangeMap, MapLearned, ReadView, RemoveMember, SharedTopology,
 };
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
@@ -115,210 +105,6 @@ pub struct NodeHandle {
     last_probe: LastProbe,
     pausable_exports: Arc<Semaphore>,
     watchers: Arc<Semaphore>,
-}
-
-/// Methods that send a message to an actor.
-#[expect(
-    clippy::missing_errors_doc,
-    reason = "all methods fail in the same two ways, which the type's comment lists"
-)]
-impl NodeHandle {
-    /// Executes a client's operation on this node, waiting for its dependencies as `wait` allows.
-    /// `None` selects the default wait.
-    pub async fn execute(
-        &self,
-        operation: Operation,
-        metadata: Metadata,
-        wait: Option<Wait>,
-    ) -> Result<ClientResponse, ServiceError> {
-        let message = |reply| ClientRequest {
-            operation,
-            metadata,
-            wait,
-            reply: ClientReply::new(reply),
-        };
-        self.ask(&self.parts.edges.client_request, message).await
-    }
-
-    /// Returns the addresses of the nodes that are believed to be up, sorted.
-    pub async fn view(&self) -> Result<Vec<Address>, ServiceError> {
-        let message = |reply| ReadView { reply };
-        self.ask(&self.parts.edges.read_view, message).await
-    }
-
-    /// Adds a node to the view (the list of live nodes).
-    pub async fn add_member(&self, address: Address) -> Result<AddOutcome, ServiceError> {
-        let message = |reply| AddMember { address, reply };
-        self.ask(&self.parts.edges.add_member, message).await
-    }
-
-    /// Removes a node from the view (the list of live nodes). With `forget`, the other members also
-    /// stop waiting for that node to receive or send writes.
-    pub async fn remove_member(
-        &self,
-        address: Address,
-        forget: bool,
-    ) -> Result<RemoveOutcome, ServiceError> {
-        let message = |reply| RemoveMember {
-            address,
-            forget,
-            reply,
-        };
-        self.ask(&self.parts.edges.remove_member, message).await
-    }
-
-    /// Returns this node's replication progress (vector clocks and watermarks) and a summary of its
-    /// stored data. Both describe the same moment.
-    pub async fn digest(&self) -> Result<DigestReport, ServiceError> {
-        let message = |reply| ReadDigest { reply };
-        self.ask(&self.parts.edges.read_digest, message).await
-    }
-
-    /// Returns each member's progress in switching to the newest shard map, sorted by address.
-    pub async fn member_progress(&self) -> Result<Vec<MemberProgress>, ServiceError> {
-        let message = |reply| ReadMemberProgress { reply };
-        self.ask(&self.parts.edges.read_member_progress, message)
-            .await
-    }
-
-    pub(super) async fn status(&self) -> Result<ServingStatus, ServiceError> {
-        Ok(self.node_status().await?.serving)
-    }
-
-    pub(super) async fn node_status(&self) -> Result<NodeStatus, ServiceError> {
-        let message = |reply| ReadStatus { reply };
-        self.ask(&self.parts.edges.read_status, message).await
-    }
-
-    pub(super) async fn catch_up_status(&self) -> Result<CatchUpStatus, ServiceError> {
-        let message = |reply| ReadCatchUp { reply };
-        self.ask(&self.parts.edges.read_catch_up, message).await
-    }
-
-    pub(super) async fn waiver(&self, deps: Arc<Dependencies>) -> Result<Waiver, ServiceError> {
-        let message = |reply| ReadWaiver { deps, reply };
-        self.ask(&self.parts.edges.read_waiver, message).await
-    }
-
-    /// Creates a new shard map by applying `change`. Returns before other nodes learn of the new
-    /// map.
-    pub(super) async fn change_map(&self, change: MapChange) -> Result<MapOutcome, ServiceError> {
-        let message = |reply| ChangeMap { change, reply };
-        self.ask(&self.parts.edges.change_map, message).await
-    }
-
-    /// Tells the `View` actor that a peer uses this newer shard map.
-    pub(super) fn learn_map(&self, map: ShardMap) {
-        // If the mailbox is full, the peer's next heartbeat delivers the map instead.
-        let _ = self.parts.edges.map_learned.offer(MapLearned { map });
-    }
-
-    /// Waits until `condition` holds for all nodes that are up.
-    pub(super) async fn await_condition(
-        &self,
-        condition: ClusterCondition,
-    ) -> Result<(), ServiceError> {
-        let message = |reply| AwaitCondition { condition, reply };
-        match self.ask(&self.parts.edges.await_condition, message).await {
-            // The actor also drops the reply when its list of waiters is full.
-            Err(ServiceError::ActorStopped) if !self.is_stopping() => Err(ServiceError::Overloaded),
-            result => result,
-        }
-    }
-
-    /// Waits until one of this node's writes has reached as many replicas as `concern` requests.
-    /// Stops early if no more replicas can confirm the write, or if the timeout in `concern`
-    /// expires. Returns the number of replicas that are known to have the write, including this
-    /// node.
-    pub(super) async fn await_copies(
-        &self,
-        key: Key,
-        write_id: WriteId,
-        concern: WriteConcern,
-    ) -> usize {
-        let (copies, mut confirmed) = watch::channel(1);
-        let message = AwaitCopies {
-            key,
-            write_id,
-            wanted: concern.replicas,
-            copies,
-        };
-        if self.parts.edges.await_copies.offer(message).is_ok() {
-            // The actor drops the sender after its last update.
-            let finished = async { while confirmed.changed().await.is_ok() {} };
-            let timeout = Duration::from_millis(concern.timeout_ms);
-            let _ = tokio::time::timeout(timeout, finished).await;
-        }
-        *confirmed.borrow()
-    }
-
-    /// Returns a snapshot of the keys that this node owns. Fails with [`ServiceError::Starting`]
-    /// while the node is not serving or is in the middle of a repair.
-    pub async fn export(&self) -> Result<StoreSnapshot, ServiceError> {
-        let message = |reply| ExportSnapshot { reply };
-        match self.ask(&self.parts.edges.export_snapshot, message).await {
-            // The actor declines by dropping the reply.
-            Err(ServiceError::ActorStopped) => Err(ServiceError::Starting),
-            result => result,
-        }
-    }
-
-    /// Waits for updates of this node's feeds. A full mailbox does not refuse the poll, because that
-    /// would end all watches of the reader, and a reader has at most two polls in flight.
-    pub(super) async fn poll_feeds(&self, poll: FeedPoll) -> Result<PollResponse, ServiceError> {
-        let (reply, response) = oneshot::channel();
-        self.parts.edges.poll_feeds.tell(PollFeeds { poll, reply });
-        response.await.map_err(|_| ServiceError::ActorStopped)
-    }
-
-    pub(super) async fn read_large_write(
-        &self,
-        request: WriteRequest,
-    ) -> Result<Option<Write>, ServiceError> {
-        let message = |reply| ReadLargeWrite { request, reply };
-        self.ask(&self.parts.edges.read_large_write, message).await
-    }
-
-    /// Sends a request on the link to `peer`, and waits until the peer responds or the connection
-    /// ends. Returns `None` if the request has had no effect and must travel as a call.
-    pub(super) async fn forward_on_link(
-        &self,
-        peer: Address,
-        request: LinkRequest,
-    ) -> Option<ForwardResponse> {
-        let (reply, response) = oneshot::channel();
-        let message = ForwardOnLink {
-            peer,
-            request: Box::new(request),
-            reply,
-        };
-        self.parts.edges.forward_on_link.offer(message).ok()?;
-        response.await.unwrap_or(Some(ForwardResponse::Abandoned))
-    }
-
-    pub(super) async fn read_repair(
-        &self,
-        request: RepairRequest,
-    ) -> Result<RepairResponse, ServiceError> {
-        let message = |reply| ReadRepair { request, reply };
-        self.ask(&self.parts.edges.read_repair, message).await
-    }
-
-    /// Creates a reply channel and passes it to `message`, which builds the message. Sends that
-    /// message and waits for the reply.
-    async fn ask<M: Send + 'static, T>(
-        &self,
-        edge: &Edge<M>,
-        message: impl FnOnce(Reply<T>) -> M,
-    ) -> Result<T, ServiceError> {
-        let (reply, response) = oneshot::channel();
-        edge.offer(message(reply)).inspect_err(|error| {
-            if *error == MailboxError::Full {
-                self.count_overload();
-            }
-        })?;
-        response.await.map_err(|_| ServiceError::ActorStopped)
-    }
 }
 
 /// Methods that use shared state directly, without sending a message to an actor.

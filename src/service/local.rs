@@ -4,14 +4,16 @@
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::causality::metadata::{Metadata, read_token};
+use super::write_run;
+use crate::core::causality::metadata::read_token;
 use crate::core::causality::write::Version;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::replication::replica::Admission;
+use crate::core::snapshot::SnapshotRead;
+use crate::core::store::{KeyOrder, Selection};
 use crate::core::wire::forward::{
     FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsOutcome,
-    KvsRequest, KvsResponse, ListPage, ListRequest, LossReport, StoredValue,
+    KvsRequest, KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
 };
 use crate::messages::causality::{
     ClientOutcome, ClientResponse, ClientWrite, FeedStart, Operation,
@@ -84,11 +86,12 @@ pub(super) async fn complete(
     let concern = request.write_concern;
     let replicas = match version {
         Some(version) if concern.waits_for_peers() && outcome.is_write() => {
-            Some(handle.await_copies(key.clone(), version.id, concern).await)
+            let writes = vec![(key.clone(), version.id)];
+            Some(handle.await_copies(writes, concern).await)
         }
         _ => None,
     };
-    let lost = loss_report(&response.admitted, &request.metadata);
+    let lost = response.admitted.loss_report(&request.metadata);
     let mut metadata = response.updated_metadata(request.metadata);
     let live_version = version.filter(|version| version.value_at(now).is_some());
     metadata.read_token = read_token(key, live_version.map(|version| version.id));
@@ -118,7 +121,7 @@ fn client_outcome(outcome: &ClientOutcome, now: Timestamp) -> Option<KvsOutcome>
             let live = version.as_ref().filter(|it| it.value_at(now).is_some());
             KvsOutcome::Conflict(live.and_then(|version| stored_value(version, now)))
         }
-        ClientOutcome::Listed(_)
+        ClientOutcome::Part(_)
         | ClientOutcome::FeedOpened(_)
         | ClientOutcome::CursorRejected(_)
         | ClientOutcome::DependenciesMet
@@ -136,38 +139,46 @@ fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
     })
 }
 
-/// Returns the lost writes to report to the client. These are writes that the client's metadata,
-/// `sent`, depends on, but that the replica lacks and no longer waits for.
-fn loss_report(admission: &Admission, sent: &Metadata) -> LossReport {
-    LossReport {
-        writes: admission.lost.clone(),
-        base: admission.base_is_lost.then_some(sent.deps.base),
-    }
-}
-
-/// Lists one page of the keys in this node's shard.
-async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
-    let operation = Operation::List {
-        query: request.query,
-        shard_range: request.shard_range,
-    };
-    let sent = request.metadata;
+/// Reads this node's part of a snapshot.
+async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, ServiceError> {
+    let (operation, sent) = (
+        Operation::ReadPart(Box::new(request.query)),
+        request.metadata,
+    );
     let response = handle
         .execute(operation, sent.clone(), request.wait)
         .await?;
-    let lost = loss_report(&response.admitted, &sent);
+    let lost = response.admitted.loss_report(&sent);
     let metadata = response.updated_metadata(sent);
     match response.outcome {
-        ClientOutcome::Listed(listed) => Ok(ListPage {
-            keys: listed.keys,
-            values: listed.values,
-            after: listed.after,
+        ClientOutcome::Part(part) => Ok(Part {
+            kind: part.kind,
+            entries: part.entries,
+            now: response.admitted.now,
             metadata,
             lost,
         }),
         ClientOutcome::Refused(refusal) => Err(refusal.into()),
         _ => Err(UNEXPECTED_REPLY),
     }
+}
+
+/// Lists one page for a node without snapshots. That node expects a snapshot of this shard, so a
+/// page that lacks a cause in it is refused.
+async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
+    let (selection, range) = (
+        Selection::Page(request.query, KeyOrder::Ascending),
+        request.shard_range,
+    );
+    let mut read = SnapshotRead::new(&selection, [range].into_iter(), request.metadata);
+    let mut parts = Vec::new();
+    for mut first in read.requests() {
+        first.wait = request.wait;
+        parts.push((range, read_part(handle, first).await?));
+    }
+    read.receive(parts);
+    let page = read.is_complete().then(|| read.finish().into());
+    page.ok_or(ServiceError::Starting)
 }
 
 /// Opens a feed of the changes in this node's shard.
@@ -199,8 +210,17 @@ pub(super) async fn respond(
         ForwardedOperation::Kvs(request) => {
             execute(handle, request).await.map(ForwardResponse::Kvs)
         }
-        ForwardedOperation::List(request) => {
-            list(handle, request).await.map(ForwardResponse::Listed)
+        ForwardedOperation::List(request) => Box::pin(list(handle, request))
+            .await
+            .map(ForwardResponse::Listed),
+        // Boxed so that these futures do not add to the size of every forwarded request.
+        ForwardedOperation::ReadPart(request) => {
+            let part = Box::pin(read_part(handle, request)).await?;
+            Ok(ForwardResponse::Part(Box::new(part)))
+        }
+        ForwardedOperation::WriteRun(run) => {
+            let response = Box::pin(write_run::execute(handle, run)).await?;
+            Ok(ForwardResponse::Run(response))
         }
         ForwardedOperation::OpenFeed(request) => {
             open_feed(handle, request).await.map(ForwardResponse::Feed)

@@ -187,6 +187,7 @@ async fn error_response(handle: &NodeHandle, error: ServiceError, map: MapId) ->
         ServiceError::ClockSkew { ahead_ms } => OwnerError::ClockSkew { ahead_ms },
         ServiceError::StoreFull => OwnerError::StoreFull,
         ServiceError::Overloaded => OwnerError::Overloaded,
+        ServiceError::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
         ServiceError::Moved => {
             handle.await_map_after(map).await;
             return ForwardResponse::OtherMap(handle.topology().map.clone());

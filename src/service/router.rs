@@ -3,20 +3,23 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::batch::{Batch, BatchResponse, Writer};
 use super::error::ServiceError;
 use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
+use super::snapshot::{KeyCount, Reader, RequestContext};
 use super::status::{PeerSource, SharedPoll};
+use super::waiver::Served;
 use super::watch::{FeedSource, Watch, WatchRequest};
-use super::{admin, capacity, export, local, probe, scatter};
-use crate::core::causality::metadata::Metadata;
-use crate::core::id::ShardId;
+use super::{admin, capacity, export, local, probe};
+use crate::core::id::{Key, ShardId};
 use crate::core::replication::survey::Survey;
-use crate::core::store::ListQuery;
+use crate::core::snapshot::Snapshot;
+use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::wire::ServingStatus;
 use crate::core::wire::forward::{
-    ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, ListPage, ListRequest,
-    SHORT_WAIT_MAX_MS, Wait, WriteConcern,
+    ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, SHORT_WAIT_MAX_MS, Wait,
+    WriteConcern,
 };
 use crate::status::poll::ClusterResponses;
 use crate::transport::PeerTransport;
@@ -210,33 +213,68 @@ impl Router {
         }
     }
 
-    /// Lists one page of keys from all shards. Asks one owner of each shard concurrently and merges
-    /// their pages. Starts again if the shard map changes meanwhile.
+    /// Reads keys of any shards as one snapshot.
     ///
     /// # Errors
-    /// The error of the first shard that fails; partial results are never returned.
+    /// The error of the first shard that fails, or [`ServiceError::NoSnapshot`].
+    pub async fn snapshot(
+        &self,
+        keys: &[Key],
+        context: &RequestContext,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        self.count_batch("get", keys.len());
+        self.reader(context).keys(keys).await
+    }
+
+    /// Lists one page of keys from all shards, as a snapshot if that is possible.
+    ///
+    /// # Errors
+    /// The error of the first shard that fails in the first round.
     pub async fn list(
         &self,
         query: &ListQuery,
-        metadata: &Metadata,
-        wait_ms: Option<u64>,
-    ) -> Result<ListPage, ServiceError> {
-        let deadline = Deadline::granted(wait_ms.map(Wait::Stated), &self.handle);
-        let list_shard = async |shard_range| {
-            let operation = ForwardedOperation::List(ListRequest {
-                shard_range,
-                query: query.clone(),
-                metadata: metadata.clone(),
-                wait: None,
-            });
-            match scatter::at_one_owner(&self.handle, &self.forwarder, &operation, deadline).await?
-            {
-                ForwardResponse::Listed(page) => Ok(page),
-                other => Err(into_error(other)),
-            }
-        };
-        let pages = scatter::for_all_shards(&self.handle, list_shard).await?;
-        Ok(merge_pages(pages, query.limit))
+        order: KeyOrder,
+        context: &RequestContext,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        self.reader(context).page(query, order).await
+    }
+
+    /// Counts the keys that have the query's prefix and come after its `after`.
+    ///
+    /// # Errors
+    /// Those of [`Router::list`].
+    pub async fn count(
+        &self,
+        query: &ListQuery,
+        context: &RequestContext,
+    ) -> Result<Served<KeyCount>, ServiceError> {
+        self.reader(context).count(query).await
+    }
+
+    fn reader<'a>(&'a self, context: &'a RequestContext) -> Reader<'a> {
+        Reader::new(&self.handle, &self.forwarder, context)
+    }
+
+    /// Executes a batch write.
+    ///
+    /// # Errors
+    /// The first refusal, if no write was executed.
+    pub async fn write_batch(
+        &self,
+        batch: &Batch,
+        context: RequestContext,
+    ) -> Result<Served<BatchResponse>, ServiceError> {
+        if self.handle.topology().is_removed() {
+            return Err(ServiceError::Removed);
+        }
+        self.count_batch("write", batch.writes.len());
+        let writer = Writer::new(&self.handle, &self.forwarder, batch, context);
+        writer.run().await
+    }
+
+    fn count_batch(&self, operation: &str, keys: usize) {
+        let counters = &self.handle.metrics().batch_keys;
+        counters.with_label_values(&[operation]).inc_by(keys as u64);
     }
 
     /// Opens a watch, with one feed at one owner of each shard. It begins with a reset if the cursor
@@ -246,60 +284,5 @@ impl Router {
     /// The error of the first shard that fails.
     pub async fn watch(&self, request: WatchRequest) -> Result<Watch, ServiceError> {
         Watch::open(self.feeds.clone(), request).await
-    }
-}
-
-/// Merges the shards' pages, one from each shard, into one page of at most `limit` keys.
-///
-/// If a shard has more keys than its page holds, the result includes no key after the end of that
-/// page. Otherwise the result could skip some of that shard's keys.
-fn merge_pages(pages: Vec<ListPage>, limit: usize) -> ListPage {
-    let mut merged = ListPage {
-        after: pages.iter().filter_map(|page| page.after.clone()).min(),
-        ..ListPage::default()
-    };
-    let mut entries = Vec::new();
-    for page in pages {
-        merged.metadata.merge(&page.metadata);
-        merged.lost.merge(page.lost);
-        let mut values = page.values.into_iter();
-        entries.extend(page.keys.into_iter().map(|key| (key, values.next())));
-    }
-    entries.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-    if let Some(after) = &merged.after {
-        entries.truncate(entries.partition_point(|(key, _)| key <= after));
-    }
-    if entries.len() > limit {
-        entries.truncate(limit);
-        merged.after = entries.last().map(|(key, _)| key.clone());
-    }
-    for (key, value) in entries {
-        merged.keys.push(key);
-        merged.values.extend(value);
-    }
-    merged
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::id::Key;
-
-    fn page(keys: &[&str], after: Option<&str>) -> ListPage {
-        let key = |text: &str| Key::new(text).unwrap();
-        ListPage {
-            keys: keys.iter().copied().map(key).collect(),
-            after: after.map(key),
-            ..ListPage::default()
-        }
-    }
-
-    #[test]
-    fn merged_pages_end_where_the_first_incomplete_page_ends() {
-        let pages = || vec![page(&["a", "d"], Some("d")), page(&["b", "e"], None)];
-        assert_eq!(merge_pages(pages(), 9), page(&["a", "b", "d"], Some("d")));
-        assert_eq!(merge_pages(pages(), 2), page(&["a", "b"], Some("b")));
-        let complete = vec![page(&["b"], None), page(&["a"], None)];
-        assert_eq!(merge_pages(complete, 2), page(&["a", "b"], None));
     }
 }

@@ -1,14 +1,17 @@
-//! Runs one operation at one owner of every shard, for lists and watches.
+//! Runs operations at one owner of a shard, or of every shard, for batches, lists and watches.
 
 use std::time::Duration;
 
 use futures::future::try_join_all;
 
 use super::error::ServiceError;
-use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
+use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error, is_outdated};
 use super::handle::NodeHandle;
 use super::local;
+use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Wait};
 
 /// The pause before a request tries a shard again, if none of the shard's owners was serving.
@@ -20,18 +23,38 @@ pub(super) async fn for_all_shards<T>(
     handle: &NodeHandle,
     run: impl AsyncFn(ShardRange) -> Result<T, ServiceError>,
 ) -> Result<Vec<T>, ServiceError> {
+    under_one_map(handle, async |map| {
+        try_join_all(ranges(map).map(|it| run(it))).await
+    })
+    .await
+}
+
+/// Calls `run` with the active shard map, and again if that map changes meanwhile.
+pub(super) async fn under_one_map<T>(
+    handle: &NodeHandle,
+    run: impl AsyncFn(&ShardMap) -> Result<T, ServiceError>,
+) -> Result<T, ServiceError> {
     for _ in 0..MAP_CHANGES_MAX {
         let topology = handle.topology();
-        let map = &topology.map;
-        let ranges = map
-            .shards()
-            .filter_map(|shard| ShardRange::new(shard, map.shard_count()));
-        match try_join_all(ranges.map(|range| run(range))).await {
-            Err(ServiceError::Moved) => handle.await_map_after(map.id()).await,
+        match run(&topology.map).await {
+            Err(ServiceError::Moved) => handle.await_map_after(topology.map.id()).await,
             result => return result,
         }
     }
     Err(ServiceError::NoOwnerAvailable)
+}
+
+/// Returns the shard ranges of a map, in order.
+pub(super) fn ranges(map: &ShardMap) -> impl Iterator<Item = ShardRange> {
+    (map.shards()).filter_map(|shard| ShardRange::new(shard, map.shard_count()))
+}
+
+/// Returns the reachable owners of the operation's shard that run a release without it.
+pub(super) fn outdated_owners(operation: &ForwardedOperation, topology: &Topology) -> Vec<Address> {
+    let shard = operation.shard(&topology.map).into_iter();
+    let owners = shard.flat_map(|shard| topology.candidates(shard, OwnerChoice::First));
+    let outdated = owners.filter(|owner| is_outdated(*owner, operation, topology));
+    outdated.collect()
 }
 
 /// Executes an operation on this node if it owns the shard, and otherwise on another owner. If none
@@ -53,8 +76,20 @@ pub(super) async fn at_one_owner(
             }
         }
         if topology.map.is_sharded() || !is_owner {
-            match forwarder.to_any_owner(operation, deadline).await {
+            let outdated = outdated_owners(operation, &topology);
+            let result = match (operation.is_conditional(), outdated.is_empty()) {
+                (false, _) => forwarder.to_any_owner(operation, deadline).await,
+                (true, true) => {
+                    (forwarder.to_first_owner(operation, || deadline.remaining())).await
+                }
+                // Competing conditional writes may go to the outdated owner.
+                (true, false) => Err(ServiceError::NoOwnerAvailable),
+            };
+            match result {
                 Ok(failed @ ForwardResponse::Failed(_)) => return Err(into_error(failed)),
+                Err(ServiceError::NoOwnerAvailable) if !outdated.is_empty() => {
+                    return Err(ServiceError::OutdatedOwners(outdated));
+                }
                 Err(ServiceError::NoOwnerAvailable) => {}
                 result => return result,
             }

@@ -5,6 +5,7 @@
 //! 2, 4 and 6 own shard `s1`. Time is virtual.
 
 mod admin;
+mod batches;
 mod distance;
 mod forwarding;
 mod inbound;

@@ -2,8 +2,9 @@
 //! and check the metadata in every response.
 
 mod availability;
+mod batches;
 mod history;
-mod lists;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,11 +96,12 @@ pub struct Clients {
     /// The session state after each response so far. Clients use these to send old metadata again.
     issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
+    snapshots: Vec<checker::Snapshot>,
     /// The dependencies of a client that follows this operation.
     needs: BTreeMap<OperationId, Arc<Dependencies>>,
     /// The request of each write whose client received a success response.
     acknowledged: BTreeMap<WriteId, OperationId>,
-    /// The timestamp in each request's metadata.
+    /// The timestamp in each request's metadata. The later writes of a batch have none.
     sent_timestamps: BTreeMap<OperationId, Timestamp>,
     /// The successful conditional writes. The map's key has two parts: the token of the version
     /// that the write expected, and the writer (one run of a node) that made the write.
@@ -115,6 +117,7 @@ impl Default for Clients {
             newest: vec![SessionState::default(); CLIENTS],
             issued: Vec::new(),
             operations: Vec::new(),
+            snapshots: Vec::new(),
             needs: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             sent_timestamps: BTreeMap::new(),
@@ -348,6 +351,11 @@ impl Clients {
         &self.operations
     }
 
+    /// Returns the reads that must form snapshots.
+    pub fn snapshots(&self) -> &[checker::Snapshot] {
+        &self.snapshots
+    }
+
     /// Returns the violations that the clients found in responses. Only the first of each kind is
     /// kept.
     pub fn violations(&self) -> impl Iterator<Item = Violation> + '_ {
@@ -360,9 +368,11 @@ impl Clients {
 /// history. Each PUT writes a unique value.
 fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation, checker::Action) {
     match planned.action {
-        Action::Get | Action::List => (KvsOperation::Get { key }, checker::Action::Get),
+        Action::Get | Action::List | Action::Snapshot => {
+            (KvsOperation::Get { key }, checker::Action::Get)
+        }
         Action::Delete => (KvsOperation::Delete { key }, checker::Action::Delete),
-        Action::Put => {
+        Action::Put | Action::Batch => {
             let json = format!("\"v{id}{}\"", ".".repeat(planned.padding_bytes));
             let value = Value::new(&json).expect("a string is not nested");
             let put = KvsOperation::Put {

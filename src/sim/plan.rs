@@ -344,6 +344,32 @@ impl Plan {
         outages::with_outages(self)
     }
 
+    /// Turns some reads into snapshots and lists, and some writes into batches. These come in
+    /// bursts on the first few keys, so that the rounds of a read overlap with writes.
+    #[must_use]
+    pub fn with_batches(mut self) -> Self {
+        let mut bursts = Vec::new();
+        for (index, timed) in self.operations.iter_mut().enumerate() {
+            timed.event.action = match (timed.event.action, index % 6) {
+                (Action::Get, 0 | 1) => Action::Snapshot,
+                (Action::Put, 0) => Action::Batch,
+                (action, _) => action,
+            };
+            let actions = [Action::Batch, Action::Snapshot, Action::Batch, Action::List];
+            for (step, action) in actions.into_iter().enumerate().filter(|_| index % 12 == 0) {
+                let mut extra = timed.clone();
+                extra.at_ms += step as u64;
+                extra.event.client = (extra.event.client + step) % CLIENTS;
+                extra.event.node = (extra.event.node + step) % usize::from(self.cluster.nodes);
+                (extra.event.key, extra.event.action) = (1, action);
+                bursts.push(extra);
+            }
+        }
+        self.operations.extend(bursts);
+        self.operations.sort_by_key(|timed| timed.at_ms);
+        self
+    }
+
     /// Makes a third of the clients send `Prefer: available`.
     #[must_use]
     pub fn with_available_clients(mut self) -> Self {

@@ -1,6 +1,7 @@
 //! Messages and progress on standard error, and the escaping that keeps users' text from
 //! controlling a terminal.
 
+pub(crate) mod confirm;
 pub(crate) mod escape;
 pub(crate) mod progress;
 

@@ -13,22 +13,24 @@ use std::sync::Arc;
 
 use actix::Actor;
 use causet::actors::store::{Store, StoreParts};
-use causet::core::causality::write::Write;
+use causet::core::causality::write::{Dependencies, Write};
 use causet::core::id::writer::ShardRange;
 use causet::core::replication::replica::Admission;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
+use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, ListQuery, PageLimits, Store as VersionStore, StoreLimits,
+    DeleteRetention, KeyOrder, ListQuery, PageLimits, Selection, Store as VersionStore, StoreLimits,
 };
 use causet::core::watch::FeedLimits;
+use causet::core::wire::forward::PartQuery;
 use causet::disk::Disk;
 use causet::messages::causality::{
     ClientOutcome, ClientReply, ClientResponse, DigestComputed, Persisted, StoreLimitCrossed,
     TombstoneLimitCrossed,
 };
 use causet::messages::store::{
-    ApplyLocalWrite, ApplyWrites, CollectGarbage, ConditionConfirmed, ReadKey, ReadList,
+    ApplyLocalWrite, ApplyWrites, CollectGarbage, ConditionConfirmed, ReadKey, ReadPart,
 };
 use causet::metrics::Metrics;
 use tokio::sync::oneshot;
@@ -152,12 +154,27 @@ impl Fixture {
     }
 
     async fn list(&self, query: ListQuery, shard_range: ShardRange, now_ms: u64) -> ClientOutcome {
-        let response = self.actor.ask(|sender| ReadList {
-            query,
-            shard_range,
-            now: at(now_ms),
-            stable_watermark: Arc::default(),
-            reply: ClientReply::new(sender),
+        let read = Box::new(AdmittedQuery {
+            query: PartQuery {
+                shard_range,
+                selection: Selection::Page(query, KeyOrder::Ascending),
+                is_repeated: false,
+                resume: None,
+            },
+            cut: Arc::default(),
+            writer: put("k", 1).id().writer,
+            coverage: Dependencies::default(),
+        });
+        let response = self.actor.ask(|sender| {
+            let (mut reply, now) = (ClientReply::new(sender), at(now_ms));
+            reply.record_admission(
+                Admission {
+                    now,
+                    ..Admission::default()
+                },
+                None,
+            );
+            ReadPart { read, reply }
         });
         response.await.outcome
     }
@@ -221,10 +238,11 @@ fn query(prefix: &str, limit: usize) -> ListQuery {
 }
 
 fn listed_keys(outcome: &ClientOutcome) -> Vec<String> {
-    let ClientOutcome::Listed(page) = outcome else {
+    let ClientOutcome::Part(page) = outcome else {
         panic!("expected a page, got {outcome:?}");
     };
-    page.keys.iter().map(|it| it.as_str().to_owned()).collect()
+    let existing = page.entries.iter().filter(|it| it.exists);
+    existing.map(|it| it.key.as_str().to_owned()).collect()
 }
 
 /// Returns a request to discard the tombstones up to `gc_horizon_ms`. The request does not make any

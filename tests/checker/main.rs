@@ -9,4 +9,5 @@ mod patterns;
 mod random;
 mod sessions;
 mod shorthand;
+mod snapshots;
 mod text;

@@ -161,3 +161,16 @@ fn mistakes_are_explained_and_write_nothing() {
     );
     assert_eq!(keys(&replica), [""; 0]);
 }
+
+#[test]
+fn a_run_with_batches_reads_and_writes_that_many_keys_in_each_request() {
+    let replica = Replica::start();
+    let flags = "--connections=2 --keys=50 --batch=20 --reads=50 --duration=0.5 --json";
+    let result = result(&bench(&replica.url(), flags).expect_code(0));
+    assert_eq!(count(&result, "/succeeded"), count(&result, "/requests"));
+    let batched = replica.metrics().sum(&["causet_batch_keys_total"]);
+    let least = u32::try_from(20 * count(&result, "/requests")).unwrap();
+    assert!(batched >= f64::from(least), "{batched} keys in {result}");
+    assert_eq!(keys(&replica), [""; 0]);
+    bench(&replica.url(), "--keys=5 --batch=6").expect_code(2);
+}

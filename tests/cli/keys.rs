@@ -1,6 +1,7 @@
 //! `causet get`, `put`, `delete` and `list`: their output, their exit codes and the session file.
 
 mod escaping;
+mod many;
 mod notices;
 mod session;
 mod values;

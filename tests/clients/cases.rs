@@ -102,6 +102,8 @@ struct Step {
     /// `put`, `put_if_absent`, `put_after_conflict`, `put_to_two`, `get`, `delete`,
     /// `delete_if_absent` or `list`; a key; and a value. Or `write_file`, a path and a text. Or
     /// `in_parallel`, a prefix, and the number of keys to write at once and then to read at once.
+    /// Or `put_many`, `put_many_if_absent` or `get_many`, a prefix, and the keys' ends. A batch gives
+    /// each key its end as the value. Or `count`, `list_reversed` or `delete_prefix`, and a prefix.
     call: Vec<Value>,
     /// Fields of the outcome. `error` is a part of the message, or several alternatives with `|`.
     expect: BTreeMap<String, Value>,

@@ -57,6 +57,7 @@ async fn run(script: &Value) -> Vec<Value> {
 
 async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
     let (key, value, absent) = (call[1].as_str().unwrap(), &call[2], Version::absent());
+    let ends = || value.as_array().unwrap().iter().filter_map(Value::as_str);
     Ok(match call[0].as_str().unwrap() {
         "get" => json!(session.get::<Value>(key).await?.map(|entry| entry.value)),
         "put" => json!(session.put(key, value).await.map(drop)?),
@@ -73,6 +74,33 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
         "put_after_conflict" => put_after_conflict(session, key, value).await?,
         "put_to_two" => json!(session.put(key, value).replicas(2).await?.1),
         "in_parallel" => json!(in_parallel(session, key, value.as_u64().unwrap()).await?),
+        name @ ("put_many" | "put_many_if_absent") => {
+            let mut batch = session.batch();
+            for end in ends() {
+                batch = batch.put(&format!("{key}{end}"), end);
+                if name == "put_many_if_absent" {
+                    batch = batch.if_unchanged(&absent);
+                }
+            }
+            batch.await?.iter().map(|it| it.status).collect()
+        }
+        "get_many" => {
+            let entries = session.get_many::<Value>(ends().map(|end| format!("{key}{end}")));
+            entries
+                .await?
+                .into_iter()
+                .map(|it| it.map(|it| it.value))
+                .collect()
+        }
+        "count" => json!(session.count(key).await?),
+        "list_reversed" => {
+            let (mut keys, mut listed) = (session.list(key).reversed(), Vec::new());
+            while let Some(key) = keys.next().await? {
+                listed.push(key);
+            }
+            json!(listed)
+        }
+        "delete_prefix" => json!(session.delete_prefix(key, |_| {}).await?),
         "write_file" => json!(fs::write(key, value.as_str().unwrap()).unwrap()),
         other => panic!("unknown call {other}"),
     })

@@ -74,6 +74,13 @@ fn pinned_seeds_with_reshards_pass() {
 }
 
 #[test]
+fn pinned_seeds_with_snapshots_and_batches_pass() {
+    let plan = |seed| Plan::with_reshards(seed).with_batches();
+    let events = ["snapshots checked", "batches answered", "lists answered"];
+    assert_occur(&run_watched(1..7, plan), &events);
+}
+
+#[test]
 fn pinned_seeds_with_clients_that_prefer_availability_pass() {
     let unsharded = |seed| Plan::from_seed(seed).with_available_clients();
     let sharded = |seed| {

@@ -69,12 +69,40 @@ impl Scenario<'_> {
         }
     }
 
+    /// A batch works, or names the nodes to upgrade. A node without batches lacks the route.
+    fn check_batches(&self, node: &Replica) {
+        let keys: Vec<&String> = self.contents.keys().collect();
+        let deletes = (0..8).map(|number| json!({"key": format!("never{number}"), "delete": true}));
+        for (request, member, expected) in [
+            (
+                requests::batch_get(&keys, &self.metadata),
+                "value",
+                self.contents.values().cloned().collect(),
+            ),
+            (
+                requests::batch_write(&deletes.collect(), &self.metadata),
+                "status",
+                vec![json!(404); 8],
+            ),
+        ] {
+            let body = node.request(&request.header("Prefer", "wait=15")).json();
+            let results = body["results"].as_array().cloned().unwrap_or_default();
+            let last = results.last().unwrap_or(&body);
+            if last["error"] == "Nodes must be upgraded for this request" {
+                assert!(last["nodes"][0].is_string(), "{last}");
+            } else if last["error"] != "No such route" {
+                assert!(results.iter().map(|it| &it[member]).eq(&expected), "{last}");
+            }
+        }
+    }
+
     /// Writes, reads, exports and asks for the status through every node.
     fn check(&mut self) {
         (0..NODES).for_each(|node| self.await_well(node));
         (0..NODES).for_each(|node| self.write_through(node));
         for (node, program) in self.cluster.iter().zip(self.programs.iter().cycle()) {
             assert_serves(node, &self.contents, &self.metadata);
+            self.check_batches(node);
             let export = cli(program, node, &["export"]).expect_code(0).stdout;
             assert_eq!(export.matches(r#"{"key":"#).count(), self.contents.len());
             assert!(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::support::requests::{delete, get, put};
+use crate::support::requests::{batch_get, batch_write, delete, get, put};
 use crate::support::{Cluster, Credentials, Endpoint, Metadata, Request, TIMEOUT};
 
 const NOT_GRANTED: &str = "Token does not grant this request";
@@ -48,11 +48,41 @@ fn a_token_reaches_nothing_outside_its_grants_at_any_node() {
         check_keys(&reader, &writer_at(node));
         check_lists(&reader, &writer_at(node));
         check_conflicts(&writer_at(node));
+        check_batches(&reader, &writer_at(node));
     }
     for key in NEIGHBOURS {
         let response = cluster[0].get(key, &Metadata::none()).expect_status(200);
         assert_eq!(response.json()["value"], "foreign");
     }
+}
+
+fn check_batches(reader: &Endpoint, writer: &Endpoint) {
+    let none = Metadata::none();
+    reader
+        .request(&batch_get(&["app/1", "app/2"], &none))
+        .expect_status(200);
+    let mixed = json!([{"key": "app/new", "value": 1}, {"key": "app", "delete": true}]);
+    for (response, entry) in [
+        (
+            reader.request(&batch_get(&["app/1", "app"], &none)),
+            "keys[1]",
+        ),
+        (writer.request(&batch_write(&mixed, &none)), "writes[1]"),
+    ] {
+        assert!(
+            response
+                .expect_error(403, NOT_GRANTED)
+                .text()
+                .contains(entry)
+        );
+    }
+    reader.request(&get("app%2Fnew", &none)).expect_status(404);
+    let create = json!([{"key": "app/1", "value": 1, "if-unchanged": null}]);
+    let conflict = writer
+        .request(&batch_write(&create, &none))
+        .expect_status(200);
+    assert_eq!(conflict.json()["results"][0]["status"], 409);
+    assert!(!conflict.text().contains("own"), "{conflict:?}");
 }
 
 fn check_keys(reader: &Endpoint, writer: &Endpoint) {

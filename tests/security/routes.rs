@@ -70,6 +70,16 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::ReadKey => (GET, "/kvs/app1", READ),
         Route::ListKeys => (GET, "/kvs?prefix=app", READ),
         Route::WriteKey => ("PUT DELETE", "/kvs/app1", Allowed::Callers(&["writer"])),
+        Route::BatchGet => (
+            "POST",
+            "/batch/get",
+            Allowed::Callers(&["reader", "neighbour"]),
+        ),
+        Route::BatchWrite => (
+            "POST",
+            "/batch/write",
+            Allowed::Callers(&["writer", "neighbour"]),
+        ),
         Route::Digest => (GET, "/internal/v1/digest", MONITOR),
         Route::Metrics => (GET, "/metrics", MONITOR),
         Route::ReadView => (GET, "/view", MONITOR),

@@ -1,6 +1,6 @@
 //! Builds the requests of contract §2. Keys go into the path unescaped; values are JSON text.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::http::Request;
 use super::metadata::Metadata;
@@ -17,6 +17,28 @@ pub(crate) fn get(key: &str, metadata: &Metadata) -> Request {
 
 pub(crate) fn delete(key: &str, metadata: &Metadata) -> Request {
     with_metadata("DELETE", key, metadata)
+}
+
+pub(crate) fn batch_get(keys: &[impl AsRef<str>], metadata: &Metadata) -> Request {
+    let keys: Value = keys.iter().map(AsRef::as_ref).collect();
+    batch("get", &format!(r#""keys":{keys}"#), metadata)
+}
+
+pub(crate) fn batch_write(writes: &Value, metadata: &Metadata) -> Request {
+    batch("write", &format!(r#""writes":{writes}"#), metadata)
+}
+
+pub(crate) fn unordered_batch_write(writes: &Value, metadata: &Metadata) -> Request {
+    batch(
+        "write",
+        &format!(r#""writes":{writes},"ordered":false"#),
+        metadata,
+    )
+}
+
+fn batch(operation: &str, members: &str, metadata: &Metadata) -> Request {
+    let body = format!(r#"{{{members},"causal-metadata":{}}}"#, metadata.text());
+    Request::new("POST", &format!("/batch/{operation}")).body(body)
 }
 
 /// Builds a request to `/view` that adds (PUT) or removes (DELETE) the node at `address`.

@@ -4,7 +4,7 @@
 // therefore counts only if each channel that the request relied on is proven:
 //
 // - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-// - A PUT cannot succeed without its body.
+// - A PUT or a batch cannot succeed without its body.
 // - In all other cases, a probe goes first. It has malformed content in the channel, which the node
 //   rejects with a known error only if the content arrives.
 //
@@ -12,6 +12,7 @@
 // response had one.
 
 import { Failure, Rejected, harmless } from "./attempt-errors.js";
+import { WITH_BODY } from "./route.js";
 
 /** @typedef {import("./answer.js").Answer} Answer */
 /** @typedef {import("./context.js").Context} Context */
@@ -38,6 +39,13 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
  */
 
+export const BATCH_GET = "/batch/get";
+
+/** @param {Operation} operation */
+export function isRead({ method, path }) {
+  return method === "GET" || path === BATCH_GET;
+}
+
 /** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
 export class Needed {
   /** @param {Iterable<string>} tokens @param {Context} context */
@@ -56,11 +64,15 @@ export class Needed {
 
 /**
  * Returns an operation that changes nothing, with the same target and the same need of a grant.
- * A write becomes a write with `method`, under a condition that never holds.
+ * A write becomes a write with `method`, under a condition that never holds. A batch becomes empty.
  * @param {Operation} operation @param {string} method @returns {Operation}
  */
 function dryRun(operation, method) {
   if (operation.method === "GET") return operation;
+  if (operation.method === "POST") {
+    const fields = isRead(operation) ? '"keys":[],' : '"writes":[],';
+    return { method: "POST", path: operation.path, fields };
+  }
   const value = method === "PUT" ? '"value":null,' : "";
   return { method, path: operation.path, fields: `${value}"if-unchanged":${NO_VERSION},` };
 }
@@ -149,12 +161,12 @@ export class Attempt {
   /** @param {Operation} operation @param {Envelope} envelope */
   async #probeAndSend(operation, envelope) {
     const message = messageOf(operation, envelope);
-    if (message.body && message.method !== "PUT" && !(await this.#bodyArrives(operation))) {
+    const mayLoseBody = message.body && !WITH_BODY.includes(message.method);
+    if (mayLoseBody && !(await this.#bodyArrives(operation))) {
       this.#route.bodiless.push(message.method);
       return null;
     }
-    const isRead = message.method === "GET";
-    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead);
+    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead(operation));
     if (message.metadata && !needsEcho && !(await this.#headerArrives(message))) {
       this.#route.headerRemoved();
       return null;
@@ -163,7 +175,7 @@ export class Attempt {
     if (message.metadata) this.#node.echoes = answer.hasEcho;
     if (!needsEcho || answer.hasEcho) {
       this.#needed.replace([...envelope.body, ...envelope.header], answer);
-    } else if (!isRead && answer.status < 300) {
+    } else if (!isRead(operation) && answer.status < 300) {
       // The write cannot be undone, but the session keeps the tokens of the header.
       this.#needed.replace(envelope.body, answer);
     } else {
@@ -175,7 +187,8 @@ export class Attempt {
   /** @param {Message} message */
   #headerArrives({ method, path, metadata }) {
     // A PUT without a value needs the grant to write, and cannot write.
-    const kind = method === "GET" ? { method } : { method: "PUT", body: "{}" };
+    const writing = method === "POST" ? method : "PUT";
+    const kind = method === "GET" ? { method } : { method: writing, body: "{}" };
     const probe = { ...kind, path, metadata: `${metadata},${MALFORMED}` };
     return this.#arrives(probe, "causal-metadata is malformed");
   }

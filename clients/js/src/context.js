@@ -70,7 +70,7 @@ export class Context {
   /** @type {Set<string>} */
   #opaque = new Set();
   /** @type {Report} */
-  report = { missing: null, lost: null, replicas: null, replicasRequested: null };
+  report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
 
   get tokens() {
     return this.#known ? [...this.#opaque, this.#known.token] : [...this.#opaque];
@@ -97,9 +97,9 @@ export class Context {
   learn({ token, members }, covered) {
     for (const old of covered) this.#remove(old);
     this.add(token);
-    const { missing = null, lost = this.report.lost, replicas = null } = members;
+    const { missing = null, lost = this.report.lost, replicas = null, snapshot = null } = members;
     const replicasRequested = members["replicas-requested"] ?? null;
-    this.report = { missing, lost, replicas, replicasRequested };
+    this.report = { missing, lost, replicas, replicasRequested, snapshot };
   }
 
   /** @param {string} token */

@@ -67,6 +67,19 @@ export class Unsatisfied extends Unavailable {
   // It keeps the name of its parent, by which existing programs recognize it.
 }
 
+export class Incomplete extends CausetError {
+  name = "Incomplete";
+
+  /** @param {import("../causet.js").WriteResult[]} results */
+  constructor(results) {
+    const { key, status, error } = results.find((it) => it.error) ?? {};
+    const happened = results.every((it) => it.happened === "no") ? "no" : "maybe";
+    const message = `the batch is incomplete: ${JSON.stringify(key)} got ${status} ${error}`;
+    super(message, { status, happened });
+    this.results = results;
+  }
+}
+
 export class Undecodable extends CausetError {
   name = "Undecodable";
 

@@ -1,6 +1,7 @@
 // Collects the failed attempts of one call, and chooses the error that the program sees.
 
 import { Failure, HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
+import { isRead } from "./attempt.js";
 import { Denied, Refused, TlsError, Unavailable, Unsatisfied, earlierAttempt } from "./errors.js";
 
 /** @typedef {import("../causet.js").Happened} Happened */
@@ -150,7 +151,7 @@ export class Failures {
 
   /** @param {Happened} happened */
   #suspect(happened) {
-    const isWrite = this.#operation.method !== "GET";
+    const isWrite = !isRead(this.#operation);
     if (isWrite && happened !== "no" && this.#happened !== "yes") this.#happened = happened;
   }
 
@@ -158,7 +159,10 @@ export class Failures {
   #recordRejection(node, answer) {
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
-    else throw this.#refused(answer);
+    else if (answer.status === 404 && this.#operation.method === "POST") {
+      answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;
+      this.#full ??= answer;
+    } else throw this.#refused(answer);
   }
 
   /** @param {Answer} answer */

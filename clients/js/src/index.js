@@ -15,7 +15,7 @@
 //
 // SPDX-License-Identifier: MIT OR Apache-2.0
 
-export { CausetError, Denied, KeyChanged, Refused } from "./errors.js";
+export { CausetError, Denied, Incomplete, KeyChanged, Refused } from "./errors.js";
 export { TlsError, Unavailable, Undecodable, Unsatisfied } from "./errors.js";
 export { RawJson } from "./json.js";
 export { ABSENT, Session } from "./session.js";

@@ -8,16 +8,17 @@ const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
 const WRITE_FORMS = {
   put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
   delete: "delete(key, { ifUnchanged, replicas, signal })",
+  writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
 };
 
-/** @param {"put" | "delete"} call @param {import("../causet.js").PutOptions} options */
+/** @param {keyof WRITE_FORMS} call @param {import("../causet.js").PutOptions} options */
 export function checkWriteOptions(call, options) {
   const form = WRITE_FORMS[call];
   if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
   if ("version" in options) {
     throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
   }
-  const known = ["ifUnchanged", "ttl", "replicas"];
+  const known = call === "writeMany" ? ["replicas"] : ["ifUnchanged", "ttl", "replicas"];
   const stray = Object.keys(options).find((it) => MEANINGFUL_NAME.test(it) && !known.includes(it));
   if (stray) throw new TypeError(`there is no option ${stray}; write ${form}`);
   const { replicas } = options;

@@ -216,5 +216,6 @@ function judged(message, { status, headers }, answer) {
   if (status === 507 || (status < 500 && status !== 408 && status !== 429)) return answer;
   // A node that says when to try again has done nothing.
   const isSure = status < 500 || (status === 503 && headers.has("Retry-After"));
-  throw new Failure(`${status} ${answer.reason}`, isSure ? "no" : "maybe", answer);
+  const nodes = answer.members.nodes ? `: ${answer.members.nodes}` : "";
+  throw new Failure(`${status} ${answer.reason}${nodes}`, isSure ? "no" : "maybe", answer);
 }

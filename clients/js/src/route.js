@@ -10,6 +10,9 @@ const HEADER_MAX_BYTES = 96 * 1024;
 /** The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB. */
 const HEADER_MODEST_BYTES = 7 * 1024;
 
+/** Requests with these methods cannot succeed without their bodies. */
+export const WITH_BODY = ["PUT", "POST"];
+
 /** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
 
 /**
@@ -47,7 +50,7 @@ export class Route {
   pack(method, tokens) {
     const header = [...tokens].sort((a, b) => a.length - b.length);
     const isHeaderEnough = this.fitting(header.slice(0, 2)) === Math.min(2, header.length);
-    const wantsBody = method === "PUT" || this.prefersBody || !isHeaderEnough;
+    const wantsBody = WITH_BODY.includes(method) || this.prefersBody || !isHeaderEnough;
     const body = wantsBody && this.carriesBody(method) ? header.splice(-1) : [];
     return { body, header: header.slice(0, this.fitting(header)) };
   }

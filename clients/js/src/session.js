@@ -1,10 +1,11 @@
 // The interface: a session's reads, writes, lists and watches, and the metadata that orders them.
 
-import { Needed } from "./attempt.js";
+import { BATCH_GET, Needed } from "./attempt.js";
+import { conditionField, encodeWrite, entriesOf, resultsOf, valueFields } from "./batch.js";
 import { Cluster } from "./cluster.js";
 import { Context } from "./context.js";
 import { KeyChanged } from "./errors.js";
-import { decode, encode, isObject, parseObject, parts } from "./json.js";
+import { decode, isObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
 import { Mirror } from "./mirror.js";
 import { checkWriteOptions, checkedOptions } from "./options.js";
@@ -28,15 +29,6 @@ function keyPath(key) {
     throw new TypeError(`fetch cannot address the key "${key}"; use the CLI or another client`);
   }
   return `/kvs/${encodeURIComponent(key)}`;
-}
-
-/** @param {import("../causet.js").DeleteOptions["ifUnchanged"]} known */
-function conditionField(known) {
-  if (known === undefined) return "";
-  if (known === ABSENT) return '"if-unchanged":null,';
-  const version = typeof known === "string" ? known : known.version;
-  if (!parseObject(version)) throw new TypeError("ifUnchanged is an entry, a version or null");
-  return `"if-unchanged":${version},`;
 }
 
 /** @param {string} key @param {Answer} answer @returns {Entry | null} */
@@ -91,8 +83,7 @@ export class Session {
    */
   async put(key, value, options = {}) {
     checkWriteOptions("put", options);
-    const { ttl = null } = options;
-    const fields = `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
+    const fields = valueFields(value, options.ttl);
     const answer = await this.#write(key, { method: "PUT", fields }, options);
     const count = Number(answer.members.replicas ?? 1);
     return { version: answer.token, created: answer.status === 201, replicas: count };
@@ -102,6 +93,53 @@ export class Session {
   async delete(key, options = {}) {
     checkWriteOptions("delete", options);
     return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
+  }
+
+  /** @param {Iterable<string>} keys @param {import("../causet.js").CallOptions} options */
+  async getMany(keys, { signal } = {}) {
+    if (typeof keys === "string") throw new TypeError("the keys are an array, not a string");
+    const fields = `"keys":${JSON.stringify([...keys].map((key) => wellFormed(key, "a key")))},`;
+    return entriesOf(await this.#ask({ method: "POST", path: BATCH_GET, fields }, signal));
+  }
+
+  /**
+   * @param {Iterable<import("../causet.js").Write>} writes
+   * @param {import("../causet.js").BatchOptions} options
+   */
+  async writeMany(writes, options = {}) {
+    checkWriteOptions("writeMany", options);
+    const [list, { ordered = true, replicas, signal }] = [[...writes], options];
+    const fields = `"writes":[${list.map(encodeWrite)}],"ordered":${Boolean(ordered)},`;
+    const once = list.some((write) => write.ifUnchanged !== undefined);
+    const operation = { method: "POST", path: "/batch/write", fields, once, replicas };
+    return resultsOf(await this.#ask(operation, signal));
+  }
+
+  /** @param {import("../causet.js").PrefixOptions} options */
+  async count(options = {}) {
+    const { prefix = "", signal } = checkedOptions(options);
+    let [total, after] = [0, ""];
+    do {
+      const { members } = await this.#list({ prefix, after, count: "true" }, signal);
+      [total, after] = [total + members.count, members.after];
+    } while (after);
+    return total;
+  }
+
+  /** @param {string} prefix @param {import("../causet.js").DeletePrefixOptions} options */
+  async deletePrefix(prefix, { onProgress, signal } = {}) {
+    if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
+    let [deleted, after] = [0, ""];
+    do {
+      const page = await this.listPage({ prefix, after, signal });
+      after = page.after ?? "";
+      if (page.items.length === 0) continue;
+      const deletes = page.items.map(({ key }) => ({ key, delete: true }));
+      const results = await this.writeMany(deletes, { ordered: false, signal });
+      deleted += results.filter(({ status }) => status === 200).length;
+      onProgress?.(deleted);
+    } while (after);
+    return deleted;
   }
 
   /** @param {import("../causet.js").ListOptions} options */
@@ -120,10 +158,8 @@ export class Session {
    */
   async listPage(options = {}) {
     const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = checkedOptions(options);
-    const query = Object.entries({ prefix, limit: `${limit}`, values: `${Boolean(values)}` });
-    if (after) query.push(["after", after]);
-    const pairs = query.map(([name, it]) => `${name}=${encodeURIComponent(wellFormed(it, name))}`);
-    const answer = await this.#ask({ method: "GET", path: `/kvs?${pairs.join("&")}` }, signal);
+    const query = { prefix, limit: `${limit}`, values: `${Boolean(values)}`, after: after ?? "" };
+    const answer = await this.#list({ ...query, reverse: options.reverse ? "true" : "" }, signal);
     const texts = parts(answer.texts.get("values") ?? "[]");
     const item = (/** @type {string} */ key, /** @type {number} */ at) =>
       values ? withContent({ key }, texts[at]) : { key };
@@ -139,7 +175,7 @@ export class Session {
   }
 
   /**
-   * @param {import("../causet.js").MirrorOptions} options
+   * @param {import("../causet.js").PrefixOptions} options
    * @returns {Promise<import("../causet.js").Mirror>}
    */
   async mirror(options = {}) {
@@ -170,6 +206,16 @@ export class Session {
   /** @returns {import("../causet.js").Session} */
   another() {
     return new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+  }
+
+  /**
+   * Leaves out the empty parameters, apart from the prefix.
+   * @param {Record<string, string>} query @param {AbortSignal | undefined} signal
+   */
+  #list(query, signal) {
+    const given = Object.entries(query).filter(([name, it]) => it !== "" || name === "prefix");
+    const pairs = given.map(([name, it]) => `${name}=${encodeURIComponent(wellFormed(it, name))}`);
+    return this.#ask({ method: "GET", path: `/kvs?${pairs.join("&")}` }, signal);
   }
 
   /** @param {unknown} metadata */

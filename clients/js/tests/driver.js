@@ -9,6 +9,11 @@ import { ABSENT, CausetError, KeyChanged, Session, Undecodable, Unsatisfied } fr
 
 const KINDS = { Denied: "denied", TlsError: "tls" };
 
+async function putMany(session, prefix, ends, options) {
+  const writes = ends.map((end) => ({ key: prefix + end, value: end, ...options }));
+  return (await session.writeMany(writes)).map((result) => result.status);
+}
+
 const CALLS = {
   get: async (session, key) => (await session.get(key))?.value,
   put: async (session, key, value) => void (await session.put(key, value)),
@@ -19,6 +24,21 @@ const CALLS = {
   put_to_two: async (session, key, value) =>
     (await session.put(key, value, { replicas: 2 })).replicas,
   write_file: (_, path, text) => writeFileSync(path, text),
+  put_many: putMany,
+  put_many_if_absent: (...operands) => putMany(...operands, { ifUnchanged: ABSENT }),
+  count: (session, prefix) => session.count({ prefix }),
+  delete_prefix: (session, prefix) => session.deletePrefix(prefix),
+
+  async get_many(session, prefix, ends) {
+    const entries = await session.getMany(ends.map((end) => prefix + end));
+    return [...entries.values()].map((entry) => entry?.value ?? null);
+  },
+
+  async list_reversed(session, prefix) {
+    const keys = [];
+    for await (const { key } of session.list({ prefix, reverse: true })) keys.push(key);
+    return keys;
+  },
 
   async put_after_conflict(session, key, value) {
     try {

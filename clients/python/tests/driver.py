@@ -69,6 +69,16 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
         with ThreadPoolExecutor(12) as threads:
             list(threads.map(session.put, keys, range(value)))
             return sum(it is not None and it.value == at for at, it in enumerate(threads.map(session.get, keys)))
+    if name in ("put_many", "put_many_if_absent"):
+        return [it.status for it in session.write_many(causet.Put(key + end, end, None, condition) for end in value)]
+    if name == "get_many":
+        return [entry and entry.value for entry in session.get_many(key + end for end in value).values()]
+    if name == "count":
+        return session.count(key)
+    if name == "list_reversed":
+        return list(session.list(key, reverse=True))
+    if name == "delete_prefix":
+        return session.delete_prefix(key)
     if name == "write_file":
         pathlib.Path(key).write_bytes(value.encode())
         return None

@@ -4,7 +4,7 @@
 //! therefore counts only if each channel that the request relied on is proven:
 //!
 //! - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-//! - A PUT cannot succeed without its body.
+//! - A PUT or a batch cannot succeed without its body.
 //! - In all other cases, a probe goes first. It has malformed content in the channel, which the node
 //!   rejects with a known error only if the content arrives.
 //!
@@ -29,7 +29,7 @@ use crate::patience::Limits;
 use crate::report::Report;
 use crate::request::{IfMissing, Operation, OperationKind, Probe, address};
 use crate::response::{Reply, Setback, classify};
-use crate::route::{Envelope, Route};
+use crate::route::{Envelope, Route, always_has_body};
 
 /// A node waits this long for other replicas, which adds to its silence.
 const REPLICATION_WAIT: Duration = Duration::from_secs(1);
@@ -75,7 +75,15 @@ impl Job for Operation {
                 "Key is too long: it has {chars} characters; raise --key-max-chars on the replicas"
             );
         }
-        result
+        match result {
+            Err(Setback::Refused(mut refusal))
+                if self.method == Method::POST && refusal.is_from_node && refusal.status == 404 =>
+            {
+                refusal.reason += ": its release has no batches; upgrade it";
+                Err(Setback::Full(refusal))
+            }
+            result => result,
+        }
     }
 }
 
@@ -218,7 +226,8 @@ impl Attempt<'_> {
         envelope: &Envelope,
     ) -> Result<Option<Reply>, Setback> {
         let uses_body = operation.needs_body() || envelope.body.is_some();
-        if uses_body && operation.method != Method::PUT && !self.body_arrives(operation).await? {
+        if uses_body && !always_has_body(&operation.method) && !self.body_arrives(operation).await?
+        {
             self.route.body_dropped(&operation.method);
             return Ok(None);
         }

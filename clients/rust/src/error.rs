@@ -6,7 +6,8 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::Version;
+use crate::version::Version;
+use crate::write_result::WriteResult;
 
 /// The start of a node's error text if it lacks a dependency (contract §2).
 pub(crate) const UNSATISFIED: &str = "Causal dependencies not satisfied";
@@ -51,6 +52,13 @@ pub enum Error {
     /// The key no longer has the version passed to `if_unchanged`. Nothing was written.
     #[error("{:?} has changed", .0.key)]
     Changed(Changed),
+
+    /// Some writes of a batch have failed. Others may have been applied.
+    #[error("the batch is incomplete: {}", first_failure(.0))]
+    Incomplete(
+        /// One result for each write that was attempted, in order.
+        Vec<WriteResult>,
+    ),
 
     /// A node rejected the request in a way that a retry would not fix. The client tried no further
     /// node, unless the status is 507 or the response is a proxy's: then no other node served the
@@ -132,6 +140,18 @@ fn fate_suffix(write: Option<Fate>) -> String {
     write.map_or_else(String::new, |fate| format!(", and {fate}"))
 }
 
+fn first_failure(results: &[WriteResult]) -> String {
+    let describe = |it: &WriteResult| {
+        Some(format!(
+            "{:?} got {} {}",
+            it.key,
+            it.status,
+            it.error.as_ref()?
+        ))
+    };
+    results.iter().find_map(describe).unwrap_or_default()
+}
+
 fn summary(said: &[String]) -> &'static str {
     match first_status(said) {
         Some(_) => "no node served the request",
@@ -187,7 +207,14 @@ impl Error {
             | Self::Tls { write, .. }
             | Self::NoAnswer { write, .. }
             | Self::Undeliverable { write, .. } => write.unwrap_or(Fate::DidNotHappen),
-            Self::Input(_) | Self::Changed(_) | Self::OtherType { .. } => Fate::DidNotHappen,
+            Self::Incomplete(results)
+                if results.iter().any(|it| it.status < 300 || it.is_in_doubt) =>
+            {
+                Fate::MayHaveHappened
+            }
+            Self::Input(_) | Self::Changed(_) | Self::Incomplete(_) | Self::OtherType { .. } => {
+                Fate::DidNotHappen
+            }
         }
     }
 }

@@ -78,6 +78,7 @@
 
 mod access_token;
 mod attempt;
+mod batch;
 mod builder;
 mod call;
 mod clocks;
@@ -107,7 +108,9 @@ mod tls;
 mod version;
 mod watch;
 mod write;
+mod write_result;
 
+pub use batch::Batch;
 pub use builder::SessionBuilder;
 pub use entry::Entry;
 pub use error::{Changed, Error, Fate};
@@ -118,6 +121,7 @@ pub use session::Session;
 pub use version::Version;
 pub use watch::{Event, Update, Watch};
 pub use write::{Counted, Delete, Put};
+pub use write_result::WriteResult;
 
 // Shared with the `causet` command; not part of the supported API.
 #[doc(hidden)]

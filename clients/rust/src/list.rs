@@ -24,6 +24,7 @@ struct Pages {
     prefix: String,
     limit: Option<usize>,
     values: bool,
+    is_reversed: bool,
     /// The key after which the next page starts; `None` once the last page has been fetched.
     after: Option<String>,
     page: VecDeque<(String, Option<Box<RawValue>>)>,
@@ -36,6 +37,7 @@ impl Keys {
             prefix: prefix.to_owned(),
             limit: None,
             values: false,
+            is_reversed: false,
             after: Some(String::new()),
             page: VecDeque::new(),
         })
@@ -45,6 +47,13 @@ impl Keys {
     #[must_use]
     pub fn after(mut self, key: &str) -> Self {
         self.0.after = Some(key.to_owned());
+        self
+    }
+
+    /// Lists from the greatest key to the least. [`Keys::after`] follows that order.
+    #[must_use]
+    pub fn reversed(mut self) -> Self {
+        self.0.is_reversed = true;
         self
     }
 
@@ -69,6 +78,16 @@ impl Keys {
     pub async fn next(&mut self) -> Result<Option<String>, Error> {
         Ok(self.0.next().await?.map(|(key, _)| key))
     }
+}
+
+pub(crate) async fn count(caller: &Caller, prefix: &str) -> Result<u64, Error> {
+    let (mut total, mut after) = (0, Some(String::new()));
+    while let Some(key) = after {
+        let query = [("prefix", prefix), ("after", &key), ("count", "true")];
+        let counted = caller.call(&Operation::list(&query)).await?.body;
+        (total, after) = (total + counted.count, counted.after);
+    }
+    Ok(total)
 }
 
 impl Entries {
@@ -96,6 +115,7 @@ impl Pages {
             let mut query = vec![("prefix", self.prefix.as_str()), ("after", after)];
             query.extend(limit.as_deref().map(|limit| ("limit", limit)));
             query.extend(self.values.then_some(("values", "true")));
+            query.extend(self.is_reversed.then_some(("reverse", "true")));
             query.retain(|(_, value)| !value.is_empty());
             let listed = self.caller.call(&Operation::list(&query)).await?.body;
             let values = listed.values.into_iter().map(Some);

@@ -18,6 +18,8 @@ pub struct Report {
     pub replicas: Option<usize>,
     /// The number that was requested, if `replicas` is below it.
     pub replicas_requested: Option<usize>,
+    /// For a page of a list, whether it is a snapshot.
+    pub snapshot: Option<bool>,
 }
 
 impl Report {
@@ -26,6 +28,7 @@ impl Report {
         *self = Self {
             missing: text(body.missing.as_deref()),
             lost: text(body.lost.as_deref()).or(self.lost.take()),
+            snapshot: body.snapshot,
             replicas: body.replicas,
             replicas_requested: body.replicas_requested,
         };

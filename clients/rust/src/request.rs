@@ -102,6 +102,16 @@ impl Operation {
         Self::query("/watch", query)
     }
 
+    /// Creates a batch read or write. `items` is the JSON text of each key or write.
+    pub(crate) fn batch(kind: OperationKind, items: &[String]) -> Self {
+        let (path, name) = match kind {
+            OperationKind::Read => ("/batch/get", "keys"),
+            _ => ("/batch/write", "writes"),
+        };
+        let batch = Self::new(kind, Method::POST, path.to_owned());
+        batch.with(name, &format!("[{}]", items.join(",")))
+    }
+
     fn query(path: &str, query: &[(&str, &str)]) -> Self {
         let query = query.iter();
         let query: Vec<String> = query
@@ -116,8 +126,11 @@ impl Operation {
 
     /// Returns an operation that changes nothing, for the metadata of its response. It has the same
     /// target and needs the same grant as this one. A read is simply made once more. A write
-    /// becomes a write with `method`, under a condition that never holds.
+    /// becomes a write with `method`, under a condition that never holds. A batch becomes empty.
     pub(crate) fn dry_run(&self, method: Method) -> Self {
+        if self.method == Method::POST {
+            return Self::batch(self.kind, &[]);
+        }
         if self.kind == OperationKind::Read {
             return self.clone();
         }
@@ -192,6 +205,7 @@ impl Operation {
                 let header = format!("{},{MALFORMED}", envelope.header.join(","));
                 // A PUT without a value needs the grant to write, and cannot write.
                 let (request, body) = match self.kind {
+                    _ if self.method == Method::POST => (hyper::Request::post(&self.target), "{}"),
                     OperationKind::Read => (hyper::Request::get(&self.target), ""),
                     _ => (hyper::Request::put(&self.target), "{}"),
                 };

@@ -12,7 +12,8 @@ use crate::error::{FOREIGN, Fate, UNSATISFIED, is_unsatisfied};
 use crate::request_failure::Failure;
 use crate::version::Version;
 
-/// The JSON fields that a response can have. Missing fields get their defaults.
+/// The JSON fields that a response, or one result in a batch, can have. Missing fields get their
+/// defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct ResponseBody {
@@ -27,8 +28,16 @@ pub(crate) struct ResponseBody {
     pub(crate) lost: Option<Box<RawValue>>,
     pub(crate) replicas: Option<usize>,
     pub(crate) replicas_requested: Option<usize>,
-    error: Option<String>,
-    detail: Option<String>,
+    pub(crate) snapshot: Option<bool>,
+    pub(crate) count: u64,
+    pub(crate) complete: bool,
+    pub(crate) results: Vec<ResponseBody>,
+    pub(crate) key: String,
+    pub(crate) status: u16,
+    pub(crate) version: Option<Box<RawValue>>,
+    nodes: Vec<String>,
+    pub(crate) error: Option<String>,
+    pub(crate) detail: Option<String>,
 }
 
 impl ResponseBody {
@@ -70,7 +79,7 @@ pub(crate) enum Setback {
     /// Another attempt may succeed. If the request was a write, `write` tells whether it may have
     /// taken effect at this node. `reason` starts with the status.
     Transient { write: Fate, reason: String },
-    /// This node has no room, but another may have. Nothing was applied.
+    /// This node has no room, or lacks the route, but another may not. Nothing was applied.
     Full(Refusal),
     /// This node does not accept the credentials, but another may have newer files. Nothing was
     /// applied.
@@ -182,7 +191,8 @@ pub(crate) fn classify(received: &RawResponse) -> Result<Reply, Setback> {
 fn reason(body: &ResponseBody, text: &[u8]) -> String {
     match (&body.error, &body.detail) {
         (Some(error), Some(detail)) => format!("{error}: {detail}"),
-        (Some(error), None) => error.clone(),
+        (Some(error), None) if body.nodes.is_empty() => error.clone(),
+        (Some(error), None) => format!("{error}: {}", body.nodes.join(" ")),
         (None, _) => {
             let text = String::from_utf8_lossy(text);
             let excerpt: String = text.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -15,6 +15,11 @@ const HEADER_MAX_BYTES: usize = 96 << 10;
 /// The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB.
 const HEADER_MODEST_BYTES: usize = 7 << 10;
 
+/// True for the methods whose requests cannot succeed without their bodies.
+pub(crate) fn always_has_body(method: &Method) -> bool {
+    matches!(*method, Method::PUT | Method::POST)
+}
+
 /// The tokens of one request, by channel.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Envelope {
@@ -70,7 +75,7 @@ impl Route {
         let mut header = tokens.to_vec();
         header.sort_by_key(|token| token.len());
         let is_header_enough = self.fitting(&header) >= header.len().min(2);
-        let wants_body = method == Method::PUT || self.prefers_body || !is_header_enough;
+        let wants_body = always_has_body(method) || self.prefers_body || !is_header_enough;
         let uses_body = wants_body && !self.drops_body(method);
         let body = uses_body.then(|| header.pop()).flatten();
         header.truncate(self.fitting(&header));

@@ -12,7 +12,10 @@ use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
 use crate::request::{Operation, OperationKind};
-use crate::{Delete, Entry, Error, Keys, Mirror, Put, Report, Watch};
+use crate::{Batch, Delete, Entry, Error, Keys, Mirror, Put, Report, Watch, batch, list};
+
+/// The most keys in a page, and in an unordered batch.
+const BATCH_MAX: usize = 1_000;
 
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -134,6 +137,63 @@ impl Session {
         let context = CausalContext::from_text(saved)?;
         self.0.context().merge(context);
         Ok(())
+    }
+
+    /// Reads up to 1,000 keys as a snapshot, which shows no effect without its causes among them.
+    /// Returns the entries in the order of `keys`.
+    ///
+    /// # Errors
+    /// Those of [`Session::get`].
+    pub fn get_many<T: DeserializeOwned>(
+        &self,
+        keys: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> impl Future<Output = Result<Vec<Option<Entry<T>>>, Error>> {
+        let keys = keys.into_iter().map(|key| key.as_ref().to_owned());
+        batch::get_many(&self.0, keys.collect())
+    }
+
+    /// Returns an empty batch of writes.
+    pub fn batch(&self) -> Batch<'_> {
+        Batch::new(&self.0)
+    }
+
+    /// Counts the keys that start with `prefix`.
+    ///
+    /// # Errors
+    /// Those of [`Keys::next`].
+    pub async fn count(&self, prefix: &str) -> Result<u64, Error> {
+        list::count(&self.0, prefix).await
+    }
+
+    /// Deletes the keys that start with `prefix`, and returns their number. `progress` gets the
+    /// number so far after each batch. Keys that are written meanwhile may remain.
+    ///
+    /// # Errors
+    /// [`Error::Input`] for an empty prefix, or the error of a list or a batch.
+    pub async fn delete_prefix(
+        &self,
+        prefix: &str,
+        mut progress: impl FnMut(u64),
+    ) -> Result<u64, Error> {
+        if prefix.is_empty() {
+            return Err(Error::Input(
+                "the prefix is empty, which would delete all keys".to_owned(),
+            ));
+        }
+        let (mut keys, mut deleted) = (self.list(prefix).page_size(BATCH_MAX), 0);
+        loop {
+            let (mut batch, mut size) = (self.batch().unordered(), 0);
+            while size < BATCH_MAX
+                && let Some(key) = keys.next().await?
+            {
+                (batch, size) = (batch.delete(&key), size + 1);
+            }
+            if size == 0 {
+                return Ok(deleted);
+            }
+            deleted += batch.await?.iter().filter(|it| it.status == 200).count() as u64;
+            progress(deleted);
+        }
     }
 
     /// Returns a session with an empty causal context and the same nodes, credentials, connections

@@ -11,7 +11,8 @@ use crate::core::causality::write::Content;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
-use crate::core::wire::forward::Wait;
+use crate::core::snapshot::AdmittedQuery;
+use crate::core::wire::forward::{PartQuery, Wait};
 use crate::messages::causality::{
     ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, NodeStatus, Operation,
     ReadStatus, StoreLimitCrossed,
@@ -19,7 +20,7 @@ use crate::messages::causality::{
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
 use crate::messages::store::{
-    ApplyLocalWrite, CheckCondition, ConditionConfirmed, ReadKey, ReadList,
+    ApplyLocalWrite, CheckCondition, ConditionConfirmed, ReadKey, ReadPart,
 };
 
 impl Causality {
@@ -83,23 +84,24 @@ impl Causality {
                 self.write(change, &metadata, reply, wall);
             }
             Operation::Write(change) => self.check_condition(change, metadata, reply, wall),
-            Operation::List { shard_range, .. } if !self.owns_range(shard_range) => {
-                self.refuse(reply, ClientRefusal::Moved);
-            }
-            // During a repair, one slot may hold a write whose causes in another have not arrived.
-            Operation::List { .. } if self.replica.is_repairing() => {
-                self.refuse(reply, ClientRefusal::Starting);
-            }
-            Operation::List { query, shard_range } => edges.read_list.tell(ReadList {
-                query,
-                shard_range,
-                now,
-                stable_watermark: self.replica.stable().clone(),
-                reply,
-            }),
+            Operation::ReadPart(query) => self.read_part(*query, metadata, reply),
             Operation::OpenFeed(start) => self.open_feed(*start, reply, wall),
             Operation::CheckDependencies => reply.send(ClientOutcome::DependenciesMet),
         }
+    }
+
+    fn read_part(&self, query: PartQuery, cut: Metadata, reply: ClientReply) {
+        let writer = self.replica.writer();
+        let Some(writer) = writer.filter(|it| it.range == query.shard_range) else {
+            return self.refuse(reply, ClientRefusal::Moved);
+        };
+        let read = Box::new(AdmittedQuery {
+            query,
+            cut: cut.deps,
+            writer,
+            coverage: self.replica.coverage(),
+        });
+        self.parts.edges.read_part.tell(ReadPart { read, reply });
     }
 
     pub(super) fn owns_range(&self, range: ShardRange) -> bool {
@@ -212,7 +214,7 @@ impl Causality {
             ClientRefusal::ClockSkew { .. } => "clock_skew",
             ClientRefusal::StoreFull => "store_full",
             ClientRefusal::DiskHung => "disk_hung",
-            ClientRefusal::Overloaded => "overloaded",
+            ClientRefusal::Overloaded | ClientRefusal::ValuesTooLarge(_) => "overloaded",
         };
         let refused = &self.parts.metrics.refused;
         refused.with_label_values(&[reason]).inc();

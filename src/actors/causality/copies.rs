@@ -14,13 +14,18 @@ impl Causality {
     pub(super) fn update_copy_waiters(&mut self) {
         let replica = &self.replica;
         self.copy_waiters.retain(|waiter| {
-            let (copies, owners) = replica.count_copies(&waiter.key, &waiter.write_id);
+            let (mut copies, mut is_awaited) = (usize::MAX, false);
+            for (key, id) in &waiter.writes {
+                let (count, owners) = replica.count_copies(key, id);
+                copies = copies.min(count);
+                is_awaited |= count < waiter.wanted.min(owners);
+            }
             waiter.copies.send_if_modified(|reported| {
                 let changed = *reported != copies;
                 *reported = copies;
                 changed
             });
-            copies < waiter.wanted.min(owners) && !waiter.copies.is_closed()
+            is_awaited && !waiter.copies.is_closed()
         });
     }
 }

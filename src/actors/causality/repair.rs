@@ -149,8 +149,12 @@ impl Handler<Mail<ExportSnapshot>> for Causality {
         // During a repair, one slot may hold a write whose causes in another have not arrived.
         if self.status_refusal().is_none() && !self.replica.is_repairing() {
             let (slots, now) = (self.replica.owned_slots(), self.expiry_time());
-            let read = ReadSnapshot { slots, now, reply };
-            self.parts.edges.read_snapshot.tell(read);
+            self.parts.edges.read_snapshot.tell(ReadSnapshot {
+                slots,
+                now,
+                coverage: self.replica.coverage(),
+                reply,
+            });
         }
     }
 }

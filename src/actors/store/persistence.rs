@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::Store;
 use crate::disk::{PersistBatch, PersistOutcome};
 use crate::messages::causality::{ClientOutcome, ClientReply, Persisted};
-use crate::messages::mailbox::{DepthGuard, Mail};
+use crate::messages::mailbox::{DepthGuard, Mail, Reply};
 use crate::messages::store::{AcknowledgePush, Persist};
 
 /// The responses that wait until the next batch of changes is on disk. Until then, the messages
@@ -16,6 +16,8 @@ use crate::messages::store::{AcknowledgePush, Persist};
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
+    /// The signals for the writes of batches, whose responses were sent at once.
+    batch_signals: Vec<Reply<()>>,
     push_acknowledgements: Vec<AcknowledgePush>,
     /// One guard for each message whose changes are not yet on disk. A guard makes its message
     /// count towards the mailbox's limit. If the disk cannot keep up, the mailbox therefore fills,
@@ -28,6 +30,9 @@ impl AwaitingPersist {
     fn release(self) {
         for (reply, outcome) in self.client_responses {
             reply.send(outcome);
+        }
+        for signal in self.batch_signals {
+            let _ = signal.send(());
         }
         self.push_acknowledgements.into_iter().for_each(acknowledge);
         drop(self.depth_guards);
@@ -46,8 +51,19 @@ impl Store {
     }
 
     /// Responds to a client once the next batch is persisted, or at once if there is no disk.
-    pub(super) fn respond_when_persisted(&mut self, reply: ClientReply, outcome: ClientOutcome) {
-        if self.parts.disk.is_some() {
+    pub(super) fn respond_when_persisted(
+        &mut self,
+        mut reply: ClientReply,
+        outcome: ClientOutcome,
+    ) {
+        if let Some(signal) = reply.take_persisted() {
+            reply.send(outcome);
+            if self.parts.disk.is_some() {
+                self.awaiting_persist.batch_signals.push(signal);
+            } else {
+                let _ = signal.send(());
+            }
+        } else if self.parts.disk.is_some() {
             self.awaiting_persist
                 .client_responses
                 .push((reply, outcome));

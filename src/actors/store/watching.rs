@@ -143,5 +143,9 @@ impl Handler<Mail<AdvanceFeeds>> for Store {
         deletes.advance(uptime);
         let gauge = &self.parts.metrics.recent_deletes_bytes;
         gauge.set(as_gauge(deletes.bytes()));
+        let journal = self.versions.journal_mut();
+        journal.advance(uptime);
+        let gauge = &self.parts.metrics.journal_bytes;
+        gauge.set(as_gauge(journal.bytes()));
     }
 }

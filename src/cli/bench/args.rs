@@ -6,6 +6,7 @@ use clap::builder::RangedU64ValueParser;
 
 use crate::cli::node_args::NodeArgs;
 use crate::cli::variables::Variables;
+use crate::core::batch::BATCH_MAX;
 use crate::tools::admin::Credentials;
 use crate::tools::bench::{Api, Distribution, Settings, fresh_prefix};
 
@@ -45,6 +46,9 @@ pub(in crate::cli) struct BenchArgs {
     /// The number of keys
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = count(1, 1_000_000_000))]
     keys: usize,
+    /// Read or write this many keys in each request: a snapshot, or a batch that is not ordered
+    #[arg(long, value_name = "KEYS", value_parser = count(1, BATCH_MAX as u64))]
+    batch: Option<usize>,
     /// How keys are chosen; with zipf, a few keys get most requests
     #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
     distribution: Distribution,
@@ -89,6 +93,12 @@ no request succeeded, or the clean-up failed; 2 bad arguments.";
 impl BenchArgs {
     /// Combines the flags with the variables. An error is a usage error.
     pub(super) fn resolve(&self, variables: &Variables) -> Result<(Settings, Credentials), String> {
+        if self
+            .batch
+            .is_some_and(|keys| keys > self.keys || self.api != Api::Causet)
+        {
+            return Err("--batch needs --api causet, and at least as many --keys".to_owned());
+        }
         let candidates = self.node.candidates(variables)?;
         let mut nodes = candidates.nodes;
         nodes.truncate(self.connections);
@@ -101,6 +111,7 @@ impl BenchArgs {
             rate: self.rate,
             read_percent: self.reads,
             keys: self.keys,
+            batch: self.batch,
             distribution: self.distribution,
             value_bytes: self.value_bytes,
             carries_metadata: self.api == Api::Causet && !self.no_metadata,

@@ -68,6 +68,7 @@ fn settings_json(settings: &Settings) -> Value {
         "rate": settings.rate,
         "reads": settings.read_percent,
         "keys": settings.keys,
+        "batch": settings.batch,
         "distribution": settings.distribution,
         "value-bytes": settings.value_bytes,
         "metadata": settings.carries_metadata,
@@ -109,8 +110,12 @@ fn describe(settings: &Settings) -> String {
         Distribution::Uniform => "uniform",
         Distribution::Zipf => "zipf",
     };
+    let batch = settings.batch.map_or_else(String::new, |keys| {
+        format!(", {} in each request", pluralize(keys as u64, "key"))
+    });
     format!(
-        "{} to {}, {pace}, {} causal metadata\n{} % reads, {} ({distribution}), values of {}",
+        "{} to {}, {pace}, {} causal metadata\n\
+         {} % reads, {} ({distribution}), values of {}{batch}",
         pluralize(settings.connections as u64, "connection"),
         pluralize(settings.nodes.len() as u64, "node"),
         if settings.carries_metadata {

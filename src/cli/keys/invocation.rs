@@ -28,6 +28,8 @@ pub(super) enum KeyError {
     Output(#[from] OutputError),
     #[error("{0:?} does not exist")]
     Absent(String),
+    #[error("nothing was done")]
+    Declined,
     /// The session file could not be written. The output that depends on it was not printed.
     #[error("{0}")]
     NotSaved(String),
@@ -83,6 +85,11 @@ impl Invocation {
             Err(KeyError::Client(_)) => result,
             _ => saved.and(result),
         }
+    }
+
+    /// Turns off the notice of a slow response, for a command that shows its own progress.
+    pub(super) fn mute(&self) {
+        self.has_printed.set(true);
     }
 
     /// Saves the session, and then writes `text` to standard output.

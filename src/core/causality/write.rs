@@ -13,7 +13,8 @@ use crate::core::causality::clock::Clock;
 pub use crate::core::causality::value::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
+use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::sharding::slots::SlotSet;
 
 /// The content of a version: a value, or a marker that the key is absent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +55,15 @@ impl Dependencies {
     pub fn merge(&mut self, other: &Self) {
         self.base = self.base.max(other.base);
         self.clock.merge(&other.clock);
+    }
+
+    /// True if this set includes all of `other` that may concern the keys of `range`.
+    pub fn includes_in(&self, other: &Self, range: ShardRange) -> bool {
+        let overlaps = |it: ShardRange| {
+            it == range || !it.is_sibling_of(range) && SlotSet::of_range(it).intersects_range(range)
+        };
+        let mut beyond = (other.clock.iter()).filter(|(writer, to)| *to > self.clock.get(writer));
+        other.base <= self.base && !beyond.any(|(writer, _)| overlaps(writer.range))
     }
 
     /// Returns the largest timestamp in `base` and `clock`.

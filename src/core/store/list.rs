@@ -5,25 +5,18 @@
 //! records the keys that change meanwhile. It applies those changes when the caller installs the
 //! finished index.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
+use super::part::{Entry, KeyOrder};
 use super::{SortedKeys, Store, StoreSnapshot};
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::ShardRange;
-use crate::core::sharding::placement::slot_of;
 
 /// The parameters of a request for a page of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListQuery {
     /// Only keys that start with this prefix are listed.
     pub prefix: String,
-    /// Only keys that sort after this one are listed; empty for the first page.
+    /// Only keys that come after this one are listed; empty for the first page.
     pub after: String,
     /// The maximum number of keys in the page.
     pub limit: usize,
@@ -31,30 +24,48 @@ pub struct ListQuery {
     pub values: bool,
 }
 
-/// A page of keys.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ListResult {
-    /// The matching keys that have a value, in byte order.
-    pub keys: Vec<Key>,
-    /// The values of `keys`; empty unless the query asks for values.
-    pub values: Vec<Value>,
-    /// The key after which the next page starts; `None` on the last page.
-    pub after: Option<Key>,
-    /// The causal metadata of the versions that the store read for this page, including tombstones.
-    pub observed: Metadata,
-}
-
-impl ListResult {
-    /// A page ends once its keys reach this many bytes. A thousand of the longest keys would take
-    /// 4 MiB, and might not fit into the response to a forwarded request.
-    pub const KEY_BYTES_MAX: usize = 256 << 10;
-}
-
+/// A page ends once its keys reach this many bytes. A thousand of the longest keys would take
+/// 4 MiB, and might not fit into the response to a forwarded request.
+pub const PAGE_KEY_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of keys that the store examines for one page. The limit keeps a list request
 /// from blocking other actors on the same thread for long.
-const EXAMINED_KEYS_MAX: usize = 4_000;
+pub const EXAMINED_KEYS_MAX: usize = 4_000;
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// The room that is left in a page.
+#[derive(Debug)]
+pub(super) struct PageBudget {
+    keys: usize,
+    examined: usize,
+    key_bytes: usize,
+    value_bytes: usize,
+}
+
+impl PageBudget {
+    pub(super) fn new(keys: usize) -> Self {
+        Self {
+            keys,
+            examined: EXAMINED_KEYS_MAX,
+            key_bytes: PAGE_KEY_BYTES_MAX,
+            value_bytes: VALUE_BYTES_MAX,
+        }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        [self.keys, self.examined, self.key_bytes, self.value_bytes].contains(&0)
+    }
+
+    /// Counts an examined key, and its entry if it has one. The budget must not be spent.
+    pub(super) fn spend(&mut self, entry: Option<&Entry>) {
+        self.examined -= 1;
+        if let Some(entry) = entry {
+            self.keys -= usize::from(entry.exists);
+            self.key_bytes = self.key_bytes.saturating_sub(entry.key.as_bytes().len());
+            self.value_bytes = self.value_bytes.saturating_sub(entry.value_bytes());
+        }
+    }
+}
 
 /// A sorted index of the store's keys, including keys with a tombstone. It may still contain keys
 /// of slots that the store has removed.
@@ -91,11 +102,31 @@ impl KeyIndex {
         keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
+    /// Iterates backwards over the keys with `prefix` that sort before `before`, unless it is empty.
+    fn keys_before<'a>(
+        &'a self,
+        prefix: &'a str,
+        before: &str,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        let given = Some(before).filter(|it| !it.is_empty());
+        let beyond = first_text_beyond(prefix);
+        let keys = (self.keys).descending_below(given.into_iter().chain(beyond.as_deref()).min());
+        keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
+    }
+
     fn record_change(&mut self, key: &Key) {
         if let Some((_, changed)) = &mut self.build {
             changed.push(key.clone());
         }
     }
+}
+
+/// Returns the least text that sorts after every text with `prefix`, if there is one.
+fn first_text_beyond(prefix: &str) -> Option<String> {
+    let mut text = prefix.trim_end_matches(char::MAX).to_owned();
+    let next = (text.pop()?..=char::MAX).nth(1)?;
+    text.push(next);
+    Some(text)
 }
 
 impl StoreSnapshot {
@@ -157,73 +188,18 @@ impl Store {
         (self.index.iter()).flat_map(move |index| index.keys_after(prefix, after))
     }
 
-    /// Returns a page of the keys in `range` that have a value at `now`. Returns `None` until a key
-    /// index is installed. The page's metadata omits the writes at or below the watermark `stable`,
-    /// because no member is still waiting to receive them.
-    pub fn list(
-        &self,
-        query: &ListQuery,
-        range: ShardRange,
-        now: Timestamp,
-        stable: &Watermark,
-    ) -> Option<ListResult> {
+    /// Returns the indexed keys of a list, and whether each is certain to be in the store. Returns
+    /// `None` until a key index is installed.
+    pub(super) fn listed_keys<'a>(
+        &'a self,
+        ListQuery { prefix, after, .. }: &'a ListQuery,
+        order: KeyOrder,
+    ) -> Option<(Box<dyn Iterator<Item = &'a Key> + 'a>, bool)> {
         let index = self.index.as_ref().filter(|index| index.is_ready)?;
-        let is_exact = index.build.is_none();
-        let keys = index.keys_after(&query.prefix, &query.after);
-        let stable_upto = stable.lowest();
-        let (mut page, mut bytes, mut last) = (ListResult::default(), 0, None::<&Key>);
-        let mut key_bytes = 0;
-        for (step, key) in keys.enumerate() {
-            if page.keys.len() >= query.limit
-                || step >= EXAMINED_KEYS_MAX
-                || bytes >= VALUE_BYTES_MAX
-                || key_bytes >= ListResult::KEY_BYTES_MAX
-            {
-                page.after = last.cloned();
-                break;
-            }
-            last = Some(key);
-            let slot = slot_of(key);
-            let data = &self.slots[usize::from(slot)];
-            if !range.contains(slot) {
-                continue;
-            }
-            // Every version in this slot is a stable value without a deadline, so the key exists
-            // and adds no dependency. This skips the lookup.
-            if data.newest <= stable_upto && data.transient == 0 && is_exact && !query.values {
-                page.observed.timestamp = page.observed.timestamp.max(data.newest);
-                key_bytes += key.as_bytes().len();
-                page.keys.push(key.clone());
-                continue;
-            }
-            let Some(version) = self.version(key) else {
-                continue;
-            };
-            if version.id.timestamp > stable.get(&version.id.writer.member) {
-                page.observed.observe(&version);
-            }
-            page.observed.timestamp = page.observed.timestamp.max(version.id.timestamp);
-            match version.value_at(now) {
-                Some(value) => {
-                    key_bytes += key.as_bytes().len();
-                    page.keys.push(key.clone());
-                    if query.values {
-                        bytes += value.size();
-                        page.values.push(value.clone());
-                    }
-                }
-                None => {
-                    page.observed.timestamp = page
-                        .observed
-                        .timestamp
-                        .max(version.absent_from().unwrap_or_default());
-                }
-            }
-        }
-        if last.is_some() {
-            let deps = Arc::make_mut(&mut page.observed.deps);
-            deps.base = deps.base.max(stable.highest());
-        }
-        Some(page)
+        let keys: Box<dyn Iterator<Item = _>> = match order {
+            KeyOrder::Ascending => Box::new(index.keys_after(prefix, after)),
+            KeyOrder::Descending => Box::new(index.keys_before(prefix, after)),
+        };
+        Some((keys, index.build.is_none()))
     }
 }

@@ -222,5 +222,6 @@ impl Store {
         }
         self.recent_deletes.merge(page.deletes);
         self.apply_all(page.writes);
+        self.journal.invalidate();
     }
 }

@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use super::{SlotData, Store};
+use crate::core::causality::write::Dependencies;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
 
@@ -40,6 +41,15 @@ impl StoreSnapshot {
     pub fn keys(&self) -> u64 {
         let keys = self.slots.iter().map(|data| data.summary.keys);
         keys.sum::<u64>() - self.hidden
+    }
+
+    /// Returns the dependencies of all versions, apart from those that every owner has.
+    pub fn dependencies(&self) -> Dependencies {
+        let mut all = Dependencies::default();
+        for deps in self.slots.iter().flat_map(|data| data.versions.unpruned()) {
+            all.merge(&deps.restore());
+        }
+        all
     }
 
     /// Returns one line of JSON for each key with a value, grouped into chunks. No chunk is empty,

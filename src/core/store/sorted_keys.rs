@@ -79,6 +79,19 @@ impl SortedKeys {
         let later = (self.runs).range::<str, _>((Bound::Excluded(first), Bound::Unbounded));
         run[start..].iter().chain(later.flat_map(|(_, run)| run))
     }
+
+    /// Iterates backwards over the keys that sort before `end`, or over all keys without one.
+    pub(super) fn descending_below<'a>(
+        &'a self,
+        end: Option<&str>,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        let upper = end.map_or(Bound::Unbounded, Bound::Excluded);
+        let runs = self.runs.range::<str, _>((Bound::Unbounded, upper));
+        let mut keys = runs.flat_map(|(_, run)| run).rev().peekable();
+        let is_beyond = |key: &&Key| end.is_some_and(|end| key.as_bytes() >= end.as_bytes());
+        while keys.next_if(is_beyond).is_some() {}
+        keys
+    }
 }
 
 #[cfg(test)]

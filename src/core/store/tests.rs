@@ -211,9 +211,15 @@ fn a_list_returns_the_same_keys_for_any_stable_watermark() {
     };
     for stable in [0, 6, 30] {
         let stable: Watermark = watermark(stable).into_iter().collect();
-        let page = store.list(&query, ShardRange::ALL, Timestamp::from_ms(30), &stable);
+        let page = store.read_part(PartReader {
+            selection: &Selection::Page(query.clone(), KeyOrder::Ascending),
+            range: ShardRange::ALL,
+            now: Timestamp::from_ms(30),
+            stable: &stable,
+        });
         let page = page.unwrap();
-        let keys: Vec<&str> = page.keys.iter().map(Key::as_str).collect();
+        let existing = page.entries.iter().filter(|it| it.exists);
+        let keys: Vec<&str> = existing.map(|it| it.key.as_str()).collect();
         assert_eq!(keys, ["k1", "k3", "k5"], "{stable:?}");
         // k4 expired at 20 ms. The timestamp keeps it hidden from this client on every node.
         assert_eq!(page.observed.timestamp, Timestamp::from_ms(20));

@@ -4,11 +4,16 @@
 //! executed locally or forwarded, and the same typed result comes back in both cases. Nothing here
 //! depends on HTTP.
 
+mod batch;
 mod kvs;
 mod wait;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::batch::{
+    BATCH_VERSION, ClientWrite, PART_ENTRIES_MAX_BYTES, Part, PartKind, PartQuery, PartRequest,
+    RunResponse, WriteEffect, WriteRun,
+};
 pub use self::kvs::{
     InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue,
     WriteConcern,
@@ -43,10 +48,14 @@ pub enum ForwardedOperation {
     Kvs(KvsRequest),
     /// Counts the keys of a shard.
     KeyCount(ShardId),
-    /// Lists one page of a shard's keys.
+    /// Lists one page of a shard's keys, if the sender or the owner has no snapshots.
     List(ListRequest),
     /// Opens a feed of a shard's changes.
     OpenFeed(FeedRequest),
+    /// Reads a shard's part of a snapshot.
+    ReadPart(PartRequest),
+    /// Executes writes of a batch.
+    WriteRun(WriteRun),
 }
 
 impl ForwardedOperation {
@@ -55,13 +64,32 @@ impl ForwardedOperation {
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Kvs(request) => !request.operation.is_write(),
-            Self::KeyCount(_) | Self::List(_) | Self::OpenFeed(_) => true,
+            Self::KeyCount(_) | Self::List(_) | Self::OpenFeed(_) | Self::ReadPart(_) => true,
+            Self::WriteRun(_) => false,
         }
     }
 
-    /// True if the operation is a conditional write.
+    /// True if the operation has a conditional write.
     pub fn is_conditional(&self) -> bool {
-        matches!(self, Self::Kvs(request) if request.is_conditional())
+        match self {
+            Self::Kvs(request) => request.is_conditional(),
+            Self::WriteRun(run) => run.writes.iter().any(|it| it.if_unchanged.is_some()),
+            _ => false,
+        }
+    }
+
+    /// True if an owner with this protocol version knows the operation.
+    pub fn is_known_in(&self, version: u8) -> bool {
+        version >= BATCH_VERSION || !matches!(self, Self::ReadPart(_) | Self::WriteRun(_))
+    }
+
+    /// Returns the number of replicas that the operation waits for.
+    pub fn write_concern(&self) -> WriteConcern {
+        match self {
+            Self::Kvs(KvsRequest { write_concern, .. })
+            | Self::WriteRun(WriteRun { write_concern, .. }) => *write_concern,
+            _ => WriteConcern::LOCAL,
+        }
     }
 
     /// Returns the shard that must execute the operation according to `map`. Returns `None` if the
@@ -70,15 +98,17 @@ impl ForwardedOperation {
         match self {
             Self::Kvs(request) => request.operation.key().map(|key| map.shard_of(key)),
             Self::KeyCount(shard) => Some(*shard),
-            Self::List(_) | Self::OpenFeed(_) => self.shard_range().map(ShardRange::shard),
+            _ => self.shard_range().map(ShardRange::shard),
         }
     }
 
-    /// Returns the shard range that the operation reads as a whole, if it does.
+    /// Returns the shard range that the operation was made for, if any.
     pub fn shard_range(&self) -> Option<ShardRange> {
         match self {
             Self::List(ListRequest { shard_range, .. })
-            | Self::OpenFeed(FeedRequest { shard_range, .. }) => Some(*shard_range),
+            | Self::OpenFeed(FeedRequest { shard_range, .. })
+            | Self::WriteRun(WriteRun { shard_range, .. }) => Some(*shard_range),
+            Self::ReadPart(request) => Some(request.query.shard_range),
             Self::Kvs(_) | Self::KeyCount(_) => None,
         }
     }
@@ -88,6 +118,8 @@ impl ForwardedOperation {
         match self {
             Self::Kvs(KvsRequest { wait, .. })
             | Self::List(ListRequest { wait, .. })
+            | Self::ReadPart(PartRequest { wait, .. })
+            | Self::WriteRun(WriteRun { wait, .. })
             | Self::OpenFeed(FeedRequest { wait, .. }) => wait.map_or(0, Wait::limit_ms),
             Self::KeyCount(_) => 0,
         }
@@ -100,6 +132,8 @@ impl ForwardedOperation {
         match &mut copy {
             Self::Kvs(KvsRequest { wait, .. })
             | Self::List(ListRequest { wait, .. })
+            | Self::ReadPart(PartRequest { wait, .. })
+            | Self::WriteRun(WriteRun { wait, .. })
             | Self::OpenFeed(FeedRequest { wait, .. }) => {
                 *wait = Some(allowed);
             }
@@ -148,7 +182,7 @@ pub enum FeedOpening {
     Reset(ResetReason),
 }
 
-/// One page of keys, from one shard or merged from all shards.
+/// One page of a shard's keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListPage {
     /// Existing keys, in ascending order.
@@ -210,6 +244,10 @@ pub enum ForwardResponse {
     /// The receiver stopped processing the request, because it lost contact with the sender or is
     /// shutting down its actors. A write may have been applied.
     Abandoned,
+    /// The result of [`ForwardedOperation::ReadPart`].
+    Part(Box<Part>),
+    /// The result of [`ForwardedOperation::WriteRun`].
+    Run(RunResponse),
 }
 
 impl ForwardResponse {
@@ -259,6 +297,8 @@ pub enum OwnerError {
     StoreFull,
     /// The owner has too many requests queued or waiting.
     Overloaded,
+    /// The values of the requested keys exceed this number of bytes.
+    ValuesTooLarge(usize),
 }
 
 impl OwnerError {
@@ -269,7 +309,7 @@ impl OwnerError {
             | Self::ClockSkew { .. }
             | Self::StoreFull
             | Self::Overloaded => true,
-            Self::Invalid(_) => false,
+            Self::Invalid(_) | Self::ValuesTooLarge(_) => false,
         }
     }
 }

@@ -7,8 +7,7 @@ use actix_web::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
-use crate::core::causality::losses::lost_to_json;
-use crate::core::causality::metadata::{Metadata, clock_to_json};
+use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::wire::forward::{
@@ -90,7 +89,7 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
             warn_of_misspelled_metadata(request, &body);
             let condition = body.if_unchanged.filter(|_| method != KvsMethod::Get);
             let condition = condition.map(parse_condition);
-            let (operation, metadata) = match request.metadata(&body) {
+            let (operation, metadata) = match request.metadata(body.metadata) {
                 Ok(metadata) => (
                     parse_operation(method, &key, &body, condition.as_ref()),
                     metadata,
@@ -190,20 +189,21 @@ fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidR
         ))
     })?;
     let ttl = body.ttl.map(RawValue::get).filter(|ttl| *ttl != "null");
-    Ok((value, ttl.map(parse_ttl_ms).transpose()?))
+    let ttl_ms = ttl.map(parse_ttl_ms).transpose();
+    Ok((value, ttl_ms.map_err(InvalidRequest::MalformedTtl)?))
 }
 
 /// Parses a time to live in seconds, and returns it in milliseconds. Rounds down, but returns at
 /// least 1.
-fn parse_ttl_ms(json: &str) -> Result<u64, InvalidRequest> {
+pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
     match json.parse::<f64>() {
         Ok(seconds) if seconds > 0.0 && seconds <= TTL_MAX_S => {
             let ms = Duration::from_secs_f64(seconds).as_millis();
             Ok(u64::try_from(ms).unwrap_or(u64::MAX).max(1))
         }
-        _ => Err(InvalidRequest::MalformedTtl(format!(
+        _ => Err(format!(
             "expected a number of seconds above 0 and at most {TTL_MAX_S}, got {json}"
-        ))),
+        )),
     }
 }
 
@@ -264,26 +264,12 @@ fn push_tail(
 ) {
     let result = &served.response;
     if let Some(ms) = ttl_ms {
-        body.extend([r#","ttl":"#, &format!("{}.{:03}", ms / 1_000, ms % 1_000)]);
+        body.extend([r#","ttl":"#, &response::seconds(ms)]);
     }
     if let Some(shard) = result.shard {
         body.extend([r#","shard-id":""#, &shard.to_string(), "\""]);
     }
-    if let Some(replicas) = result.replicas {
-        body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
-        if replicas < wanted {
-            body.extend([r#","replicas-requested":"#, &wanted.to_string()]);
-        }
-    }
-    body.extend([r#","causal-metadata":"#, metadata]);
-    if !served.missing.is_empty() {
-        body.extend([r#","missing":"#, &clock_to_json(&served.missing)]);
-    }
-    if !result.lost.is_empty() {
-        body.extend([
-            r#","lost":"#,
-            &lost_to_json(&result.lost.writes, result.lost.base),
-        ]);
-    }
+    response::push_replicas(body, result.replicas, wanted);
+    response::push_causality(body, metadata, &served.missing, &result.lost);
     body.push('}');
 }

@@ -1,104 +1,100 @@
-//! `GET /kvs`: the keys of all shards in ascending order, one page at a time.
-
-use std::collections::BTreeMap;
+//! `GET /kvs`: the keys of all shards in order, one page at a time, or their number.
 
 use actix_web::HttpResponse;
-use actix_web::http::StatusCode;
-use serde::Serialize;
-use serde_json::value::RawValue;
 
-use crate::core::causality::losses::lost_to_json;
-use crate::core::causality::metadata::clock_to_json;
-use crate::core::causality::waiver::Waiver;
 use crate::core::id::Key;
-use crate::core::store::ListQuery;
-use crate::core::wire::forward::{InvalidRequest, ListPage};
+use crate::core::snapshot::Snapshot;
+use crate::core::store::{KeyOrder, ListQuery};
+use crate::core::wire::forward::InvalidRequest;
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
-use crate::http::{response, target};
-use crate::service::availability::{self, Served};
+use crate::http::response::{self, push_array, push_string};
+use crate::http::target;
 
 /// The number of keys on a page if the query has no `limit`.
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "kebab-case")]
-struct ListBody<'a> {
-    result: &'static str,
-    keys: &'a [Key],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    values: Option<Vec<&'a RawValue>>,
-    after: Option<&'a Key>,
-    causal_metadata: &'a RawValue,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    missing: Option<Box<RawValue>>,
-    /// The lost writes that the client depended on, as a range of timestamps for each writer. A
-    /// writer appears once, even if several shards have lost its writes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lost: Option<BTreeMap<String, (u64, u64)>>,
+/// The result that a query asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    Page(KeyOrder),
+    Count,
 }
 
-/// Lists the page of keys that the query string selects.
+/// Lists or counts the keys that the query string selects.
 pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let body = ClientBody::parse(&request.body).map_err(InvalidRequest::UnreadableBody)?;
-    let metadata = request.metadata(&body)?;
-    let query = parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
-    let wait_ms = request.preferred_wait_ms();
-    let waiver = if request.prefers_available() {
-        availability::waiver(request.handle(), &metadata).await?
-    } else {
-        Waiver::default()
+    let metadata = request.metadata(body.metadata)?;
+    let (query, wanted) =
+        parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
+    let (context, with_header) = (
+        request.context(metadata).await?,
+        request.has_metadata_header(),
+    );
+    let Wanted::Page(order) = wanted else {
+        let served = request.router().count(&query, &context).await?;
+        let count = &served.response;
+        let mut body = format!(r#"{{"result":"counted","count":{}"#, count.count);
+        push_after(&mut body, count.after.as_ref());
+        let causality = (&count.metadata, &served.missing, &count.lost);
+        return Ok(response::with_causality(body, causality, with_header));
     };
-    let served = availability::list(request.router(), (&query, wait_ms), metadata, waiver).await?;
-    let metadata = served.response.metadata.to_json();
-    let body =
-        list_body(&served, query.values, &metadata).expect("values and metadata are valid JSON");
-    let mut response = response::json(StatusCode::OK, &body);
-    if request.has_metadata_header() {
-        response::set_metadata_header(&mut response, &metadata);
-    }
-    Ok(response)
+    let served = request.router().list(&query, order, &context).await?;
+    let page = &served.response;
+    let causality = (&page.metadata, &served.missing, &page.lost);
+    Ok(response::with_causality(
+        print(page, query.values),
+        causality,
+        with_header,
+    ))
 }
 
-fn list_body<'a>(
-    served: &'a Served<ListPage>,
-    with_values: bool,
-    metadata: &'a str,
-) -> serde_json::Result<ListBody<'a>> {
-    let (page, missing) = (&served.response, &served.missing);
-    let print_missing = || RawValue::from_string(clock_to_json(missing));
-    let values = page
-        .values
-        .iter()
-        .map(|value| serde_json::from_str(value.json()));
-    let lost = || serde_json::from_str(&lost_to_json(&page.lost.writes, page.lost.base));
-    Ok(ListBody {
-        result: "listed",
-        keys: &page.keys,
-        values: with_values.then(|| values.collect()).transpose()?,
-        after: page.after.as_ref(),
-        causal_metadata: serde_json::from_str(metadata)?,
-        missing: (!missing.is_empty()).then(print_missing).transpose()?,
-        lost: (!page.lost.is_empty()).then(lost).transpose()?,
-    })
+fn print(page: &Snapshot, with_values: bool) -> String {
+    let mut body = r#"{"result":"listed","keys":"#.to_owned();
+    push_array(&mut body, &page.entries, |body, it| {
+        push_string(body, it.key.as_str());
+    });
+    if with_values {
+        body.push_str(r#","values":"#);
+        let values = page.entries.iter().filter_map(|it| it.value.as_ref());
+        push_array(&mut body, values, |body, it| body.push_str(it.json()));
+    }
+    push_after(&mut body, page.after.as_ref());
+    body + &format!(r#","snapshot":{}"#, page.is_consistent)
+}
+
+fn push_after(body: &mut String, after: Option<&Key>) {
+    body.push_str(r#","after":"#);
+    match after {
+        Some(key) => push_string(body, key.as_str()),
+        None => body.push_str("null"),
+    }
 }
 
 /// Parses the query string. The error tells the client which parameter is wrong.
-fn parse_query(query: &str) -> Result<ListQuery, String> {
+fn parse_query(query: &str) -> Result<(ListQuery, Wanted), String> {
     let mut parameters = target::parameters(query)?;
-    let mut take = |name| parameters.remove(name);
+    let mut flag = |name| (parameters.remove(name)).map_or(Ok(false), |it| target::flag(name, &it));
+    let (values, is_reversed, is_count) = (flag("values")?, flag("reverse")?, flag("count")?);
+    let limit = parameters.remove("limit");
+    let wanted = match (is_count, is_reversed) {
+        (false, false) => Wanted::Page(KeyOrder::Ascending),
+        (false, true) => Wanted::Page(KeyOrder::Descending),
+        (true, false) if !values && limit.is_none() => Wanted::Count,
+        (true, _) => return Err("count does not go with limit, values or reverse".to_owned()),
+    };
     let query = ListQuery {
-        limit: take("limit").map_or(Ok(LIMIT_DEFAULT), |text| parse_limit(&text))?,
-        values: take("values").map_or(Ok(false), |text| target::values_flag(&text))?,
-        prefix: take(target::PREFIX).unwrap_or_default(),
-        after: take("after").unwrap_or_default(),
+        limit: limit.map_or(Ok(LIMIT_DEFAULT), |text| parse_limit(&text))?,
+        values,
+        prefix: parameters.remove(target::PREFIX).unwrap_or_default(),
+        after: parameters.remove("after").unwrap_or_default(),
     };
     match parameters.keys().next() {
         Some(name) => Err(format!(
-            "unknown parameter {name:?}; expected prefix, after, limit or values"
+            "unknown parameter {name:?}; expected prefix, after, limit, values, reverse or count"
         )),
-        None => Ok(query),
+        None => Ok((query, wanted)),
     }
 }
 
@@ -117,13 +113,14 @@ mod tests {
 
     #[test]
     fn a_query_is_decoded_or_rejected_with_the_reason() {
-        let query = parse_query("prefix=caf%C3%A9+1&limit=7&values=TRUE&after=").unwrap();
+        let (query, _) = parse_query("prefix=caf%C3%A9+1&limit=7&values=TRUE&after=").unwrap();
         assert_eq!((query.prefix.as_str(), query.limit), ("café 1", 7));
         assert!(query.values);
         for (query, reason) in [
             ("limit=0", "limit"),
             ("limit=1001", "1000"),
             ("values=yes", "values"),
+            ("count=true&limit=1", "count"),
             ("prefx=a", "prefx"),
             ("prefix=a&prefix=b", "twice"),
             ("after=%FF", "UTF-8"),

@@ -148,14 +148,15 @@ pub(in crate::http) async fn survey(request: &Request<'_>) -> Result<HttpRespons
 /// With the query `report`, a first line tells which writes the snapshot includes.
 pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let start = export::snapshot(request.handle());
-    let (report, snapshot) = audit::record(request, "start an export".to_owned(), start).await?;
+    let export = audit::record(request, "start an export".to_owned(), start).await?;
     if let Some(connection) = request.http.conn_data::<ConnectionState>()
         && let Some(permit) = request.handle().permit_pauses()
     {
         connection.allow_pauses(permit);
     }
     let wants_report = request.http.query_string() == "report";
-    let report = wants_report.then(|| format!("{}\n", json!({ "report": report })));
+    let head = json!({ "report": export.report, "snapshot": export.is_consistent });
+    let (report, snapshot) = (wants_report.then(|| format!("{head}\n")), export.snapshot);
     // The last line holds the key count, so that the reader can detect a truncated export.
     let end = format!("{{\"end\":{}}}\n", snapshot.keys());
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));

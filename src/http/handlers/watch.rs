@@ -57,7 +57,7 @@ fn grant_check(request: &Request<'_>, prefix: String) -> impl Fn() -> bool + use
 
 fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
     let body = ClientBody::parse(&request.body).map_err(InvalidRequest::UnreadableBody)?;
-    let metadata = request.metadata(&body)?;
+    let metadata = request.metadata(body.metadata)?;
     let parsed = parse_query(request.http.query_string());
     let (query, parameter) = parsed.map_err(ApiError::MalformedQuery)?;
     // A browser reconnects to the same URL, so the header is newer than the parameter.
@@ -82,7 +82,7 @@ fn parse_query(query: &str) -> Result<(WatchQuery, String), String> {
     let mut take = |name| parameters.remove(name);
     let query = WatchQuery {
         prefix: take(target::PREFIX).unwrap_or_default(),
-        values: take("values").map_or(Ok(false), |text| target::values_flag(&text))?,
+        values: take("values").map_or(Ok(false), |text| target::flag("values", &text))?,
     };
     let cursor = take("cursor").unwrap_or_default();
     match parameters.keys().next() {

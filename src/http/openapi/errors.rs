@@ -58,6 +58,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
         Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull,
         DiskHung, ShardDown(ShardId(0)), DataDoesNotFit(Box::new(shortfall)),
+        ValuesTooLarge(1), NoSnapshot, OutdatedOwners(Vec::new()),
         Overloaded, TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
     ]
@@ -79,6 +80,7 @@ fn public_errors() -> Vec<ApiError> {
         UnsupportedEncoding(String::new()), BodyTooLarge { limit_bytes: 1 }, BodyBudgetExceeded,
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
         PreconditionFailed(""), UnsupportedPrecondition,
+        MalformedBatch(String::new()), EntryNotGranted(String::new()),
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
         CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Starting),

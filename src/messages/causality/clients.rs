@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::{Dependencies, Value, Version};
+use crate::core::causality::write::{Dependencies, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Key, ShardId};
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
-use crate::core::store::{ListQuery, ListResult};
+use crate::core::snapshot::PartContents;
+use crate::core::store::ReadError;
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
-use crate::core::wire::forward::Wait;
+pub use crate::core::wire::forward::ClientWrite;
+use crate::core::wire::forward::{PartQuery, Wait};
 use crate::messages::mailbox::Reply;
 
 /// Service → `Causality`: a client's request. Either `Causality` or `Store` sends the one response.
@@ -34,6 +36,8 @@ pub struct ClientReply {
     sender: Reply<ClientResponse>,
     admitted: Admission,
     shard: Option<ShardId>,
+    /// If set, a write's response does not wait for the disk, and this channel does.
+    persisted: Option<Reply<()>>,
 }
 
 /// The response to a [`ClientRequest`].
@@ -57,7 +61,22 @@ impl ClientReply {
             sender,
             admitted: Admission::default(),
             shard: None,
+            persisted: None,
         }
+    }
+
+    /// Like [`ClientReply::new`], but a write is answered as soon as it is applied, so that the next
+    /// one can share its checkpoint. `persisted` is signalled once the write is on disk.
+    pub fn before_persisting(sender: Reply<ClientResponse>, persisted: Reply<()>) -> Self {
+        Self {
+            persisted: Some(persisted),
+            ..Self::new(sender)
+        }
+    }
+
+    /// Removes the channel that waits for the disk in place of the response, if there is one.
+    pub fn take_persisted(&mut self) -> Option<Reply<()>> {
+        self.persisted.take()
     }
 
     /// Stores the result of the dependency check and the replica's shard, to be sent with the
@@ -101,8 +120,16 @@ impl ClientResponse {
     pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
         let observed = self.outcome.observed_version().map(AsRef::as_ref);
         let mut sent = sent;
-        if let ClientOutcome::Listed(page) = &self.outcome {
-            sent.merge(&page.observed);
+        match &self.outcome {
+            ClientOutcome::Part(part) => {
+                sent.merge(&part.observed);
+                sent.raise_base(self.admitted.gc_horizon);
+            }
+            // The key may be absent by a delete whose tombstone is gone.
+            ClientOutcome::Absent(None) | ClientOutcome::Conflict(None) => {
+                sent.raise_base(self.admitted.gc_horizon);
+            }
+            _ => {}
         }
         self.admitted.response_metadata(sent, observed)
     }
@@ -118,14 +145,9 @@ pub enum Operation {
         /// The key to read.
         key: Key,
     },
-    /// Lists a page of the keys in this replica's shard.
-    List {
-        /// The prefix, start and size of the page.
-        query: ListQuery,
-        /// The shard range that the caller expects this replica to own. If it owns another one, the
-        /// request is refused with [`ClientRefusal::Moved`].
-        shard_range: ShardRange,
-    },
+    /// Reads this replica's part of a snapshot. If the replica owns another shard range than the
+    /// query names, the request is refused with [`ClientRefusal::Moved`].
+    ReadPart(Box<PartQuery>),
     /// Opens a feed of the changes in this replica's shard. The request's metadata must include the
     /// dependencies of the cursor.
     OpenFeed(Box<FeedStart>),
@@ -146,46 +168,12 @@ pub struct FeedStart {
     pub shard_range: ShardRange,
 }
 
-/// A client's PUT or DELETE.
-#[derive(Debug, Clone)]
-pub struct ClientWrite {
-    /// The key to write.
-    pub key: Key,
-    /// The new value; `None` deletes the key.
-    pub value: Option<Value>,
-    /// The value's time to live in milliseconds; `None` if it never expires.
-    pub ttl_ms: Option<u64>,
-    /// Makes the write conditional: the key's current version must still have this hash, its
-    /// [`read_token`](crate::core::causality::metadata::read_token). `None` writes unconditionally.
-    pub if_unchanged: Option<u64>,
-}
-
-impl ClientWrite {
-    /// Returns an unconditional DELETE.
-    pub fn delete(key: Key) -> Self {
-        Self {
-            key,
-            value: None,
-            ttl_ms: None,
-            if_unchanged: None,
-        }
-    }
-
-    /// Returns an unconditional PUT of a value that never expires.
-    pub fn put(key: Key, value: Value) -> Self {
-        Self {
-            value: Some(value),
-            ..Self::delete(key)
-        }
-    }
-}
-
 impl Operation {
     /// Returns the keys that the operation concerns, for use in the dependency check.
     pub fn subject(&self) -> RequestScope<'_> {
         match self {
             Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
-            Self::List { .. } | Self::OpenFeed(_) => RequestScope::All,
+            Self::ReadPart(_) | Self::OpenFeed(_) => RequestScope::All,
             Self::CheckDependencies => RequestScope::Any,
         }
     }
@@ -208,8 +196,8 @@ pub enum ClientOutcome {
     /// A conditional write found that the key has changed since the client read it. Holds the key's
     /// current version, if any. Nothing was written.
     Conflict(Option<Arc<Version>>),
-    /// A list request returned this page of keys.
-    Listed(ListResult),
+    /// `Store` has read a part of a snapshot.
+    Part(Box<PartContents>),
     /// `Store` has opened this feed.
     FeedOpened(FeedId),
     /// The replica cannot continue from the cursor, and has opened no feed.
@@ -232,7 +220,7 @@ impl ClientOutcome {
             | Self::Conflict(Some(version)) => Some(version),
             Self::Absent(None)
             | Self::Conflict(None)
-            | Self::Listed(_)
+            | Self::Part(_)
             | Self::FeedOpened(_)
             | Self::CursorRejected(_)
             | Self::DependenciesMet
@@ -251,8 +239,8 @@ pub enum ClientRefusal {
         /// True if all of them are on their way over steady links.
         on_their_way: bool,
     },
-    /// The replica has not finished its initial copy of the data. A list request also gets this
-    /// refusal during a repair. Lists and feeds get it while the store builds its first key index.
+    /// The replica has not finished its initial copy of the data. Lists and feeds also get this
+    /// refusal while the store builds its first key index.
     Starting,
     /// An operator has removed this replica from the view (the list of live nodes).
     Removed,
@@ -278,6 +266,8 @@ pub enum ClientRefusal {
     /// An actor's mailbox is full, the replica has too many feeds, or too many requests are waiting
     /// while the node checks its wall clock against its peers' clocks.
     Overloaded,
+    /// The values of the requested keys exceed this number of bytes.
+    ValuesTooLarge(usize),
 }
 
 impl From<AdmitError> for ClientRefusal {
@@ -288,6 +278,49 @@ impl From<AdmitError> for ClientRefusal {
                 missing,
                 on_their_way: false,
             },
+        }
+    }
+}
+
+impl From<ReadError> for ClientRefusal {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::NoIndex => Self::Starting,
+            ReadError::TooLarge(limit) => Self::ValuesTooLarge(limit),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::wire::forward::PartKind;
+
+    #[test]
+    fn an_absence_depends_on_every_delete_whose_tombstone_may_be_gone() {
+        let gc_horizon = Timestamp::from_ms(5);
+        let empty_part = ClientOutcome::Part(Box::new(PartContents {
+            kind: PartKind::Changes,
+            entries: Vec::new(),
+            observed: Metadata::default(),
+        }));
+        for outcome in [
+            ClientOutcome::Absent(None),
+            ClientOutcome::Conflict(None),
+            empty_part,
+        ] {
+            let response = ClientResponse {
+                outcome,
+                admitted: Admission {
+                    gc_horizon,
+                    ..Admission::default()
+                },
+                shard: None,
+            };
+            assert_eq!(
+                response.updated_metadata(Metadata::default()).deps.base,
+                gc_horizon
+            );
         }
     }
 }

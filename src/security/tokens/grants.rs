@@ -50,6 +50,16 @@ impl Grants {
         })
     }
 
+    /// True if any key may be read.
+    pub fn may_read_some(&self) -> bool {
+        (self.0.iter()).any(|it| matches!(it, Grant::Read(_) | Grant::ReadAll))
+    }
+
+    /// True if any key may be written.
+    pub fn may_write_some(&self) -> bool {
+        (self.0.iter()).any(|it| matches!(it, Grant::Write(_) | Grant::WriteAll))
+    }
+
     /// True if the state of the cluster may be read.
     pub fn may_monitor(&self) -> bool {
         self.0.contains(&Grant::Monitor) || self.may_administer()

@@ -1,11 +1,12 @@
 //! Tests of list requests, which merge the keys of this node's shard with those of the other shard.
 
 use super::*;
-use crate::core::store::{ListQuery, ListResult};
+use crate::core::snapshot::{PartContents, Snapshot};
+use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::testing::write_after;
-use crate::core::wire::forward::ListPage;
+use crate::core::wire::forward::{ForwardedOperation, ListPage, Part, PartKind};
 use crate::messages::causality::ClientRefusal;
-use crate::service::ServiceError;
+use crate::service::{RequestContext, ServiceError};
 
 fn keys(names: &[&str]) -> Vec<Key> {
     names.iter().filter_map(|name| Key::new(name)).collect()
@@ -26,34 +27,63 @@ fn observed(n: u16) -> Metadata {
     metadata
 }
 
-fn local_page(names: &[&str]) -> ClientOutcome {
-    ClientOutcome::Listed(ListResult {
+fn page(names: &[&str], metadata: Metadata) -> ListPage {
+    ListPage {
         keys: keys(names),
         values: values(names),
-        after: None,
-        observed: observed(1),
-    })
+        metadata,
+        ..ListPage::default()
+    }
+}
+
+/// Returns a part that has observed the write of node `n`, and covers those of nodes 1 and 2.
+fn part(names: &[&str], n: u16) -> Part {
+    let mut part = Part::from(page(names, observed(n)));
+    if let PartKind::Current { coverage, .. } = &mut part.kind {
+        coverage.merge(&observed(1).deps);
+        coverage.merge(&observed(2).deps);
+    }
+    part
+}
+
+fn local_page(names: &[&str]) -> ClientOutcome {
+    let Part {
+        kind,
+        entries,
+        metadata,
+        ..
+    } = part(names, 1);
+    ClientOutcome::Part(Box::new(PartContents {
+        kind,
+        entries,
+        observed: metadata,
+    }))
 }
 
 pub(super) fn remote_page(names: &[&str]) -> ForwardResponse {
-    ForwardResponse::Listed(ListPage {
-        keys: keys(names),
-        values: values(names),
-        metadata: observed(2),
-        ..ListPage::default()
-    })
+    ForwardResponse::Part(Box::new(part(names, 2)))
 }
 
-pub(super) async fn list(node: &Fixture, wait_ms: Option<u64>) -> Result<ListPage, ServiceError> {
+async fn read(
+    node: &Fixture,
+    order: KeyOrder,
+    wait_ms: Option<u64>,
+) -> Result<Snapshot, ServiceError> {
     let query = ListQuery {
         prefix: String::new(),
         after: String::new(),
         limit: 3,
         values: true,
     };
-    node.router
-        .list(&query, &Metadata::default(), wait_ms)
-        .await
+    let context = RequestContext {
+        wait_ms,
+        ..RequestContext::default()
+    };
+    Ok(node.router.list(&query, order, &context).await?.response)
+}
+
+pub(super) async fn list(node: &Fixture, wait_ms: Option<u64>) -> Result<ListPage, ServiceError> {
+    Ok(read(node, KeyOrder::Ascending, wait_ms).await?.into())
 }
 
 #[actix_rt::test]
@@ -108,4 +138,57 @@ async fn a_list_starts_again_when_the_shard_count_changes() {
     node.peers_will([Ok(remote_page(&["stale"]))]);
     let page = with_event(list(&node, None), || node.actors().set_map(next_map(1))).await;
     assert_eq!(page.unwrap().keys, keys(&["a", "b"]));
+}
+
+#[actix_rt::test]
+async fn a_cause_that_no_owner_has_leaves_a_list_its_first_round_and_fails_a_batch() {
+    let unmet_here = || {
+        ClientOutcome::Refused(ClientRefusal::UnmetDependencies {
+            missing: Dependencies::default(),
+            on_their_way: false,
+        })
+    };
+    let node = Fixture::new();
+    let prepare = || {
+        node.peers.script.borrow_mut().clear();
+        node.actors().outcomes = [local_page(&["b"]), unmet_here(), unmet_here()].into();
+        node.peers_will([Ok(ForwardResponse::Part(Box::new(part(&["a"], 3))))]);
+        node.peers_will(vec![Ok(unmet()); 9]);
+    };
+    prepare();
+    let page = read(&node, KeyOrder::Ascending, Some(15_000))
+        .await
+        .unwrap();
+    assert_eq!((page.entries.len(), page.is_consistent), (2, false));
+    assert!(
+        node.take_calls()
+            .iter()
+            .all(|(_, wait_ms)| *wait_ms <= 1_000)
+    );
+    prepare();
+    let (keys, context) = ([LOCAL, REMOTE].map(key_in), RequestContext::default());
+    let error = node.router.snapshot(&keys, &context).await.unwrap_err();
+    assert!(matches!(error, ServiceError::UnmetDependencies { .. }));
+}
+
+#[actix_rt::test]
+async fn owners_without_snapshots_serve_a_list_and_are_named_for_anything_else() {
+    let node = Fixture::new();
+    let outdated = [2, 4, 6].map(address);
+    let versions = outdated.map(|it| (it, wire::PROTOCOL)).into();
+    let topology = Topology {
+        versions,
+        ..Topology::clone(&node.handle().topology())
+    };
+    node.actors().topology.set(topology);
+    node.actors()
+        .outcomes
+        .extend([local_page(&["b"]), local_page(&["b"])]);
+    node.peers_will([Ok(ForwardResponse::Listed(page(&["a"], observed(2))))]);
+    let page = read(&node, KeyOrder::Ascending, None).await.unwrap();
+    assert_eq!((page.entries.len(), page.is_consistent), (2, false));
+    let calls = node.peers.calls.take();
+    assert!(matches!(&calls[..], [(_, it)] if matches!(it.operation, ForwardedOperation::List(_))));
+    let error = read(&node, KeyOrder::Descending, None).await.unwrap_err();
+    assert_eq!(error, ServiceError::OutdatedOwners(outdated.into()));
 }

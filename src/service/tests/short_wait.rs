@@ -16,6 +16,8 @@ fn last_wait(node: &Fixture) -> Option<Wait> {
         ForwardedOperation::Kvs(request) => request.wait,
         ForwardedOperation::List(request) => request.wait,
         ForwardedOperation::OpenFeed(request) => request.wait,
+        ForwardedOperation::ReadPart(request) => request.wait,
+        ForwardedOperation::WriteRun(run) => run.wait,
         ForwardedOperation::KeyCount(_) => None,
     }
 }

@@ -55,7 +55,8 @@ impl Clients {
         let candidates = self.operations.iter().filter(|it| {
             (it.key.as_str(), &it.action) == (write.key.as_str(), &action)
                 && it.start_ms <= write.at_ms
-                && self.sent_timestamps.get(&it.id) == Some(&write.sent_timestamp)
+                && (self.sent_timestamps.get(&it.id))
+                    .is_none_or(|sent| *sent == write.sent_timestamp)
                 && may_have_written(it)
         });
         candidates.map(|it| it.id).collect()

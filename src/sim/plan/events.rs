@@ -120,6 +120,10 @@ pub enum Action {
     Delete,
     /// Lists the first keys that start with the key's name.
     List,
+    /// Reads the key and the next few as a snapshot.
+    Snapshot,
+    /// Writes or deletes the key and the next few in one batch.
+    Batch,
 }
 
 /// Selects the causal metadata that a request carries.

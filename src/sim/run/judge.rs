@@ -41,7 +41,7 @@ impl Run {
         let mut history = self.clients.borrow_mut().history(&writes, &excused);
         history.final_states = final_states;
         self.violations.extend(self.clients.borrow().violations());
-        let report = checker::check(&history);
+        let report = checker::check_with_snapshots(&history, self.clients.borrow().snapshots());
         for violation in &report.violations {
             self.violation(violation.kind.name(), violation.to_string());
         }
@@ -56,12 +56,19 @@ impl Run {
 
     /// Reads every key at every node with the merged latest metadata of all clients.
     async fn final_states(&mut self) -> Vec<FinalState> {
-        let keys: BTreeSet<u32> = self.plan.operations.iter().map(|o| o.event.key).collect();
+        let planned = self.plan.operations.iter().map(|o| key_name(o.event.key));
+        let mut keys: BTreeSet<String> = planned.collect();
+        keys.extend(
+            self.ledger
+                .writes()
+                .iter()
+                .map(|it| it.key.as_str().to_owned()),
+        );
         let newest = self.clients.borrow().newest();
         let mut states = Vec::new();
         for node in 0..self.cluster.addresses.len() {
             let mut held = BTreeMap::new();
-            for key in keys.iter().map(|key| key_name(*key)) {
+            for key in keys.iter().cloned() {
                 if let Some(response) = self.read(node, &key, &newest).await {
                     let value = returned_value(&response);
                     let value = value.map_or(Held::Absent(Absence::Unnamed), Held::Value);

@@ -13,7 +13,8 @@ use super::{Claim, Run};
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::waiver::Waiver;
 use crate::core::id::Address;
-use crate::service::{Router, ServiceError, availability};
+use crate::core::store::Selection;
+use crate::service::{RequestContext, Router, ServiceError, availability};
 
 impl Run {
     pub(super) fn request(&mut self, planned: PlannedRequest) {
@@ -24,11 +25,12 @@ impl Run {
             started: self.started,
         };
         self.requests.push(actix_rt::spawn(async move {
-            if planned.action == Action::List {
-                connection.list(&planned).await;
-                return None;
+            match planned.action {
+                Action::List | Action::Snapshot => connection.read_many(&planned).await,
+                Action::Batch => connection.write_many(&planned).await,
+                _ => return connection.access_key(&planned).await,
             }
-            connection.access_key(&planned).await
+            None
         }));
     }
 }
@@ -91,19 +93,50 @@ impl Connection {
         }
     }
 
-    async fn list(&self, planned: &PlannedRequest) {
-        let sent = (self.clients.borrow()).send_list(planned, elapsed_ms(self.started));
-        let wait_ms = planned.wait_s.map(|seconds| seconds * 1_000);
-        let list = async |router: &Router| {
-            let waiver = waiver_for(planned, router, &sent.metadata).await;
-            let (query, metadata) = ((&sent.query, wait_ms), sent.metadata.clone());
-            let served = availability::list(router, query, metadata, waiver.clone()).await;
-            (served, waiver)
+    async fn read_many(&self, planned: &PlannedRequest) {
+        let sent = (self.clients.borrow()).send_read(planned, elapsed_ms(self.started));
+        let read = async |router: &Router| {
+            let context = context_for(planned, router, &sent.metadata).await;
+            let served = match &sent.selection {
+                Selection::Keys { keys, .. } => router.snapshot(keys, &context).await,
+                Selection::Page(query, order) => router.list(query, *order, &context).await,
+            };
+            (served, context.waiver.unwrap_or_default())
         };
-        if let Some((Ok(served), waiver)) = self.call(list).await {
-            let (page, now_ms) = ((served.response, &waiver), elapsed_ms(self.started));
-            self.clients.borrow_mut().record_page(&sent, page, now_ms);
+        if let Some((Ok(served), waiver)) = self.call(read).await {
+            let (result, now_ms) = ((served.response, &waiver), elapsed_ms(self.started));
+            self.clients.borrow_mut().record_read(&sent, result, now_ms);
         }
+    }
+
+    async fn write_many(&self, planned: &PlannedRequest) {
+        let sent = (self.clients.borrow_mut()).send_batch(planned, elapsed_ms(self.started));
+        let write = async |router: &Router| {
+            let context = context_for(planned, router, &sent.requests[0].request.metadata).await;
+            for (request, waiver) in sent.requests.iter().zip(context.waiver.iter().cycle()) {
+                self.clients.borrow_mut().waive(request, waiver);
+            }
+            router.write_batch(&sent.batch, context).await
+        };
+        if let Some(served) = self.call(write).await {
+            let (result, now_ms) = (served.map(|it| it.response), elapsed_ms(self.started));
+            self.clients
+                .borrow_mut()
+                .record_batch(&sent, result, now_ms);
+        }
+    }
+}
+
+async fn context_for(
+    planned: &PlannedRequest,
+    router: &Router,
+    metadata: &Metadata,
+) -> RequestContext {
+    let waiver = waiver_for(planned, router, metadata).await;
+    RequestContext {
+        metadata: metadata.clone(),
+        wait_ms: planned.wait_s.map(|seconds| seconds * 1_000),
+        waiver: planned.prefers_available.then_some(waiver),
     }
 }
 

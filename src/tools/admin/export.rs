@@ -1,7 +1,8 @@
 //! Reads a survey of the cluster's writes, and the export of one replica as a stream.
 //!
-//! A replica sends a line `{"report": REPORT}`, one JSON line for each key, and then a trailer line
-//! `{"end": COUNT}`. The trailer distinguishes a complete export from one that was cut off.
+//! A replica sends a line `{"report": REPORT, "snapshot": BOOL}`, one JSON line for each key, and
+//! then a trailer line `{"end": COUNT}`. The trailer distinguishes a complete export from one that
+//! was cut off.
 
 use std::fmt::Display;
 
@@ -23,6 +24,8 @@ pub(crate) struct ExportStream {
     buffer: Vec<u8>,
     /// The number of lines returned so far.
     lines: u64,
+    /// True if the replica says that some keys lack a cause in their own shard.
+    pub(crate) lacks_causes: bool,
 }
 
 /// One or more lines of an export, each with its line break.
@@ -60,6 +63,7 @@ impl AdminClient {
             connection,
             buffer: Vec::new(),
             lines: 0,
+            lacks_causes: false,
         };
         let report = stream.take_report().await.map_err(failed)?;
         Ok((report, stream))
@@ -93,6 +97,7 @@ impl ExportStream {
         #[derive(Deserialize)]
         struct Head {
             report: NodeReport,
+            snapshot: Option<bool>,
         }
         let length = loop {
             if let Some(line_break) = self.buffer.iter().position(|byte| *byte == b'\n') {
@@ -107,6 +112,7 @@ impl ExportStream {
         }
         let line: Vec<u8> = self.buffer.drain(..length).collect();
         let head: Head = serde_json::from_slice(&line).map_err(interrupted)?;
+        self.lacks_causes = head.snapshot == Some(false);
         Ok(Some(head.report))
     }
 

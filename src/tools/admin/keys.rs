@@ -1,4 +1,4 @@
-//! Single requests to `/kvs/KEY` (contract §2), for `import`, `verify` and `demo`.
+//! Single requests to `/kvs/KEY` (contract §2) and `/batch/`, for `import`, `verify` and `demo`.
 //!
 //! The caller chooses the replica and the metadata, and gets every response that is not a denial.
 //! The client never retries.
@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use hyper::Method;
+use hyper::http::request::Builder;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -115,13 +116,35 @@ impl AdminClient {
         if let Some(metadata) = request.header_metadata {
             http = http.header("causal-metadata", metadata);
         }
+        let response = self.send_waiting(node, http, request.body(), request.wait_s);
+        Ok(response.await?.into())
+    }
+
+    /// Sends `body` to `/batch/get` or `/batch/write`, like [`AdminClient::send_key_request`].
+    pub(crate) async fn send_batch(
+        &self,
+        node: &Endpoint,
+        (path, body): (&str, String),
+        wait_s: Option<u64>,
+    ) -> Result<Response, RequestError> {
+        let http = self.request(Method::POST, node, path);
+        self.send_waiting(node, http, body, wait_s).await
+    }
+
+    async fn send_waiting(
+        &self,
+        node: &Endpoint,
+        mut http: Builder,
+        body: String,
+        wait_s: Option<u64>,
+    ) -> Result<Response, RequestError> {
         let mut client = self.clone();
-        if let Some(seconds) = request.wait_s {
+        if let Some(seconds) = wait_s {
             http = http.header("prefer", format!("wait={seconds}"));
             let wait = Duration::from_secs(seconds);
             client.timeout = self.timeout.map(|timeout| timeout + wait);
         }
-        Ok(client.send(node, http, Some(request.body())).await?.into())
+        client.send(node, http, Some(body)).await
     }
 }
 

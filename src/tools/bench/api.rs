@@ -44,6 +44,8 @@ pub(super) struct Requests {
     api: Api,
     prefix: String,
     prefix_in_path: String,
+    /// The prefix as a JSON string without its closing quote.
+    prefix_in_json: String,
     /// In Base64 for etcd.
     value: String,
 }
@@ -55,6 +57,11 @@ impl Requests {
             api,
             prefix: prefix.to_owned(),
             prefix_in_path: utf8_percent_encode(prefix, ENCODED_IN_KEYS).to_string(),
+            prefix_in_json: {
+                let mut text = json!(prefix).to_string();
+                text.pop();
+                text
+            },
             value: match api {
                 Api::Etcd => BASE64.encode(value),
                 Api::Causet | Api::Webdis => value,
@@ -111,6 +118,39 @@ impl Requests {
         self.finish(out, sender.headers, body);
     }
 
+    /// Replaces `out` with causet's request that reads or writes all of these keys.
+    pub(super) fn for_batch(
+        &self,
+        out: &mut Vec<u8>,
+        operation: Operation,
+        keys: impl Iterator<Item = usize>,
+        sender: Sender<'_>,
+    ) {
+        let (start, head, [before, middle, value, after]) = match operation {
+            Operation::Read => ("POST /batch/get", r#"{"keys":["#, ["", "", "", "\","]),
+            _ => (
+                "POST /batch/write",
+                r#"{"ordered":false,"writes":["#,
+                [r#"{"key":"#, r#"","value":""#, self.value.as_str(), "\"},"],
+            ),
+        };
+        let mut items = String::new();
+        for key in keys {
+            items.extend([before, &self.prefix_in_json]);
+            items.extend(digits(key).map(char::from));
+            items.extend([middle, value, after]);
+        }
+        items.pop();
+        out.clear();
+        out.extend_from_slice(start.as_bytes());
+        let metadata = sender.metadata.unwrap_or("null");
+        self.finish(
+            out,
+            sender.headers,
+            &[head, &items, r#"],"causal-metadata":"#, metadata, "}"],
+        );
+    }
+
     /// Replaces `out` with a request that looks for keys with the prefix. `cursor` is `None` at first.
     pub(super) fn for_search(&self, out: &mut Vec<u8>, cursor: Option<&str>, headers: &str) {
         let encode = |text| utf8_percent_encode(text, ENCODED_IN_KEYS);
@@ -164,6 +204,7 @@ impl Api {
         let contains = |bytes: &[u8], part: &[u8]| bytes.windows(part.len()).any(|it| it == part);
         match (self, status) {
             (Self::Causet, 404) => contains(body, b"Key does not exist"),
+            (Self::Causet, 200) => !body.starts_with(br#"{"complete":false"#),
             // An error of Redis comes as `{"SET":[false,"TEXT"]}`.
             (Self::Webdis, 200) => !contains(body.get(..16).unwrap_or(body), b"\":[false,"),
             _ => matches!(status, 200 | 201),

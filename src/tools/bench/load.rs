@@ -30,6 +30,7 @@ pub(super) struct Load {
     start: Instant,
     end: Instant,
     workload: RefCell<Workload>,
+    batch: Option<usize>,
     /// `None` in a closed loop.
     schedule: Option<RefCell<Schedule>>,
     /// Has a permit for each request in the schedule's backlog. It is closed when the phase ends.
@@ -53,6 +54,7 @@ impl Load {
             start,
             end: start + length,
             workload: RefCell::new(workload),
+            batch: settings.batch,
             schedule: rate.map(|rate| RefCell::new(Schedule::new(rate, length))),
             backlog: Semaphore::new(0),
             statistics: RefCell::default(),
@@ -85,7 +87,7 @@ impl Load {
         while let Some((start, now)) = self.next_start().await {
             let (operation, key) = self.workload.borrow_mut().choose();
             let deadline = (now + REQUEST_TIMEOUT).min(self.end + GRACE);
-            let reply = match session.send(operation, key, deadline).await {
+            let reply = match session.send(operation, (key, self.batch), deadline).await {
                 Ok(reply) => reply,
                 Err(denial @ RequestError::Denied(_)) => return Err(session.error(denial)),
                 Err(cause) => {

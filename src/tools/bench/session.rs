@@ -103,11 +103,12 @@ impl Session {
         opened.map_err(|cause| self.error(cause))
     }
 
-    /// Sends one request, and records in the node whether the key needs to be cleaned up.
+    /// Sends one request, and records in the node whether the key needs to be cleaned up. With
+    /// a `batch`, the request has that many consecutive keys.
     pub(super) async fn send(
         &mut self,
         operation: Operation,
-        key: usize,
+        (key, batch): (usize, Option<usize>),
         deadline: Instant,
     ) -> Result<Reply, RequestError> {
         if deadline >= self.headers_expiry {
@@ -118,8 +119,14 @@ impl Session {
             headers: &self.headers,
             metadata: self.metadata.as_deref(),
         };
-        self.requests
-            .for_key(&mut self.request, operation, key, sender);
+        let key_count = self.node.written.borrow().len();
+        let keys = (key..key + batch.unwrap_or(1)).map(|key| key % key_count);
+        match batch {
+            Some(_) => {
+                (self.requests).for_batch(&mut self.request, operation, keys.clone(), sender);
+            }
+            None => (self.requests).for_key(&mut self.request, operation, key, sender),
+        }
         let result = self.exchange(deadline).await;
         let is_served = result == Ok(Reply::Served);
         if is_served
@@ -129,7 +136,7 @@ impl Session {
             newer.clone_into(metadata);
         }
         if operation == Operation::Write && self.may_have_written(&result) {
-            self.node.written.borrow_mut().insert(key);
+            self.node.written.borrow_mut().extend(keys);
         } else if operation == Operation::Delete && is_served {
             self.node.written.borrow_mut().remove(key);
         }
@@ -144,7 +151,7 @@ impl Session {
     ) -> Result<(), BenchError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
-            let result = self.send(operation, key, deadline).await;
+            let result = self.send(operation, (key, None), deadline).await;
             if self.conclude(result, deadline).await? {
                 return Ok(());
             }
@@ -242,7 +249,7 @@ impl Session {
         match result {
             Ok(Reply::Served) => true,
             Ok(Reply::Refused) => !self.connection.response().has_retry_after,
-            Ok(Reply::Rejected) => matches!(self.status(), 500 | 502 | 504),
+            Ok(Reply::Rejected) => matches!(self.status(), 200 | 500 | 502 | 504),
             Err(error) => error.may_have_taken_effect(),
         }
     }

@@ -19,6 +19,8 @@ pub(crate) struct Settings {
     pub(crate) read_percent: u32,
     /// At least 1.
     pub(crate) keys: usize,
+    /// The number of keys in each request of the load, if it uses batches. At most `keys`.
+    pub(crate) batch: Option<usize>,
     pub(crate) distribution: Distribution,
     pub(crate) value_bytes: usize,
     pub(crate) carries_metadata: bool,

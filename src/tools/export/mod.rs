@@ -26,6 +26,7 @@ pub(crate) async fn export(target: &Target, output: &Output) -> Result<u64, Expo
         output,
         keys: 0,
         counter: KeyCounter::default(),
+        inconsistent: Vec::new(),
     };
     exporter.warn_of_exposure(&target.credentials).await?;
     let (survey, denials) = &survey::take(client, node, exporter.patience()).await?;
@@ -46,9 +47,16 @@ pub(crate) async fn export(target: &Target, output: &Output) -> Result<u64, Expo
             Err(error @ ExportError::Resharded) if exporter.keys == 0 => {
                 patience.wait(error).await?;
             }
-            result => return result.map(|()| exporter.keys),
+            result => break result?,
         }
     }
+    for shard in &exporter.inconsistent {
+        let warning = format!(
+            "shard {shard} is no snapshot: some of its keys depend on writes that its replica lacks"
+        );
+        output.warn(warning).await?;
+    }
+    Ok(exporter.keys)
 }
 
 /// An export in progress.
@@ -57,6 +65,8 @@ struct Exporter<'a> {
     /// The number of keys written so far.
     keys: u64,
     counter: KeyCounter,
+    /// The shards that may show an effect without its cause.
+    inconsistent: Vec<ShardId>,
 }
 
 impl Exporter<'_> {
@@ -80,6 +90,8 @@ impl Exporter<'_> {
             let opened = sources.open(range, self.patience()).await;
             self.warn_of_exposure(sources.client.credentials()).await?;
             let (source, mut stream) = opened?;
+            self.inconsistent
+                .extend(stream.lacks_causes.then_some(range.shard()));
             let interrupted = |cause| ExportError::Interrupted(source.clone(), cause);
             while let Some(batch) = stream.next_batch().await.map_err(interrupted)? {
                 self.output.write(batch.bytes).await?;

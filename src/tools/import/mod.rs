@@ -2,7 +2,7 @@
 //!
 //! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
 //! foreign format before any key is written, and finds repeated keys. The second pass ([`mod@write`])
-//! sends one PUT for each key. Both passes stream through the same stages:
+//! sends the keys in batches. Both passes stream through the same stages:
 //!
 //! | stage | turns | into |
 //! |---|---|---|
@@ -10,6 +10,7 @@
 //! | [`records`] | lines, arrays and etcd responses | single JSON objects |
 //! | [`entry`] | an object of causet, etcd or Consul | a key and its value, or a refusal |
 
+mod batches;
 mod check;
 mod completeness;
 mod dry_run;
@@ -21,6 +22,7 @@ mod limit;
 mod members;
 mod pending;
 mod probe;
+mod put;
 mod records;
 mod repeats;
 mod report;

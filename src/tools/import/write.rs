@@ -1,36 +1,30 @@
-//! The second pass over the input: one PUT for each key, several at a time.
+//! The second pass over the input: several batches at a time.
+//!
+//! An entry that is large, or that its batch has not written, gets a PUT of its own. That path has
+//! the retries and the exact refusals, and works with nodes that have no batches.
 
-use std::time::Duration;
+use std::collections::VecDeque;
 
-use hyper::Method;
-use serde::Deserialize;
 use tokio::task::JoinSet;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, sleep};
 
-use super::entry::{Entry, Refusal};
-use super::limit::{Limit, Quantity};
-use super::pending::{Pending, remaining_s};
-use super::probe::{ProbeError, Prober};
+use super::batches::{self, Batch, Written};
+use super::entry::Entry;
+use super::pending::Pending;
+use super::put;
 use super::records::Place;
-use super::report::{Outcome, Report};
-use crate::tools::admin::{
-    AdminClient, AdminError, DEFAULT_TIMEOUT, DenialKind, Endpoint, KeyRequest, RequestError,
-    Response, Target,
-};
+use super::report::Report;
+use crate::tools::admin::{AdminClient, DEFAULT_TIMEOUT, Endpoint, Target};
 
 /// The maximum number of PUTs in flight.
 const CONCURRENCY: usize = 32;
-/// No further PUT starts while the values in flight have this size. The limit bounds the memory,
-/// and lets each large body arrive within the replica's timeout.
+/// A batch counts as this many PUTs.
+const BATCH_SHARE: usize = 8;
+/// No further request starts while the values in flight have this size. The limit bounds the
+/// memory, and lets each large body arrive within the replica's timeout.
 const IN_FLIGHT_MAX_BYTES: usize = 4 << 20;
-/// How long the import retries a key that the cluster cannot accept yet. Then the import stops.
-/// The client's own limit for a replica without progress is longer, so such a PUT is not retried.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The reason given for an entry outside the prefixes of the token.
-pub(super) const NOT_GRANTED: &str = "the token does not grant write on this key";
+/// A larger value gains nothing from a batch.
+const BATCHED_VALUE_MAX_BYTES: usize = 32 << 10;
 
 /// Writes all pending entries. Fails if the cluster stops accepting them.
 pub(super) async fn write_all(
@@ -38,172 +32,107 @@ pub(super) async fn write_all(
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
-    let node = &target.node;
-    let client = AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout();
-    let mut writes = Writes::default();
-    while !pending.is_done() || !writes.tasks.is_empty() {
-        if pending.is_done() || writes.is_full() {
-            let (place, outcome) = writes.next_outcome().await?;
-            report.add(place, outcome);
-        } else if let Some((place, entry)) = pending.read_record(report)? {
-            let (client, node, bytes) = (client.clone(), node.clone(), entry.value.len());
-            writes.start(
-                place,
-                bytes,
-                async move { write(&client, &node, &entry).await },
-            );
-        } else {
-            // A long run of skipped records must not starve the PUTs in flight.
-            consume_budget().await;
+    let mut writes = Writes {
+        client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
+        node: target.node.clone(),
+        tasks: JoinSet::new(),
+        load: Load::default(),
+    };
+    let (mut batch, mut singles) = (Batch::default(), VecDeque::new());
+    loop {
+        if !writes.is_full() {
+            if let Some(single) = singles.pop_front() {
+                writes.start_put(single);
+                continue;
+            } else if batch.is_full() || pending.is_done() && !batch.is_empty() {
+                writes.start_batch(std::mem::take(&mut batch));
+                continue;
+            } else if !pending.is_done() {
+                match pending.read_record(report)? {
+                    Some(it) if it.1.value.len() > BATCHED_VALUE_MAX_BYTES => singles.push_back(it),
+                    Some(it) => batch.push(it),
+                    None => {}
+                }
+                // Reading must not starve the requests in flight.
+                consume_budget().await;
+                continue;
+            }
         }
+        let Some(written) = writes.next_result().await? else {
+            return Ok(());
+        };
+        for (place, outcome) in written.outcomes {
+            report.add(place, outcome);
+        }
+        singles.extend(written.left);
     }
-    Ok(())
 }
 
-/// The PUTs in flight.
-#[derive(Default)]
-struct Writes {
-    /// Each task returns the place of its entry, the size of its value, and its result.
-    tasks: JoinSet<(Place, usize, Result<Outcome, String>)>,
+/// The share of the limits that requests use.
+#[derive(Debug, Clone, Copy, Default)]
+struct Load {
+    requests: usize,
     bytes: usize,
+}
+
+/// The place at which the import stops, and the reason.
+type Stop = (Place, String);
+
+/// The requests in flight.
+struct Writes {
+    client: AdminClient,
+    node: Endpoint,
+    tasks: JoinSet<(Load, Result<Written, Stop>)>,
+    load: Load,
 }
 
 impl Writes {
     fn is_full(&self) -> bool {
-        self.tasks.len() >= CONCURRENCY || self.bytes >= IN_FLIGHT_MAX_BYTES
+        self.load.requests >= CONCURRENCY || self.load.bytes >= IN_FLIGHT_MAX_BYTES
+    }
+
+    fn start_put(&mut self, (place, entry): (Place, Entry)) {
+        let (client, node, bytes) = (self.client.clone(), self.node.clone(), entry.value.len());
+        self.start(Load { requests: 1, bytes }, async move {
+            let outcome = put::write(&client, &node, &entry).await;
+            Ok(Written {
+                outcomes: vec![(place, outcome.map_err(|reason| (place, reason))?)],
+                left: Vec::new(),
+            })
+        });
+    }
+
+    fn start_batch(&mut self, batch: Batch) {
+        let (client, node) = (self.client.clone(), self.node.clone());
+        let load = Load {
+            requests: BATCH_SHARE,
+            bytes: batch.bytes(),
+        };
+        self.start(
+            load,
+            async move { batches::write(&client, &node, batch).await },
+        );
     }
 
     fn start(
         &mut self,
-        place: Place,
-        bytes: usize,
-        write: impl Future<Output = Result<Outcome, String>> + 'static,
+        load: Load,
+        request: impl Future<Output = Result<Written, Stop>> + 'static,
     ) {
-        self.bytes += bytes;
-        self.tasks
-            .spawn_local(async move { (place, bytes, write.await) });
+        self.load.requests += load.requests;
+        self.load.bytes += load.bytes;
+        self.tasks.spawn_local(async move { (load, request.await) });
     }
 
-    /// Waits until one of the PUTs ends.
-    async fn next_outcome(&mut self) -> Result<(Place, Outcome), String> {
-        let ended = self.tasks.join_next().await.expect("a PUT is in flight");
-        let (place, bytes, result) = ended.map_err(|error| error.to_string())?;
-        self.bytes -= bytes;
-        let stop = |reason| format!("{place}: {reason}; fix that, then import again");
-        Ok((place, result.map_err(stop)?))
-    }
-}
-
-/// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
-async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<Outcome, String> {
-    let start = Instant::now();
-    let mut has_whole_seconds = false;
-    loop {
-        let ttl_s = match remaining_s(entry) {
-            Some(..=0.0) => return Ok(Outcome::Expired),
-            Some(seconds) if has_whole_seconds => Some(seconds.ceil()),
-            ttl_s => ttl_s,
+    /// Waits until one of the requests ends. Returns `None` if there is none.
+    async fn next_result(&mut self) -> Result<Option<Written>, String> {
+        let Some(ended) = self.tasks.join_next().await else {
+            return Ok(None);
         };
-        let request = KeyRequest {
-            value: Some(&entry.value),
-            ttl_s,
-            metadata: None,
-            ..KeyRequest::new(Method::PUT, &entry.key)
-        };
-        let reason = match client
-            .send_key_request(node, &request)
-            .await
-            .map(|it| it.http)
-        {
-            Err(RequestError::Denied(denial)) if denial.kind == DenialKind::NotGranted => {
-                return Ok(refused(entry, NOT_GRANTED.to_owned()));
-            }
-            Err(RequestError::Denied(denial)) => {
-                return Err(AdminError::at(node, denial).to_string());
-            }
-            Err(error) => {
-                let prober = Prober::new(node, client.credentials());
-                if start.elapsed() <= RETRY_TIMEOUT
-                    && let Some(reason) = unread_refusal(&prober, entry, &request).await?
-                {
-                    return Ok(refused(entry, reason));
-                }
-                format!("no response from {node}: {error}")
-            }
-            Ok(response) => match response.status {
-                status @ (200 | 201) => {
-                    return Ok(Outcome::Written {
-                        is_new: status == 201,
-                        lacks_copies: lacks_copies(&response),
-                    });
-                }
-                // The largest value leaves no room in the body for a fraction of a second.
-                413 if ttl_s.is_some() && !has_whole_seconds => {
-                    has_whole_seconds = true;
-                    continue;
-                }
-                400 | 413 => return Ok(refusal(entry, &response)),
-                _ => format!("{node} returned {}", response.summary()),
-            },
-        };
-        if start.elapsed() > RETRY_TIMEOUT {
-            return Err(reason);
-        }
-        sleep(RETRY_INTERVAL).await;
+        let (load, result) = ended.map_err(|error| error.to_string())?;
+        self.load.requests -= load.requests;
+        self.load.bytes -= load.bytes;
+        let stop = |(place, reason)| format!("{place}: {reason}; fix that, then import again");
+        result.map(Some).map_err(stop)
     }
-}
-
-/// Returns the reason why the replica refuses `put` without reading its body, if it is known to.
-/// The replica breaks off such a body if it is large, so the PUT gets no response. Fails if the
-/// reason is a denial that concerns all entries.
-async fn unread_refusal(
-    prober: &Prober<'_>,
-    entry: &Entry,
-    put: &KeyRequest<'_>,
-) -> Result<Option<String>, String> {
-    let mut limit = Limit::unknown(Quantity::BodyBytes);
-    match limit.allows(put.body().len(), put.key, prober).await {
-        Ok(is_allowed) => Ok((!is_allowed).then(|| value_too_large(entry))),
-        Err(error) if error.is_not_granted() => Ok(Some(NOT_GRANTED.to_owned())),
-        Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => Err(error.to_string()),
-        Err(_) => Ok(None),
-    }
-}
-
-/// True if a write has reached fewer replicas than the node's `--replicas` requests. An earlier
-/// release omits the request, but reports a count only if more than 1 is requested.
-fn lacks_copies(response: &Response) -> bool {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    struct Copies {
-        replicas: usize,
-        replicas_requested: Option<usize>,
-    }
-    let copies = serde_json::from_str::<Copies>(&response.body);
-    copies.is_ok_and(|it| it.replicas < it.replicas_requested.unwrap_or(2))
-}
-
-fn refusal(entry: &Entry, response: &Response) -> Outcome {
-    let reason = match response.error_text() {
-        Some(error) if error == "Key is too long" => key_too_long(entry),
-        Some(_) if response.status == 413 => value_too_large(entry),
-        Some(error) => error,
-        None => response.summary(),
-    };
-    refused(entry, reason)
-}
-
-fn refused(entry: &Entry, reason: String) -> Outcome {
-    let key = Some(entry.key.clone());
-    Outcome::Refused(Refusal { key, reason })
-}
-
-pub(super) fn key_too_long(entry: &Entry) -> String {
-    let chars = entry.key.chars().count();
-    format!("Key is too long: it has {chars} characters; raise --key-max-chars on the replicas")
-}
-
-pub(super) fn value_too_large(entry: &Entry) -> String {
-    let bytes = entry.value.len();
-    format!("Value is too large: it has {bytes} bytes; raise --body-max-bytes on the replicas")
 }

@@ -167,7 +167,8 @@ impl Workload<'_, '_> {
         };
         let verb = match (rng.random_range(0..100), source) {
             // Only reads merge metadata.
-            (_, MetadataSource::Merged(_)) | (0..50, _) => Verb::Get,
+            (_, MetadataSource::Merged(_)) | (0..44, _) => Verb::Get,
+            (44..50, _) => Verb::Snapshot,
             // Odd keys are never deleted, so no delete can explain their disappearance.
             (92.., _) if key % 2 == 0 => Verb::Delete,
             _ => Verb::Put,

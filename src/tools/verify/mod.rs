@@ -28,7 +28,7 @@ use hyper::Method;
 
 pub use self::final_checks::FinalReads;
 pub use self::load::RequestCounts;
-use self::recorder::{PlannedRequest, Recorder, RequestResult};
+use self::recorder::{PlannedRequest, Recorder, RequestResult, Verb};
 pub use self::verdict::Verdict;
 use crate::checker;
 use crate::time::{SystemClock, Uptime, WallClock};
@@ -146,18 +146,19 @@ pub async fn verify(
     let unread = final_checks::read_states(&run).await;
     let final_reads = final_checks::read_with_each_session(&run, &unread).await;
     final_checks::delete_keys(&run, &unread).await;
-    let histories: Vec<_> = run
-        .recorders
-        .into_iter()
-        .map(|recorder| recorder.into_inner().history)
-        .collect();
+    let recorders = run.recorders.into_iter().map(RefCell::into_inner);
+    let (histories, snapshots): (Vec<_>, Vec<_>) =
+        recorders.map(|it| (it.history, it.snapshots)).unzip();
     progress("checking");
-    let reports = histories.iter().map(checker::check).collect();
+    let recorded = histories.iter().zip(&snapshots);
+    let reports = recorded.map(|(history, its)| checker::check_with_snapshots(history, its));
+    let reports = reports.collect();
     Ok(Verdict {
         name,
         seed: plan.seed,
         nodes: plan.nodes.len(),
         histories,
+        snapshots,
         reports,
         requests,
         final_reads,
@@ -214,7 +215,11 @@ impl Run<'_> {
         request: &KeyRequest<'_>,
     ) -> Result<KeyResponse, RequestError> {
         let response = self.client.send_key_request(node, request).await;
-        if let Err(RequestError::Denied(denial)) = &response {
+        response.inspect_err(|error| self.note_denial(node, error))
+    }
+
+    fn note_denial(&self, node: &Endpoint, error: &RequestError) {
+        if let RequestError::Denied(denial) = error {
             self.denial.get_or_init(|| match denial.kind {
                 DenialKind::NotGranted => format!(
                     "cannot use {node}: the token lacks a grant; create one with: causet token \
@@ -223,7 +228,6 @@ impl Run<'_> {
                 _ => AdminError::at(node, denial.clone()).to_string(),
             });
         }
-        response
     }
 
     fn is_denied(&self) -> bool {
@@ -240,6 +244,22 @@ impl Run<'_> {
         random: usize,
     ) -> RequestResult {
         let (recorder, node) = (&self.recorders[history], &self.plan.nodes[node]);
+        if planned.verb == Verb::Snapshot {
+            let pending = (recorder.borrow_mut()).start_snapshot(
+                planned,
+                &node.to_string(),
+                self.uptime.now(),
+            );
+            let request = ("/batch/get", pending.body());
+            let response = self.client.send_batch(node, request, planned.wait_s).await;
+            let response = response.inspect_err(|error| self.note_denial(node, error));
+            return (recorder.borrow_mut()).finish_snapshot(
+                &pending,
+                &response,
+                self.uptime.now(),
+                random,
+            );
+        }
         let pending = recorder
             .borrow_mut()
             .start(planned, &node.to_string(), self.uptime.now());

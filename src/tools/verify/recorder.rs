@@ -1,10 +1,12 @@
 //! Records one history: every request, its outcome, and the operations whose metadata it carried.
 
+mod snapshots;
+
 use std::rc::Rc;
 
 use hyper::Method;
 
-use crate::checker::{Absence, Action, History, Operation, OperationId, Outcome};
+use crate::checker::{Absence, Action, History, Operation, OperationId, Outcome, Snapshot};
 use crate::tools::admin::{KeyRequest, KeyResponse, RequestError};
 
 /// The recorder keeps the metadata of at most this many random responses, for later requests to
@@ -31,12 +33,14 @@ pub(super) enum MetadataSource {
     Replayed(usize),
 }
 
-/// The HTTP method of a request.
+/// The kind of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     Put,
     Get,
     Delete,
+    /// A batch read of the key and the next few.
+    Snapshot,
 }
 
 /// A request that a client has decided to send. `client` and `key` are indexes.
@@ -114,6 +118,7 @@ pub(super) enum RequestResult {
 #[derive(Debug)]
 pub(super) struct Recorder {
     pub(super) history: History,
+    pub(super) snapshots: Vec<Snapshot>,
     prefix: String,
     /// The newest metadata of each client.
     newest: Vec<SessionState>,
@@ -128,6 +133,7 @@ impl Recorder {
     pub(super) fn new(prefix: &str, clients: usize, keys: usize) -> Self {
         Self {
             history: History::default(),
+            snapshots: Vec::new(),
             prefix: prefix.to_owned(),
             newest: vec![SessionState::empty(); clients],
             sample: Vec::new(),
@@ -163,7 +169,7 @@ impl Recorder {
                     value: value.clone().unwrap_or_default(),
                 },
             ),
-            Verb::Get => (Method::GET, Action::Get),
+            Verb::Get | Verb::Snapshot => (Method::GET, Action::Get),
             Verb::Delete => (Method::DELETE, Action::Delete),
         };
         let key = self.key(planned.key);
@@ -226,11 +232,10 @@ impl Recorder {
     ) -> RequestResult {
         let operation = &mut self.history.operations[pending.index];
         let (outcome, result, metadata) = match response {
-            Err(error) if error.may_have_taken_effect() => {
-                (Outcome::Unknown, RequestResult::NoResponse, None)
+            Err(error) => {
+                let (outcome, result) = classify_error(&error);
+                (outcome, result, None)
             }
-            Err(RequestError::Denied(_)) => (Outcome::Refused, RequestResult::Denied, None),
-            Err(_) => (Outcome::Refused, RequestResult::NotSent, None),
             Ok(response) => {
                 operation.end_ms = Some(now_ms);
                 let (outcome, result) = classify(pending.planned.verb, &response);
@@ -263,6 +268,14 @@ impl Recorder {
             // sample.
             *slot = session;
         }
+    }
+}
+
+fn classify_error(error: &RequestError) -> (Outcome, RequestResult) {
+    match error {
+        _ if error.may_have_taken_effect() => (Outcome::Unknown, RequestResult::NoResponse),
+        RequestError::Denied(_) => (Outcome::Refused, RequestResult::Denied),
+        _ => (Outcome::Refused, RequestResult::NotSent),
     }
 }
 

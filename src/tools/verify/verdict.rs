@@ -5,7 +5,7 @@ use std::fmt;
 use super::final_checks::FinalReads;
 use super::load::RequestCounts;
 use super::refusals;
-use crate::checker::{Guarantee, History, Kind, Report, Violation};
+use crate::checker::{Guarantee, History, Kind, Report, Snapshot, Violation};
 use crate::tools::admin::Endpoint;
 
 /// The result of a run. Its `Display` implementation prints the full report.
@@ -21,6 +21,8 @@ pub struct Verdict {
     pub unread: Vec<Endpoint>,
     /// The recorded histories. Each holds all operations on its keys.
     pub histories: Vec<History>,
+    /// The snapshots of each history, in the same order.
+    pub snapshots: Vec<Vec<Snapshot>>,
     /// The checker's report for each history, in the same order.
     pub reports: Vec<Report>,
     /// The results of the clients' requests.

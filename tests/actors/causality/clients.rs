@@ -78,13 +78,16 @@ fn a_read_with_met_dependencies_is_passed_to_the_store_with_its_reply() {
 }
 
 #[test]
-fn a_list_is_passed_to_the_store() {
+fn a_list_is_passed_to_the_store_with_the_replica_s_coverage() {
     in_virtual_time(async {
         let node = Harness::serving().await;
+        node.push(write(id(2, 1), &[])).await;
         let _response = node.submit(list(ShardRange::ALL), &[]).await;
-        let read = only(take!(node.store, ToStore::ReadList));
-        assert_eq!((read.shard_range, read.now), (ShardRange::ALL, at(501)));
-        assert_eq!(read.query.prefix, "user/");
+        let part = only(take!(node.store, ToStore::ReadPart));
+        assert_eq!(part.read.query.shard_range, ShardRange::ALL);
+        assert!(part.reply.now() >= at(501));
+        let covered: Vec<_> = part.read.coverage.clock.iter().collect();
+        assert_eq!(covered, [(id(2, 1).writer, at(1))]);
     });
 }
 

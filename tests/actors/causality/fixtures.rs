@@ -10,7 +10,8 @@ use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key};
 use causet::core::membership::cluster::ClusterState;
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::ListQuery;
+use causet::core::store::{KeyOrder, ListQuery, Selection};
+use causet::core::wire::forward::PartQuery;
 use causet::messages::causality::{
     ClientOutcome, ClientRefusal, ClientResponse, ClientWrite, Operation,
 };
@@ -134,7 +135,12 @@ pub(super) fn list(shard_range: ShardRange) -> Operation {
         limit: 10,
         values: false,
     };
-    Operation::List { query, shard_range }
+    Operation::ReadPart(Box::new(PartQuery {
+        shard_range,
+        selection: Selection::Page(query, KeyOrder::Ascending),
+        is_repeated: false,
+        resume: None,
+    }))
 }
 
 /// Returns the refusal for a request that depends on these missing writes.

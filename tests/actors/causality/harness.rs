@@ -33,7 +33,7 @@ use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
-    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot,
+    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
     ReadSummary, ReleaseSlots,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
@@ -47,7 +47,7 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 sum_of_messages! {
     /// The messages to `Store`.
     ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckCondition,
-    ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
+    ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
 sum_of_messages! {
@@ -155,7 +155,7 @@ impl Setup {
             apply_page: store_mailbox.edge(),
             read_key: store_mailbox.edge(),
             check_condition: store_mailbox.edge(),
-            read_list: store_mailbox.edge(),
+            read_part: store_mailbox.edge(),
             open_feed: store_mailbox.edge(),
             advance_feeds: periodic_mailbox.edge(),
             read_page: store_mailbox.edge(),

@@ -9,7 +9,7 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{
     RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange, ServingStatus,
 };
-use causet::messages::causality::{ClientRefusal, ExportSnapshot, ReadRepair};
+use causet::messages::causality::{ExportSnapshot, ReadRepair};
 use tokio::sync::oneshot;
 
 use super::fixtures::{
@@ -210,12 +210,12 @@ fn a_write_that_was_pushed_during_the_repair_is_not_applied_again() {
 }
 
 #[test]
-fn lists_and_exports_are_refused_during_a_repair_but_reads_are_not() {
+fn exports_are_refused_during_a_repair_but_reads_and_lists_are_not() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         node.provoke_repair(2, &[id(2, 1)]).await;
-        let refusal = node.refused(list(ShardRange::ALL), &[]).await;
-        assert_eq!(refusal, ClientRefusal::Starting);
+        let _list = node.submit(list(ShardRange::ALL), &[]).await;
+        assert_eq!(take!(node.store, ToStore::ReadPart).len(), 1);
         let export = node.actor.request(|reply| ExportSnapshot { reply });
         assert!(export.await.is_err());
         let _read = node.submit(get(), &[]).await;

@@ -25,8 +25,7 @@ pub(super) async fn await_condition(
 async fn await_copies(node: &Harness, write_id: WriteId, wanted: usize) -> watch::Receiver<usize> {
     let (copies, count) = watch::channel(0);
     let request = AwaitCopies {
-        key: key("k"),
-        write_id,
+        writes: vec![(key("k"), write_id)],
         wanted,
         copies,
     };

@@ -14,7 +14,8 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{LogUsage, SegmentUsage, Store as VersionStore};
 use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
-use causet::messages::store::{AcknowledgePush, ApplyPage, Persist};
+use causet::messages::causality::ClientReply;
+use causet::messages::store::{AcknowledgePush, ApplyLocalWrite, ApplyPage, Persist};
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
@@ -122,6 +123,23 @@ fn a_client_gets_its_response_only_after_its_write_is_persisted() {
         assert_eq!(store.read("k").await, Found(1), "reads do not wait");
         disk.complete(SUCCESS).await;
         assert_eq!(Outcome::of(&answered(&mut response).unwrap()), Created(1));
+    });
+}
+
+#[test]
+fn a_write_of_a_run_is_answered_at_once_and_signals_when_it_is_persisted() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        let (signal, mut persisted) = oneshot::channel();
+        let response = store.actor.ask(|sender| ApplyLocalWrite {
+            write: put("k", 1),
+            reply: ClientReply::before_persisting(sender, signal),
+        });
+        assert_eq!(Outcome::of(&response.await), Created(1));
+        store.persist(1, true).await;
+        assert_eq!(answered(&mut persisted), None);
+        disk.complete(SUCCESS).await;
+        assert_eq!(answered(&mut persisted), Some(()));
     });
 }
 

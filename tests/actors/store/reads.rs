@@ -1,13 +1,18 @@
 //! Reads of keys, lists, snapshots, summaries and digests.
 
+use std::sync::Arc;
+
+use causet::core::causality::write::Dependencies;
 use causet::core::id::ShardId;
 use causet::core::id::writer::ShardRange;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{ListQuery, Store as VersionStore, StoreSummary};
+use causet::core::snapshot::{AdmittedQuery, PartContents};
+use causet::core::store::{ListQuery, Resume, Selection, Store as VersionStore, StoreSummary};
 use causet::core::wire::DigestScope;
-use causet::messages::causality::{ClientOutcome, ClientRefusal, DigestReport};
-use causet::messages::store::{ComputeDigest, ReadSnapshot, ReadSummary};
+use causet::core::wire::forward::{PartKind, PartQuery};
+use causet::messages::causality::{ClientOutcome, ClientRefusal, ClientReply, DigestReport};
+use causet::messages::store::{ComputeDigest, ReadPart, ReadSnapshot, ReadSummary};
 
 use super::Outcome::{Absent, Found};
 use super::{Fixture, Setup, listed_keys, query, slots_of};
@@ -15,6 +20,32 @@ use crate::builders::{at, delete, key, put, put_expiring, value, writer};
 use crate::support::{in_virtual_time, pass, without_time_limit};
 
 impl Fixture {
+    /// Reads the key `k` in a later round, for a cut that covers the writes up to `cut_ms`.
+    async fn read_again(&self, resume: Option<Resume>, cut_ms: u64) -> PartContents {
+        let read = Box::new(AdmittedQuery {
+            query: PartQuery {
+                shard_range: ShardRange::ALL,
+                selection: Selection::of_keys(&[key("k")], 100),
+                is_repeated: true,
+                resume,
+            },
+            cut: Arc::new(Dependencies {
+                base: at(cut_ms),
+                ..Dependencies::default()
+            }),
+            writer: writer(1),
+            coverage: Dependencies::default(),
+        });
+        let response = self.actor.ask(|sender| ReadPart {
+            read,
+            reply: ClientReply::new(sender),
+        });
+        match response.await.outcome {
+            ClientOutcome::Part(part) => *part,
+            other => panic!("expected a part, got {other:?}"),
+        }
+    }
+
     async fn summary(&self, owned_slots: SlotSet, now_ms: u64) -> StoreSummary {
         let report = DigestReport {
             writer: Some(writer(1)),
@@ -101,12 +132,15 @@ fn a_list_stops_at_its_limit_and_names_where_the_next_page_starts() {
             values: true,
             ..query("", 2)
         };
-        let ClientOutcome::Listed(page) = store.list(first, ShardRange::ALL, 0).await else {
+        let ClientOutcome::Part(page) = store.list(first, ShardRange::ALL, 0).await else {
             panic!("expected a page");
         };
-        assert_eq!(page.keys, [key("a"), key("b")]);
-        assert_eq!(page.values, [value(), value()]);
-        assert_eq!(page.after, Some(key("b")));
+        let entries: Vec<_> = page.entries.iter().map(|it| (&it.key, &it.value)).collect();
+        assert_eq!(
+            entries,
+            [(&key("a"), &Some(value())), (&key("b"), &Some(value()))]
+        );
+        assert!(matches!(page.kind, PartKind::Current { end, .. } if end == Some(key("b"))));
         assert_eq!(page.observed.timestamp, at(2));
     });
 }
@@ -160,8 +194,13 @@ fn a_snapshot_holds_the_live_values_of_its_slots_and_ignores_later_writes() {
         store.apply([put("live", 1), put("elsewhere", 2)]);
         store.apply([delete("deleted", 3), put_expiring("expired", 4, 10)]);
         let (slots, now) = (slots_of(&["live", "deleted", "expired"]), at(10));
-        let snapshot = store.actor.ask(|reply| ReadSnapshot { slots, now, reply });
-        let snapshot = snapshot.await;
+        let snapshot = store.actor.ask(|reply| ReadSnapshot {
+            slots,
+            now,
+            coverage: Dependencies::default(),
+            reply,
+        });
+        let (snapshot, _) = snapshot.await;
         store.write(delete("live", 20)).await;
         assert_eq!(snapshot.keys(), 1);
         let lines: String = snapshot.lines(1).collect();
@@ -219,5 +258,24 @@ fn a_digest_omits_other_slots_and_values_that_expire_before_its_scope() {
         store.apply([put_expiring("b", 2, 10), put("elsewhere", 3)]);
         assert_eq!(digest(11).await, only_a);
         assert_ne!(digest(10).await, only_a);
+    });
+}
+
+#[test]
+fn a_repeated_part_has_the_superseded_write_that_its_cut_covers() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply([put("k", 1)]);
+        let PartKind::Current { position, .. } = store.read_again(None, 1).await.kind else {
+            panic!("expected the current versions");
+        };
+        store.apply([put("k", 2), put("k", 3)]);
+        let resume = position.map(|position| Resume {
+            position,
+            end: None,
+        });
+        let part = store.read_again(resume, 2).await;
+        assert_eq!(part.kind, PartKind::Changes);
+        assert_eq!(part.entries[0].id, Some(put("k", 2).id()));
     });
 }

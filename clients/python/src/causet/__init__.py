@@ -8,22 +8,26 @@
 A `Session` is never shown anything older than what it has seen, whichever node answers.
 """
 
+from .batch import Incomplete, WriteResult
 from .errors import Denied, Error, Happened, KeyChanged, Refused, TlsError, Unavailable, Undecodable, Unsatisfied
 from .events import Event
 from .mirror import Mirror
 from .report import Report, Written
-from .session import ANYHOW, Entry, Session
+from .session import ANYHOW, Delete, Entry, Put, Session
 from .watch import Watch
 
 __all__ = [
     "ANYHOW",
+    "Delete",
     "Denied",
     "Entry",
     "Error",
     "Event",
     "Happened",
+    "Incomplete",
     "KeyChanged",
     "Mirror",
+    "Put",
     "Refused",
     "Report",
     "Session",
@@ -32,5 +36,6 @@ __all__ = [
     "Undecodable",
     "Unsatisfied",
     "Watch",
+    "WriteResult",
     "Written",
 ]

@@ -4,7 +4,7 @@ A node that gets no metadata serves the request anyway, possibly with old data. 
 channel that the request relied on is proven:
 
 - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-- A PUT cannot succeed without its body.
+- A PUT or a batch cannot succeed without its body.
 - In all other cases, a probe goes first. It has malformed content in the channel, which the node rejects with a known
   error only if the content arrives.
 
@@ -21,11 +21,12 @@ from .context import Context
 from .errors import Happened
 from .node import Answer, Failure, Node, Request
 from .patience import Limits
-from .route import Envelope, Route
+from .route import WITH_BODY, Envelope, Route
 
 KEY_MAX_CHARS = 1024  # No node accepts a longer key, whatever its settings.
 MALFORMED = "0"  # JSON that is neither metadata nor a request body.
 NO_VERSION = b'{"stamp":1,"clocks":{}}'  # Metadata that is not the version of any key, present or absent.
+BATCH_GET, BATCH_WRITE = "/batch/get", "/batch/write"
 
 
 class Operation(NamedTuple):
@@ -38,6 +39,10 @@ class Operation(NamedTuple):
     replicas: int | None = None  # The write concern.
     may_waive: bool = False  # The operation may be sent with `Prefer: available`.
 
+    @property
+    def is_read(self) -> bool:
+        return self.method == "GET" or self.path == BATCH_GET
+
     def request(self, envelope: Envelope) -> Request:
         body = b""
         if self.members or envelope.body:
@@ -49,7 +54,10 @@ class Operation(NamedTuple):
         """Returns an operation that changes nothing, with the same target and the same need of a grant.
 
         A read is simply made once more. A write becomes a write with `method`, under a condition that never holds.
+        A batch becomes empty.
         """
+        if self.method == "POST":
+            return Operation("POST", self.path, b'"keys":[],' if self.is_read else b'"writes":[],')
         if self.method == "GET":
             return self
         value = b'"value":null,' if method == "PUT" else b""
@@ -136,10 +144,10 @@ class Attempt:
 
     def _probe_and_send(self, operation: Operation, envelope: Envelope) -> Answer | None:
         request = operation.request(envelope)
-        if request.body and request.method != "PUT" and not self._body_arrives(operation):
+        if request.body and request.method not in WITH_BODY and not self._body_arrives(operation):
             self._route.bodiless.append(request.method)
             return None
-        is_read = request.method == "GET"
+        is_read = operation.is_read
         expects_echo = is_read if self._node.echoes is None else self._node.echoes
         probes_header = envelope.header and not expects_echo
         if probes_header and not self._header_arrives(request):
@@ -159,8 +167,8 @@ class Attempt:
 
     def _header_arrives(self, request: Request) -> bool:
         # A PUT without a value needs the grant to write, and cannot write.
-        method, body = ("GET", b"") if request.method == "GET" else ("PUT", b"{}")
-        probe = Request(method, request.path, body, f"{request.metadata},{MALFORMED}")
+        method = "PUT" if request.method == "DELETE" else request.method
+        probe = Request(method, request.path, b"" if method == "GET" else b"{}", f"{request.metadata},{MALFORMED}")
         return self._arrives(probe, "causal-metadata is malformed")
 
     def _body_arrives(self, operation: Operation) -> bool:
@@ -195,7 +203,7 @@ class Attempt:
                 self._route.connection_failed()
             elif failure.status == 502:
                 self._route.gateway_failed()
-            if request.method == "GET":
+            if Operation(request.method, request.path).is_read:
                 failure.happened = Happened.NO
             raise
         if "causal-metadata" not in answer.members:

@@ -93,6 +93,9 @@ class Failures:
         self._suspect(answer)
         if answer.status in (401, 403):
             self._denials[node] = answer
+        elif answer.status == 404 and self._operation.method == "POST":
+            detail = f"the release of {node} has no batches; upgrade it"
+            self._full = self._full or answer._replace(members={**answer.members, "detail": detail})
         elif answer.status == 507 or answer.is_foreign:
             self._full = self._full or answer
         else:
@@ -106,7 +109,7 @@ class Failures:
         self.record(node, Failure(said, Happened.NO, answer), is_late=False)
 
     def _suspect(self, answer: Answer) -> None:
-        if answer.status < 300 and self._operation.method != "GET":
+        if answer.status < 300 and not self._operation.is_read:
             # A success without metadata may be the response of a node, damaged on its way.
             self._happened = max(self._happened, Happened.MAYBE)
 

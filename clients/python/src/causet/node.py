@@ -239,4 +239,5 @@ def judged(request: Request, response: http.client.HTTPResponse, text: bytes) ->
     # A node that says when to try again has done nothing.
     is_sure = status < 500 or (status == 503 and response.getheader("Retry-After") is not None)
     happened = Happened.NO if is_sure else Happened.MAYBE
-    raise Failure(f"{status} {members.get('error', response.reason)}", happened, answer)
+    nodes = f": {members['nodes']}" if "nodes" in members else ""
+    raise Failure(f"{status} {members.get('error', response.reason)}{nodes}", happened, answer)

@@ -15,10 +15,12 @@ class Report:
     lost: dict[str, Any] | None = None
     replicas: int | None = None  # The replicas that have the write, if more than one was requested.
     replicas_requested: int | None = None  # The number that was requested, if `replicas` is below it.
+    snapshot: bool | None = None  # For a page of a list, whether it is a snapshot.
 
     def after(self, members: dict[str, Any]) -> Report:
         lost = members.get("lost", self.lost)
-        return Report(members.get("missing"), lost, members.get("replicas"), members.get("replicas-requested"))
+        others = map(members.get, ("replicas", "replicas-requested", "snapshot"))
+        return Report(members.get("missing"), lost, *others)
 
 
 class Written(str):

@@ -14,6 +14,7 @@ from typing import NamedTuple
 HEADER_MAX_BYTES = 96 * 1024
 # The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB.
 HEADER_MODEST_BYTES = 7 * 1024
+WITH_BODY = ("PUT", "POST")  # Requests with these methods cannot succeed without their bodies.
 
 
 class Envelope(NamedTuple):
@@ -42,7 +43,7 @@ class Route:
         """Packs as many of `tokens` as one request can carry."""
         header = sorted(tokens, key=len)
         is_header_enough = self._fitting(header[:2]) == len(header[:2])
-        wants_body = method == "PUT" or self.prefers_body or not is_header_enough
+        wants_body = method in WITH_BODY or self.prefers_body or not is_header_enough
         body = [header.pop()] if header and wants_body and method not in self.bodiless else []
         return Envelope(body, header[: self._fitting(header)])
 

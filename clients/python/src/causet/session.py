@@ -8,11 +8,26 @@ import itertools
 import json
 import os
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Dict, FrozenSet, Iterable, Iterator, Literal, Optional, Tuple, Union, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Callable,
+    Dict,
+    FrozenSet,
+    Iterable,
+    Iterator,
+    List,
+    Literal,
+    Optional,
+    Tuple,
+    Union,
+    overload,
+)
 from urllib.parse import quote, urlencode
 
 from .access_token import token_source
-from .attempt import Needed, Operation
+from .attempt import BATCH_GET, BATCH_WRITE, Needed, Operation
+from .batch import WriteResult, results_of, version_of
 from .cluster import Cluster
 from .context import Context
 from .credentials import Credentials
@@ -50,6 +65,24 @@ class Entry:
 
 
 Known = Union[Entry, str, None, Anyhow]
+
+
+@dataclass(frozen=True)
+class Put:
+    """A write of a value in `Session.write_many`. The fields are the arguments of `Session.put`."""
+
+    key: str
+    value: Any
+    ttl: Optional[float] = None
+    if_unchanged: Known = ANYHOW
+
+
+@dataclass(frozen=True)
+class Delete:
+    """A delete in `Session.write_many`. A key that does not exist is no failure."""
+
+    key: str
+    if_unchanged: Known = ANYHOW
 
 
 class Session:
@@ -125,29 +158,75 @@ class Session:
         """Deletes a key, and returns whether there was one; `if_unchanged` and `replicas` as with `put`."""
         return self._write("DELETE", key, {}, (if_unchanged, replicas)).status == 200
 
+    def get_many(self, keys: Iterable[str]) -> Dict[str, Optional[Entry]]:
+        """Reads up to 1,000 keys as a snapshot, which shows no effect without its causes among them."""
+        if isinstance(keys, (str, bytes)):
+            raise TypeError(f"keys is a list of keys, not {keys!r}")
+        answer = self._ask("POST", BATCH_GET, keys=[*keys])
+        return {it["key"]: entry_of(it["key"], it, version_of(it), answer) for it in answer.members["results"]}
+
+    def write_many(
+        self, writes: Iterable[Union[Put, Delete]], *, ordered: bool = True, replicas: Optional[int] = None
+    ) -> List[WriteResult]:
+        """Makes up to 100 writes in one request. They are ordered, not atomic.
+
+        Each write depends on the one before. The first failure ends the batch, and raises `Incomplete`.
+
+        With `ordered=False` there may be 1,000 writes. All are attempted, and only those to one key keep their order.
+        """
+        items = [*map(members_of, writes)]
+        answer = self._ask("POST", BATCH_WRITE, count("replicas", replicas), writes=items, ordered=bool(ordered))
+        return results_of(answer.members)
+
+    def count(self, prefix: str = "") -> int:
+        """The number of keys that begin with `prefix`."""
+        return sum(page.members["count"] for page in self._pages({"prefix": prefix, "count": "true"}))
+
+    def delete_prefix(self, prefix: str, progress: Optional[Callable[[int], object]] = None) -> int:
+        """Deletes the keys that begin with `prefix`, and returns their number. Keys written meanwhile may remain.
+
+        `progress` gets the number so far after each batch.
+        """
+        if not isinstance(prefix, str) or not prefix:
+            raise ValueError(f"the prefix is a text that is not empty, not {prefix!r}")
+        deleted = 0
+        for page in self._pages({"prefix": prefix, "limit": PAGE}):
+            if keys := page.members["keys"]:
+                deleted += sum(it.status == 200 for it in self.write_many(map(Delete, keys), ordered=False))
+                if progress:
+                    progress(deleted)
+        return deleted
+
     @overload
     def list(
-        self, prefix: str = "", *, values: Literal[False] = False, after: str = "", limit: Optional[int] = None
+        self,
+        prefix: str = "",
+        *,
+        values: Literal[False] = False,
+        after: str = "",
+        limit: Optional[int] = None,
+        reverse: bool = False,
     ) -> Iterator[str]: ...
 
     @overload
     def list(
-        self, prefix: str = "", *, values: Literal[True], after: str = "", limit: Optional[int] = None
+        self, prefix: str = "", *, values: Literal[True], after: str = "", limit: Optional[int] = None, reverse: bool = False
     ) -> Iterator[Tuple[str, Any]]: ...
 
     def list(
-        self, prefix: str = "", *, values: bool = False, after: str = "", limit: Optional[int] = None
+        self, prefix: str = "", *, values: bool = False, after: str = "", limit: Optional[int] = None, reverse: bool = False
     ) -> Iterator[Any]:
         """All keys that begin with `prefix`, sorted; with `values`, pairs of keys and values.
 
-        The list starts behind the key `after`, and ends after `limit` keys.
+        The list starts behind the key `after`, and ends after `limit` keys. With `reverse` the greatest key comes first.
 
         They are fetched as you go on, a page at a time: later ones may show what was written meanwhile.
 
         After an `Undecodable`, the same iterator goes on with the next key.
         """
         query = {"prefix": prefix, "limit": min(count("limit", limit) or PAGE, PAGE), "values": json.dumps(values)}
-        listed = itertools.islice(self._listed({**query, "after": after} if after else query, values), limit)
+        query.update({name: given for name, given in [("after", after), ("reverse", reverse and "true")] if given})
+        listed = itertools.islice(self._listed(query, values), limit)
         # A generator would end at the first exception.
         return itertools.starmap(pair, listed) if values else listed
 
@@ -188,20 +267,24 @@ class Session:
         return session
 
     def _listed(self, query: Dict[str, Any], values: bool) -> Iterator[Any]:
-        while True:
-            answer = self._ask("GET", "/kvs?" + urlencode(query, quote_via=quote))
+        for answer in self._pages(query):
             page = answer.members
             yield from zip(page["keys"], page["values"], itertools.repeat(answer)) if values else page["keys"]
-            if page["after"] is None:
+
+    def _pages(self, query: Dict[str, Any]) -> Iterator[Answer]:
+        while True:
+            answer = self._ask("GET", "/kvs?" + urlencode(query, quote_via=quote))
+            yield answer
+            if answer.members["after"] is None:
                 return
-            query["after"] = page["after"]
+            query["after"] = answer.members["after"]
 
     def _needed(self) -> Needed:
         return Needed(self._context.tokens, self._context)
 
     def _ask(self, method: str, target: str, replicas: Optional[int] = None, **members: Any) -> Answer:
         fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
-        once = "if-unchanged" in members
+        once = any("if-unchanged" in write for write in members.get("writes", [members]))
         operation = Operation(method, target, fields, once, replicas, self.prefer_available and not once)
         return self._cluster.ask(operation, self._needed(), self.deadline)
 
@@ -234,6 +317,14 @@ def compared(known: Union[Entry, str, None]) -> Any:
     return parsed(version, "if_unchanged is an Entry, a version or None")
 
 
+def members_of(write: Union[Put, Delete]) -> Dict[str, Any]:
+    if not isinstance(write, (Put, Delete)):
+        raise TypeError(f"a write is a causet.Put or a causet.Delete, not {type(write).__name__}")
+    content = {"value": write.value, "ttl": write.ttl} if isinstance(write, Put) else {"delete": True}
+    condition = {} if write.if_unchanged is ANYHOW else {"if-unchanged": compared(write.if_unchanged)}
+    return {"key": write.key, **content, **condition}
+
+
 def text(members: Any) -> str:
     return json.dumps(members, separators=(",", ":"), allow_nan=False)
 
@@ -261,12 +352,15 @@ def pieces(saved: str) -> FrozenSet[str]:
 
 
 def entry(key: str, answer: Answer) -> Optional[Entry]:
-    members = answer.members
+    return entry_of(key, answer.members, answer.token, answer)
+
+
+def entry_of(key: str, members: Dict[str, Any], version: str, answer: Answer) -> Optional[Entry]:
     if "value" not in members:
         return None
     if answer.has_oversized and (reason := defect(members["value"])):
-        raise Undecodable(key, reason, answer.token)
-    return Entry(members["value"], members.get("ttl"), answer.token)
+        raise Undecodable(key, reason, version)
+    return Entry(members["value"], members.get("ttl"), version)
 
 
 def pair(key: str, value: Any, page: Answer) -> Tuple[str, Any]:

@@ -20,6 +20,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::wire::forward::LossReport;
 
 /// The reason why a replica cannot serve a request now. Nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +44,9 @@ pub struct Admission {
     /// True if the client's dependencies up to its `base` timestamp are lost. This happens when the
     /// slots started again without data after the client received its metadata.
     pub base_is_lost: bool,
+    /// Tombstones up to this timestamp may have been collected. A client that finds a key without
+    /// any version depends on them.
+    pub gc_horizon: Timestamp,
     /// The time that decides whether a value has expired for this request. [`Replica::admit`]
     /// leaves it at zero. The caller sets it to the result of [`Replica::time_for`].
     pub now: Timestamp,
@@ -52,6 +56,14 @@ impl Admission {
     /// True if the response has to report lost writes.
     pub fn has_losses(&self) -> bool {
         self.base_is_lost || !self.lost.is_empty()
+    }
+
+    /// Returns the lost writes to report to a client whose request had the metadata `sent`.
+    pub fn loss_report(&self, sent: &Metadata) -> LossReport {
+        LossReport {
+            writes: self.lost.clone(),
+            base: self.base_is_lost.then_some(sent.deps.base),
+        }
     }
 
     /// Removes the lost writes from a request's metadata. Otherwise the request's own write would
@@ -122,6 +134,7 @@ impl Replica {
             if missing != Dependencies::default() {
                 return Err(AdmitError::Unmet(missing));
             }
+            admission.gc_horizon = admission.gc_horizon.max(range_state.gc_horizon.highest());
             admission.base_is_lost |= range_state.history.is_base_lost(metadata.deps.base);
             let applied = &range_state.coverage.clock;
             let entries = metadata.deps.clock.iter();
@@ -136,6 +149,19 @@ impl Replica {
             }
         }
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
+    }
+
+    /// Returns the writes that all owned slots have: their least clock, and their least watermark
+    /// as the `base`. It omits the writers that have ended and whose writes all members have.
+    pub fn coverage(&self) -> Dependencies {
+        let states = || (self.states_in_scope(RequestScope::All)).map(|(it, _)| &it.coverage);
+        let writers = states().flat_map(|it| it.clock.recent().iter());
+        let least = |(writer, _)| Some((writer, states().map(|it| it.clock.get(&writer)).min()?));
+        let base = states().map(|it| it.watermark.highest()).min();
+        Dependencies {
+            base: base.unwrap_or_default(),
+            clock: writers.filter_map(least).collect(),
+        }
     }
 
     /// Returns the replication states of the slots that a request accesses. Each state is paired
@@ -157,13 +183,11 @@ impl Replica {
                 .or_else(|| self.handoff_copies.get(slot));
             range_state.map(|range_state| (range_state, Some(slot)))
         });
-        let is_all = matches!(scope, RequestScope::All);
-        // The copy for a pending map may wait for a long time, and no request reads it.
-        let is_read = |it: &RangeState| it.bootstrapped || it.slots.intersects(&self.owned_slots());
-        let all = self
-            .range_states
-            .iter()
-            .filter(move |it| is_all && is_read(it));
+        // No request reads the copy for a pending map.
+        let owned = matches!(scope, RequestScope::All).then(|| self.owned_slots());
+        let is_read =
+            move |it: &&RangeState| owned.as_ref().is_some_and(|own| it.slots.intersects(own));
+        let all = self.range_states.iter().filter(is_read);
         one.into_iter()
             .chain(all.map(|range_state| (range_state, None)))
     }

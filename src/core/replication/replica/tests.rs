@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod catch_up;
+mod coverage;
 mod distance;
 mod lag;
 mod merging;

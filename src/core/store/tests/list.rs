@@ -11,17 +11,28 @@ fn query(prefix: &str, after: &str, limit: usize) -> ListQuery {
     }
 }
 
-fn list(store: &Store, query: &ListQuery) -> Option<ListResult> {
-    store.list(
-        query,
+fn read(store: &Store, selection: &Selection, range: ShardRange) -> Option<Versions> {
+    let (now, stable) = (Timestamp::ZERO, &Watermark::default());
+    store
+        .read_part(PartReader {
+            selection,
+            range,
+            now,
+            stable,
+        })
+        .ok()
+}
+
+fn list(store: &Store, query: &ListQuery) -> Option<Versions> {
+    read(
+        store,
+        &Selection::Page(query.clone(), KeyOrder::Ascending),
         ShardRange::ALL,
-        Timestamp::ZERO,
-        &Watermark::default(),
     )
 }
 
-fn keys(page: &ListResult) -> Vec<&str> {
-    page.keys.iter().map(Key::as_str).collect()
+fn keys(page: &Versions) -> Vec<&str> {
+    page.entries.iter().map(|it| it.key.as_str()).collect()
 }
 
 fn indexed(keys: impl IntoIterator<Item = u64>) -> Store {
@@ -36,10 +47,10 @@ fn pages_follow_byte_order_within_the_prefix() {
     let store = indexed([2, 11, 1, 100, 10]);
     let first = list(&store, &query("k1", "", 3)).unwrap();
     assert_eq!(keys(&first), ["k1", "k10", "k100"]);
-    assert_eq!(first.values[1].json(), "\"1:10\"");
-    let second = list(&store, &query("k1", first.after.unwrap().as_str(), 3)).unwrap();
+    assert_eq!(first.entries[1].value.as_ref().unwrap().json(), "\"1:10\"");
+    let second = list(&store, &query("k1", first.end.unwrap().as_str(), 3)).unwrap();
     assert_eq!(keys(&second), ["k11"]);
-    assert_eq!(second.after, None);
+    assert_eq!(second.end, None);
 }
 
 #[test]
@@ -62,9 +73,48 @@ fn a_list_contains_only_the_keys_of_its_shard_range() {
     let store = indexed(1..=20);
     let range = ShardRange::new(crate::core::id::ShardId(1), 2).unwrap();
     let all = query("", "", 99);
-    let mut expected = list(&store, &all).unwrap().keys;
-    expected.retain(|key| range.contains(slot_of(key)));
+    let mut expected = list(&store, &all).unwrap().entries;
+    expected.retain(|it| range.contains(slot_of(&it.key)));
     assert!((1..20).contains(&expected.len()));
-    let page = store.list(&all, range, Timestamp::ZERO, &Watermark::default());
-    assert_eq!(page.unwrap().keys, expected);
+    let page = read(&store, &Selection::Page(all, KeyOrder::Ascending), range);
+    assert_eq!(page.unwrap().entries, expected);
+}
+
+#[test]
+fn a_reversed_list_is_the_ordinary_one_backwards_from_any_key() {
+    let mut store = indexed(1..=300);
+    for (ms, text) in (400..).zip([
+        "k\u{10ffff}",
+        "k\u{10ffff}1",
+        "k\u{d7ff}",
+        "k\u{e000}",
+        "l",
+        "j",
+    ]) {
+        let key = Key::new(text).unwrap();
+        store.apply(Write {
+            key,
+            ..put(0, 1, ms)
+        });
+    }
+    for prefix in ["", "k", "k1", "k29", "k\u{10ffff}", "k\u{d7ff}", "none"] {
+        let all = list(&store, &query(prefix, "", 999)).unwrap();
+        for before in ["", "a", "k1", "k150", "k2!", "z"] {
+            let reversed = Selection::Page(query(prefix, before, 999), KeyOrder::Descending);
+            let mut expected = keys(&all);
+            expected.retain(|key| before.is_empty() || *key < before);
+            expected.reverse();
+            let page = read(&store, &reversed, ShardRange::ALL).unwrap();
+            assert_eq!(keys(&page), expected, "{prefix:?} before {before:?}");
+        }
+    }
+}
+
+#[test]
+fn single_keys_need_no_index_and_their_values_have_a_limit() {
+    let store = store_with([put(1, 1, 1), put(2, 1, 2)]);
+    let names = ["k2", "none", "k1", "k2"].map(|it| Key::new(it).unwrap());
+    let within = |bytes| read(&store, &Selection::of_keys(&names, bytes), ShardRange::ALL);
+    assert_eq!(keys(&within(10).unwrap()), ["k1", "k2"]);
+    assert_eq!(within(9), None);
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{LossReport, MetadataFields, Wait};
-use crate::core::causality::metadata::{Metadata, read_token};
+use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::{Value, Write};
 use crate::core::id::{Key, ShardId};
 
@@ -15,7 +15,7 @@ pub struct KvsRequest {
     /// The client's causal metadata. The owner must have applied the writes that it names.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// For a conditional write, the [`read_token`] of the version that the client read. The token
+    /// For a conditional write, the `read_token` of the version that the client read. The token
     /// is a hash. The write succeeds only if the key's current version has the same token.
     pub expected_token: Option<u64>,
     /// The wait for missing dependencies. `None` selects the server's default.
@@ -45,10 +45,8 @@ impl KvsRequest {
     /// the version in that response would report a false conflict.
     pub fn require_unchanged(&mut self, read: &Metadata) {
         self.metadata.merge(read);
-        self.expected_token = Some(match self.operation.key() {
-            Some(key) if *read == Metadata::default() => read_token(key, None),
-            _ => read.read_token,
-        });
+        let key = self.operation.key();
+        self.expected_token = Some(key.map_or(read.read_token, |key| read.expected_token(key)));
     }
 
     /// True if the request is a conditional write.

@@ -1,0 +1,19 @@
+//! The result of one write in a batch.
+
+use crate::version::Version;
+
+/// The result of one write in a [`Batch`](crate::Batch).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WriteResult {
+    /// The key.
+    pub key: String,
+    /// The HTTP status that a single request would have got. A delete with 404 has not failed.
+    pub status: u16,
+    /// The key's version afterwards, also after a failed condition.
+    pub version: Option<Version>,
+    /// The reason, if the write has failed.
+    pub error: Option<String>,
+    /// True if the write may have been applied despite its error.
+    pub is_in_doubt: bool,
+}

@@ -1,0 +1,51 @@
+//! `causet get` with several keys, and `causet delete --prefix`.
+
+use serde_json::value::RawValue;
+
+use super::JsonLine;
+use super::invocation::{Invocation, KeyError};
+use crate::prose::pluralize;
+use crate::terminal::progress::KeyCounter;
+use crate::terminal::{confirm, escape};
+
+/// Prints the keys that exist, and then fails if any does not.
+pub(super) async fn get(
+    invocation: &Invocation,
+    keys: &[String],
+    as_json: bool,
+) -> Result<(), KeyError> {
+    let entries = invocation.session.get_many::<Box<RawValue>>(keys).await?;
+    let mut absent = None;
+    for (key, entry) in keys.iter().zip(entries) {
+        match entry {
+            Some(entry) if as_json => invocation.print(&JsonLine::of_entry(key, entry).text())?,
+            Some(entry) => {
+                let (key, value) = (escape::key(key), escape::json(entry.value.get()));
+                invocation.print(&format!("{key}\t{value}\n"))?;
+            }
+            None => absent = absent.or(Some(key)),
+        }
+    }
+    absent.map_or(Ok(()), |key| Err(KeyError::Absent(key.clone())))
+}
+
+pub(super) async fn delete_prefix(
+    invocation: &Invocation,
+    prefix: &str,
+    is_confirmed: bool,
+) -> Result<(), KeyError> {
+    invocation.mute();
+    // The library refuses an empty prefix, so that needs no question.
+    if !is_confirmed && !prefix.is_empty() {
+        let count = invocation.session.count(prefix).await?;
+        let keys = pluralize(count, "key");
+        if count > 0 && !confirm::ask(&format!("Delete {keys} with the prefix {prefix:?}?")) {
+            return Err(KeyError::Declined);
+        }
+    }
+    let mut counter = KeyCounter::default();
+    let deletion = (invocation.session).delete_prefix(prefix, |keys| counter.update(keys));
+    let deleted = deletion.await?;
+    KeyCounter::overwrite(&format!("deleted {}", pluralize(deleted, "key")));
+    Ok(())
+}

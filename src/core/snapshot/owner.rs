@@ -1,0 +1,78 @@
+//! An owner's side of a snapshot read: it sends the changes to an earlier part if its journal has
+//! them, and otherwise its current versions.
+
+use std::sync::Arc;
+
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::watermark::Watermark;
+use crate::core::causality::write::Dependencies;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Writer;
+use crate::core::store::{Entry, PartReader, ReadError, Store};
+use crate::core::wire::forward::{PartKind, PartQuery};
+
+/// A query whose cut the replica has admitted, with the replica's state at that moment.
+#[derive(Debug, Clone)]
+pub struct AdmittedQuery {
+    /// The keys to read.
+    pub query: PartQuery,
+    /// The request's dependencies, which select the changes.
+    pub cut: Arc<Dependencies>,
+    /// The replica's writer, which identifies its journal.
+    pub writer: Writer,
+    /// The writes that all owned slots have.
+    pub coverage: Dependencies,
+}
+
+/// The store's result for an [`AdmittedQuery`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartContents {
+    /// The meaning of the entries.
+    pub kind: PartKind,
+    /// At most one for each key.
+    pub entries: Vec<Entry>,
+    /// The versions that were read, including tombstones, and their dependencies.
+    pub observed: Metadata,
+}
+
+impl AdmittedQuery {
+    /// Reads the part at the time `now`. All owners have the writes up to `stable`.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the store cannot read the current versions.
+    pub fn run(
+        self,
+        store: &mut Store,
+        now: Timestamp,
+        stable: &Watermark,
+    ) -> Result<PartContents, ReadError> {
+        let reader = PartReader {
+            selection: &self.query.selection,
+            range: self.query.shard_range,
+            now,
+            stable,
+        };
+        let journal = store.journal_mut();
+        if self.query.is_repeated {
+            journal.keep_running();
+        }
+        let position = journal.position(self.writer);
+        let changes = |resume| journal.changes((resume, self.writer), &self.cut, reader);
+        let (kind, versions) = if let Some(changes) = self.query.resume.as_ref().and_then(changes) {
+            (PartKind::Changes, changes)
+        } else {
+            let current = store.read_part(reader)?;
+            let kind = PartKind::Current {
+                coverage: self.coverage,
+                end: current.end.clone(),
+                position,
+            };
+            (kind, current)
+        };
+        Ok(PartContents {
+            kind,
+            entries: versions.entries,
+            observed: versions.observed,
+        })
+    }
+}

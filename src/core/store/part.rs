@@ -1,0 +1,238 @@
+//! The store's side of a snapshot read: the versions of the selected keys in one shard.
+//!
+//! An entry keeps its deadline, because the reader judges expiry once for all shards. The versions
+//! that were read are [observed](Versions::observed) even if they are tombstones, since an absence
+//! has causes too.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Store;
+use super::list::{ListQuery, PageBudget};
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::watermark::Watermark;
+use crate::core::causality::write::{Value, Version};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::sharding::placement::slot_of;
+
+/// The direction of a list, by the keys' bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyOrder {
+    /// From the least key to the greatest.
+    Ascending,
+    /// From the greatest key to the least.
+    Descending,
+}
+
+impl KeyOrder {
+    /// Returns `Less` if `one` is listed before `other`.
+    pub fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
+        match self {
+            Self::Ascending => one.cmp(other),
+            Self::Descending => other.cmp(one),
+        }
+    }
+}
+
+/// The keys that a snapshot reads.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Selection {
+    /// These keys, with their values.
+    Keys {
+        /// In ascending order, without repeats.
+        keys: Arc<[Key]>,
+        /// The read fails if the values have more bytes.
+        bytes_max: usize,
+    },
+    /// One page of a list.
+    Page(ListQuery, KeyOrder),
+}
+
+impl Selection {
+    /// Returns the selection of these keys, which may be in any order.
+    pub fn of_keys(keys: &[Key], bytes_max: usize) -> Self {
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        keys.dedup();
+        let keys = keys.into();
+        Self::Keys { keys, bytes_max }
+    }
+
+    /// Returns the order of the entries.
+    pub fn order(&self) -> KeyOrder {
+        match self {
+            Self::Keys { .. } => KeyOrder::Ascending,
+            Self::Page(_, order) => *order,
+        }
+    }
+
+    fn has_values(&self) -> bool {
+        !matches!(self, Self::Page(query, _) if !query.values)
+    }
+
+    /// True if the selection includes `key`, given that its page ends at `end`.
+    pub fn contains(&self, key: &Key, end: Option<&Key>) -> bool {
+        let (query, order) = match self {
+            Self::Keys { keys, .. } => return keys.binary_search(key).is_ok(),
+            Self::Page(query, order) => (query, order),
+        };
+        let (key, after) = (key.as_bytes(), query.after.as_bytes());
+        key.starts_with(query.prefix.as_bytes())
+            && (after.is_empty() || order.compare(after, key).is_lt())
+            && end.is_none_or(|end| order.compare(key, end.as_bytes()).is_le())
+    }
+}
+
+/// The state of one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The key.
+    pub key: Key,
+    /// The write that made this state. A page omits it if all owners have that write.
+    pub id: Option<WriteId>,
+    /// False for a tombstone, and for a value that had expired when it was read.
+    pub exists: bool,
+    /// The value, if the key exists and the selection has values.
+    pub value: Option<Value>,
+    /// The time at which the value expires, if it does.
+    pub deadline: Option<Timestamp>,
+}
+
+impl Entry {
+    /// Returns the entry of a key that exists, without its version.
+    pub fn existing(key: Key, value: Option<Value>) -> Self {
+        Self {
+            key,
+            id: None,
+            exists: true,
+            value,
+            deadline: None,
+        }
+    }
+
+    /// Returns the size of the value in bytes.
+    pub fn value_bytes(&self) -> usize {
+        self.value.as_ref().map_or(0, Value::size)
+    }
+}
+
+/// The result of reading a selection in one shard.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Versions {
+    /// In the order of the selection. A key without an entry is absent.
+    pub entries: Vec<Entry>,
+    /// The last key that the page covers. `None` if it covers all that follow.
+    pub end: Option<Key>,
+    /// The versions that were read, and their dependencies.
+    pub observed: Metadata,
+}
+
+/// The reason why the store cannot read a selection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadError {
+    /// The store has not built its first key index.
+    NoIndex,
+    /// The values have more bytes than this limit of the selection.
+    TooLarge(usize),
+}
+
+/// A read of a selection in one shard range.
+#[derive(Debug, Clone, Copy)]
+pub struct PartReader<'a> {
+    /// The keys to read.
+    pub selection: &'a Selection,
+    /// The keys of other shard ranges are left out.
+    pub range: ShardRange,
+    /// A value whose deadline is at or before this time counts as absent.
+    pub now: Timestamp,
+    /// All owners have the writes up to this watermark, so `base` stands for them.
+    pub stable: &'a Watermark,
+}
+
+impl PartReader<'_> {
+    /// Records that `version` was read, and adds its entry unless no later round can need it.
+    pub(super) fn add(&self, versions: &mut Versions, key: &Key, version: &Version) {
+        let observed = &mut versions.observed;
+        let is_stable = version.id.timestamp <= self.stable.get(&version.id.writer.member);
+        if is_stable {
+            observed.raise_base(self.stable.highest());
+        } else {
+            observed.observe(version);
+        }
+        let (value, absent_from) = (version.value_at(self.now), version.absent_from());
+        let hidden_since = absent_from.filter(|_| value.is_none()).unwrap_or_default();
+        observed.timestamp = (observed.timestamp.max(version.id.timestamp)).max(hidden_since);
+        let needs_id = !is_stable || matches!(self.selection, Selection::Keys { .. });
+        if value.is_some() || !is_stable {
+            versions.entries.push(Entry {
+                key: key.clone(),
+                id: needs_id.then_some(version.id),
+                exists: value.is_some(),
+                value: value.filter(|_| self.selection.has_values()).cloned(),
+                deadline: value.and(absent_from),
+            });
+        }
+    }
+}
+
+impl Store {
+    /// Returns the current versions of the selected keys.
+    ///
+    /// # Errors
+    /// [`ReadError`] if a page lacks its index, or if the values of single keys are too large.
+    pub fn read_part(&self, reader: PartReader<'_>) -> Result<Versions, ReadError> {
+        match reader.selection {
+            Selection::Page(query, order) => self.read_keys_in_order(reader, query, *order),
+            Selection::Keys { keys, bytes_max } => {
+                let mut versions = Versions::default();
+                for key in keys.iter() {
+                    if let Some(version) = self.version(key) {
+                        reader.add(&mut versions, key, &version);
+                    }
+                }
+                let bytes: usize = versions.entries.iter().map(Entry::value_bytes).sum();
+                let error = ReadError::TooLarge(*bytes_max);
+                (bytes <= *bytes_max).then_some(versions).ok_or(error)
+            }
+        }
+    }
+
+    fn read_keys_in_order(
+        &self,
+        reader: PartReader<'_>,
+        query: &ListQuery,
+        order: KeyOrder,
+    ) -> Result<Versions, ReadError> {
+        let (keys, is_exact) = self.listed_keys(query, order).ok_or(ReadError::NoIndex)?;
+        let (mut page, mut budget) = (Versions::default(), PageBudget::new(query.limit));
+        let (stable_upto, mut last) = (reader.stable.lowest(), None::<&Key>);
+        for key in keys {
+            if budget.is_spent() {
+                page.end = last.cloned();
+                break;
+            }
+            last = Some(key);
+            let (slot, count) = (slot_of(key), page.entries.len());
+            let data = &self.slots[usize::from(slot)];
+            // If every version in the slot is a stable value without a deadline, the key exists and
+            // adds no dependency. That saves the lookup.
+            let is_plain = data.newest <= stable_upto && data.transient == 0;
+            if !reader.range.contains(slot) {
+            } else if is_plain && is_exact && !query.values {
+                page.observed.timestamp = page.observed.timestamp.max(data.newest);
+                page.entries.push(Entry::existing(key.clone(), None));
+            } else if let Some(version) = self.version(key) {
+                reader.add(&mut page, key, &version);
+            }
+            budget.spend(page.entries.get(count));
+        }
+        if last.is_some() {
+            page.observed.raise_base(reader.stable.highest());
+        }
+        Ok(page)
+    }
+}

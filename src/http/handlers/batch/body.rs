@@ -1,0 +1,162 @@
+//! Parses the body of a batch. Each error names the entry, as in `writes[3]`.
+//!
+//! Unlike the body of a single request, a batch may have no unknown member: a misspelt `ttl` or
+//! `if-unchanged` would change the effect of many writes.
+
+use serde_json::value::RawValue;
+
+use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
+use crate::core::id::Key;
+use crate::core::wire::forward::{ClientWrite, InvalidRequest};
+use crate::http::error::ApiError;
+use crate::http::handlers::keys::parse_ttl_ms;
+use crate::http::json::{self, Members};
+use crate::http::request::{METADATA_MEMBER, Request};
+use crate::security::tokens::Grants;
+use crate::service::Batch;
+
+const WRITE_MEMBERS: [&str; 5] = ["key", "value", "ttl", "if-unchanged", "delete"];
+
+pub(super) struct BatchParser<'a>(pub(super) &'a Request<'a>);
+
+impl BatchParser<'_> {
+    pub(super) fn keys(&self) -> Result<(Vec<Key>, Metadata), ApiError> {
+        let ([keys, _], metadata) = self.members(["keys", METADATA_MEMBER])?;
+        let keys = each("keys", keys, BATCH_MAX, |json| self.key(json))?;
+        self.check_grants(("keys", "read"), keys.iter(), Grants::may_read)?;
+        Ok((keys, metadata))
+    }
+
+    /// The metadata includes that of the conditions.
+    pub(super) fn writes(&self) -> Result<(Batch, Metadata), ApiError> {
+        let ([writes, ordered, _], mut metadata) =
+            self.members(["writes", "ordered", METADATA_MEMBER])?;
+        let is_ordered =
+            boolean("ordered", ordered).map_err(ApiError::MalformedBatch)? != Some(false);
+        let writes = each("writes", writes, BATCH_MAX, |json| {
+            self.write(json, &mut metadata)
+        })?;
+        if is_ordered && writes.len() > ORDERED_BATCH_MAX {
+            return Err(ApiError::MalformedBatch(format!(
+                "writes: there are more than {ORDERED_BATCH_MAX} entries; \
+                 with \"ordered\": false there may be {BATCH_MAX}"
+            )));
+        }
+        let keys = writes.iter().map(|write| &write.key);
+        self.check_grants(("writes", "write"), keys, Grants::may_write)?;
+        let (replicas, wait_ms) = (self.0.preferred_replicas(), self.0.preferred_wait_ms());
+        let batch = Batch {
+            writes,
+            is_ordered,
+            write_concern: self.0.router().write_concern(replicas, wait_ms),
+        };
+        Ok((batch, metadata))
+    }
+
+    /// Splits the body. The last of `names` is that of the metadata.
+    fn members<const N: usize>(
+        &self,
+        names: [&'static str; N],
+    ) -> Result<([Option<&RawValue>; N], Metadata), ApiError> {
+        let members = json::members(&self.0.body, names).map_err(InvalidRequest::UnreadableBody)?;
+        let metadata = self.0.metadata(members.known[N - 1])?;
+        let known = only_known(&members, &names).map_err(ApiError::MalformedBatch)?;
+        Ok((known, metadata))
+    }
+
+    fn key(&self, json: &RawValue) -> Result<Key, String> {
+        let text = json::string(json).ok_or("a key is a string of valid Unicode")?;
+        let chars_max = self.0.shared().limits.key_max_chars;
+        Key::within(&text, chars_max).ok_or_else(|| match text.chars().count() {
+            0 => "the key is empty".to_owned(),
+            chars => format!(
+                "Key is too long: it has {chars} characters; raise --key-max-chars on the replicas"
+            ),
+        })
+    }
+
+    fn write(&self, json: &RawValue, metadata: &mut Metadata) -> Result<ClientWrite, String> {
+        let members = json::members(json.get().as_bytes(), WRITE_MEMBERS);
+        let members = members.map_err(|_| "expected an object, with each member once")?;
+        let [key, value, ttl, condition, delete] = only_known(&members, &WRITE_MEMBERS)?;
+        let key = self.key(key.ok_or("there is no member \"key\"")?)?;
+        let ttl = ttl.map(RawValue::get).filter(|it| *it != "null");
+        let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
+        let value = match (value, boolean("delete", delete)? == Some(true)) {
+            (Some(json), false) => {
+                Some(Value::within(&self.0.body, json.get()).ok_or_else(too_deep)?)
+            }
+            (None, true) if ttl.is_none() => None,
+            (None, false) => return Err("expected \"value\", or \"delete\": true".to_owned()),
+            (_, true) => return Err("a delete has neither \"value\" nor \"ttl\"".to_owned()),
+        };
+        let ttl_ms = ttl.map(parse_ttl_ms).transpose();
+        let ttl_ms = ttl_ms.map_err(|detail| format!("ttl is malformed: {detail}"))?;
+        let read = condition
+            .map(|json| Metadata::from_json(json.get()))
+            .transpose();
+        let read = read.map_err(|error| format!("if-unchanged is malformed: {error}"))?;
+        if let Some(read) = &read {
+            metadata.merge(read);
+        }
+        Ok(ClientWrite {
+            if_unchanged: read.map(|read| read.expected_token(&key)),
+            key,
+            value,
+            ttl_ms,
+        })
+    }
+
+    fn check_grants<'k>(
+        &self,
+        (array, grant): (&str, &str),
+        mut keys: impl Iterator<Item = &'k Key>,
+        is_granted: fn(&Grants, &str) -> bool,
+    ) -> Result<(), ApiError> {
+        match keys.position(|key| !self.0.caller.may(|it| is_granted(it, key.as_str()))) {
+            Some(index) => Err(ApiError::EntryNotGranted(format!(
+                "{array}[{index}]: the token lacks a {grant} grant for this key"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Parses each item of the array that is the member `name`.
+fn each<T>(
+    name: &str,
+    array: Option<&RawValue>,
+    max: usize,
+    mut parse: impl FnMut(&RawValue) -> Result<T, String>,
+) -> Result<Vec<T>, ApiError> {
+    let array = array.ok_or_else(|| "the member is missing".to_owned());
+    let items = array.and_then(|array| json::items(array, max));
+    let items = items.map_err(|defect| ApiError::MalformedBatch(format!("{name}: {defect}")))?;
+    let parse_at = |(index, item)| {
+        parse(item).map_err(|defect| ApiError::MalformedBatch(format!("{name}[{index}]: {defect}")))
+    };
+    items.into_iter().enumerate().map(parse_at).collect()
+}
+
+fn only_known<'a, const N: usize>(
+    members: &Members<'a, N>,
+    names: &[&str; N],
+) -> Result<[Option<&'a RawValue>; N], String> {
+    match members.unknown.first() {
+        Some(name) => {
+            let name: String = name.chars().take(50).collect();
+            Err(format!(
+                "unknown member {name:?}; expected {}",
+                names.join(", ")
+            ))
+        }
+        None => Ok(members.known),
+    }
+}
+
+fn boolean(name: &str, json: Option<&RawValue>) -> Result<Option<bool>, String> {
+    let parsed = json.map_or(Ok(None), |json| serde_json::from_str(json.get()));
+    parsed.map_err(|_| format!("{name} must be true or false"))
+}

@@ -1,0 +1,195 @@
+//! Sends the runs of a batch write to their shards, and gathers the results (protocol §21).
+//!
+//! A run that an owner has executed only in part goes on as a new run. A run whose outcome is
+//! unknown is never repeated.
+
+use futures::future::join_all;
+
+use super::error::ServiceError;
+use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
+use super::handle::NodeHandle;
+use super::scatter;
+use super::snapshot::RequestContext;
+use super::waiver::Served;
+use crate::core::batch::next_runs;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::waiver::Waiver;
+use crate::core::id::writer::ShardRange;
+use crate::core::wire::forward::{
+    ClientWrite, ForwardResponse, ForwardedOperation, LossReport, RunResponse, Wait, WriteConcern,
+    WriteEffect, WriteRun,
+};
+
+/// A client's batch write.
+#[derive(Debug, Clone)]
+pub struct Batch {
+    /// The writes, in the client's order.
+    pub writes: Vec<ClientWrite>,
+    /// True if each write depends on the one before, and the batch stops at its first failure.
+    pub is_ordered: bool,
+    /// The number of replicas that each run waits for.
+    pub write_concern: WriteConcern,
+}
+
+/// The result of a batch of which at least one write was executed, or may have been.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BatchResponse {
+    /// One for each write, in order. In an ordered batch, the writes that were not attempted have none.
+    pub results: Vec<Result<WriteEffect, ServiceError>>,
+    /// The client's new metadata.
+    pub metadata: Metadata,
+    /// The least number of replicas that have any of the writes, if the batch waited for others.
+    pub replicas: Option<usize>,
+    /// The writes that the client depends on but that no replica has any more.
+    pub lost: LossReport,
+}
+
+/// A batch in progress.
+pub(super) struct Writer<'a> {
+    handle: &'a NodeHandle,
+    forwarder: &'a Forwarder,
+    batch: &'a Batch,
+    waiver: Waiver,
+    deadline: Deadline,
+    results: Vec<Option<Result<WriteEffect, ServiceError>>>,
+    response: BatchResponse,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(
+        handle: &'a NodeHandle,
+        forwarder: &'a Forwarder,
+        batch: &'a Batch,
+        context: RequestContext,
+    ) -> Self {
+        let (waiver, mut metadata) = (context.waiver.unwrap_or_default(), context.metadata);
+        waiver.lower(&mut metadata);
+        metadata.read_token = 0;
+        Self {
+            handle,
+            forwarder,
+            batch,
+            waiver,
+            deadline: Deadline::granted(context.wait_ms.map(Wait::Stated), handle),
+            results: vec![None; batch.writes.len()],
+            response: BatchResponse {
+                results: Vec::new(),
+                metadata,
+                replicas: None,
+                lost: LossReport::default(),
+            },
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<Served<BatchResponse>, ServiceError> {
+        let mut map_changes = 0;
+        while let Some(pending) = self.pending() {
+            let map = &self.handle.topology().map;
+            let runs = next_runs(&self.batch.writes, &pending, self.batch.is_ordered, map);
+            let send = async |(shard, indexes): (_, Vec<usize>)| {
+                let result = self
+                    .send(ShardRange::new(shard, map.shard_count()), &indexes)
+                    .await;
+                (indexes, result)
+            };
+            let results = join_all(runs.into_iter().map(send)).await;
+            let is_moved = results
+                .iter()
+                .any(|(_, it)| *it == Err(ServiceError::Moved));
+            map_changes += u32::from(is_moved);
+            self.record(results, map_changes < MAP_CHANGES_MAX);
+            if is_moved {
+                self.handle.await_map_after(map.id()).await;
+            }
+        }
+        self.finish()
+    }
+
+    /// Returns the writes without a result, unless the batch has ended.
+    fn pending(&self) -> Option<Vec<usize>> {
+        let has_failed =
+            |result: &Result<WriteEffect, _>| !result.as_ref().is_ok_and(|it| !it.is_conflict());
+        let has_stopped = self.batch.is_ordered && self.results.iter().flatten().any(has_failed);
+        let pending = (0..self.results.len()).filter(|index| self.results[*index].is_none());
+        Some(pending.collect::<Vec<_>>()).filter(|it| !it.is_empty() && !has_stopped)
+    }
+
+    async fn send(
+        &self,
+        shard_range: Option<ShardRange>,
+        indexes: &[usize],
+    ) -> Result<RunResponse, ServiceError> {
+        let writes = indexes
+            .iter()
+            .map(|index| self.batch.writes[*index].clone());
+        let operation = ForwardedOperation::WriteRun(WriteRun {
+            shard_range: shard_range.ok_or(ServiceError::NoSuchShard)?,
+            writes: writes.collect(),
+            is_ordered: self.batch.is_ordered,
+            metadata: self.response.metadata.clone(),
+            waived: self.waiver.missing.clone(),
+            wait: None,
+            write_concern: self.batch.write_concern,
+        });
+        match scatter::at_one_owner(self.handle, self.forwarder, &operation, self.deadline).await? {
+            ForwardResponse::Run(response) if response.effects.iter().any(Option::is_some) => {
+                Ok(response)
+            }
+            other => Err(into_error(other)),
+        }
+    }
+
+    fn record(
+        &mut self,
+        results: Vec<(Vec<usize>, Result<RunResponse, ServiceError>)>,
+        may_move: bool,
+    ) {
+        // Each response includes the old metadata, but without its stable and lost entries.
+        let mut metadata: Option<Metadata> = None;
+        for (indexes, result) in results {
+            match result {
+                Ok(run) => {
+                    for (index, effect) in indexes.into_iter().zip(run.effects) {
+                        self.results[index] = effect.map(Ok);
+                    }
+                    metadata.get_or_insert_default().merge(&run.metadata);
+                    let replicas = self.response.replicas.into_iter().chain(run.replicas);
+                    self.response.replicas = replicas.min();
+                    self.response.lost.merge(run.lost);
+                }
+                Err(ServiceError::Moved) if may_move => {}
+                Err(error) => self.fail(&indexes, &error),
+            }
+        }
+        if let Some(metadata) = metadata {
+            self.response.metadata = metadata;
+        }
+    }
+
+    /// Records the failure of a run. A refused run of an ordered batch has attempted only one write.
+    fn fail(&mut self, indexes: &[usize], error: &ServiceError) {
+        let is_first_only = self.batch.is_ordered && !error.may_have_applied();
+        for index in if is_first_only {
+            &indexes[..1]
+        } else {
+            indexes
+        } {
+            self.results[*index] = Some(Err(error.clone()));
+        }
+    }
+
+    fn finish(mut self) -> Result<Served<BatchResponse>, ServiceError> {
+        let results: Vec<_> = self.results.into_iter().map_while(|it| it).collect();
+        let is_refusal =
+            |it: &Result<_, ServiceError>| it.as_ref().is_err_and(|it| !it.may_have_applied());
+        if let Some(Err(first)) = results.first().filter(|_| results.iter().all(is_refusal)) {
+            return Err(first.clone());
+        }
+        self.response.results = results;
+        self.waiver.restore(&mut self.response.metadata);
+        Ok(Served {
+            response: self.response,
+            missing: self.waiver.missing,
+        })
+    }
+}

@@ -1,0 +1,123 @@
+//! Writes many small entries with one unordered batch, in one attempt.
+
+use std::fmt::Write as _;
+
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::entry::Entry;
+use super::pending::remaining_s;
+use super::put::{RETRY_TIMEOUT, lacks_copies};
+use super::records::Place;
+use super::report::Outcome;
+use crate::core::batch::BATCH_MAX;
+use crate::tools::admin::{AdminClient, Endpoint};
+
+/// A batch is sent once its keys and values have this size.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Entries that wait to be sent together.
+#[derive(Default)]
+pub(super) struct Batch {
+    entries: Vec<(Place, Entry)>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(super) fn push(&mut self, (place, entry): (Place, Entry)) {
+        self.bytes += entry.key.len() + entry.value.len();
+        self.entries.push((place, entry));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.entries.len() >= BATCH_MAX || self.bytes >= BATCH_BYTES
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// The result of one request.
+#[derive(Default)]
+pub(super) struct Written {
+    pub(super) outcomes: Vec<(Place, Outcome)>,
+    /// The entries that still need a PUT.
+    pub(super) left: Vec<(Place, Entry)>,
+}
+
+#[derive(Deserialize, Default)]
+struct Body {
+    results: Vec<EntryResult>,
+}
+
+#[derive(Deserialize)]
+struct EntryResult {
+    status: u16,
+}
+
+/// Fails only if the node has stalled for longer than a PUT would be retried.
+pub(super) async fn write(
+    client: &AdminClient,
+    node: &Endpoint,
+    batch: Batch,
+) -> Result<Written, (Place, String)> {
+    let (mut written, mut sent, start) = (Written::default(), Vec::new(), Instant::now());
+    let mut body = String::with_capacity(2 * batch.bytes);
+    body.push_str(r#"{"ordered":false,"writes":["#);
+    for (place, entry) in batch.entries {
+        match remaining_s(&entry) {
+            Some(..=0.0) => written.outcomes.push((place, Outcome::Expired)),
+            ttl_s => {
+                body.push_str(if sent.is_empty() { "" } else { "," });
+                push_write(&mut body, &entry, ttl_s);
+                sent.push((place, entry));
+            }
+        }
+    }
+    let (results, lacks_copies) = match client
+        .send_batch(node, ("/batch/write", body + "]}"), None)
+        .await
+    {
+        Ok(response) => {
+            let body: Body = serde_json::from_str(&response.body).unwrap_or_default();
+            (body.results, lacks_copies(&response))
+        }
+        Err(error) => match sent.first() {
+            Some((place, _)) if start.elapsed() > RETRY_TIMEOUT => {
+                return Err((*place, format!("no response from {node}: {error}")));
+            }
+            _ => (Vec::new(), false),
+        },
+    };
+    for (index, (place, entry)) in sent.into_iter().enumerate() {
+        match results.get(index).map(|it| it.status) {
+            Some(status @ (200 | 201)) => {
+                let is_new = status == 201;
+                written.outcomes.push((
+                    place,
+                    Outcome::Written {
+                        is_new,
+                        lacks_copies,
+                    },
+                ));
+            }
+            _ => written.left.push((place, entry)),
+        }
+    }
+    Ok(written)
+}
+
+fn push_write(body: &mut String, entry: &Entry, ttl_s: Option<f64>) {
+    let key = serde_json::to_string(&entry.key).expect("a string always serializes");
+    body.extend([r#"{"key":"#, &key, r#","value":"#, &entry.value]);
+    if let Some(seconds) = ttl_s {
+        // Writing to a string cannot fail.
+        let _ = write!(body, r#","ttl":{seconds}"#);
+    }
+    body.push('}');
+}

@@ -1,0 +1,142 @@
+//! Writes one entry with a PUT of its own, and tells exactly why a replica refuses it.
+
+use std::time::Duration;
+
+use hyper::Method;
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
+
+use super::entry::{Entry, Refusal};
+use super::limit::{Limit, Quantity};
+use super::pending::remaining_s;
+use super::probe::{ProbeError, Prober};
+use super::report::Outcome;
+use crate::tools::admin::{
+    AdminClient, AdminError, DenialKind, Endpoint, KeyRequest, RequestError, Response,
+};
+
+/// How long the import retries a key that the cluster cannot accept yet. Then the import stops.
+/// The client's own limit for a replica without progress is longer, so such a PUT is not retried.
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The reason given for an entry outside the prefixes of the token.
+pub(super) const NOT_GRANTED: &str = "the token does not grant write on this key";
+
+/// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
+pub(super) async fn write(
+    client: &AdminClient,
+    node: &Endpoint,
+    entry: &Entry,
+) -> Result<Outcome, String> {
+    let start = Instant::now();
+    let mut has_whole_seconds = false;
+    loop {
+        let ttl_s = match remaining_s(entry) {
+            Some(..=0.0) => return Ok(Outcome::Expired),
+            Some(seconds) if has_whole_seconds => Some(seconds.ceil()),
+            ttl_s => ttl_s,
+        };
+        let request = KeyRequest {
+            value: Some(&entry.value),
+            ttl_s,
+            metadata: None,
+            ..KeyRequest::new(Method::PUT, &entry.key)
+        };
+        let reason = match client
+            .send_key_request(node, &request)
+            .await
+            .map(|it| it.http)
+        {
+            Err(RequestError::Denied(denial)) if denial.kind == DenialKind::NotGranted => {
+                return Ok(refused(entry, NOT_GRANTED.to_owned()));
+            }
+            Err(RequestError::Denied(denial)) => {
+                return Err(AdminError::at(node, denial).to_string());
+            }
+            Err(error) => {
+                let prober = Prober::new(node, client.credentials());
+                if start.elapsed() <= RETRY_TIMEOUT
+                    && let Some(reason) = unread_refusal(&prober, entry, &request).await?
+                {
+                    return Ok(refused(entry, reason));
+                }
+                format!("no response from {node}: {error}")
+            }
+            Ok(response) => match response.status {
+                status @ (200 | 201) => {
+                    return Ok(Outcome::Written {
+                        is_new: status == 201,
+                        lacks_copies: lacks_copies(&response),
+                    });
+                }
+                // The largest value leaves no room in the body for a fraction of a second.
+                413 if ttl_s.is_some() && !has_whole_seconds => {
+                    has_whole_seconds = true;
+                    continue;
+                }
+                400 | 413 => return Ok(refusal(entry, &response)),
+                _ => format!("{node} returned {}", response.summary()),
+            },
+        };
+        if start.elapsed() > RETRY_TIMEOUT {
+            return Err(reason);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns the reason why the replica refuses `put` without reading its body, if it is known to.
+/// The replica breaks off such a body if it is large, so the PUT gets no response. Fails if the
+/// reason is a denial that concerns all entries.
+async fn unread_refusal(
+    prober: &Prober<'_>,
+    entry: &Entry,
+    put: &KeyRequest<'_>,
+) -> Result<Option<String>, String> {
+    let mut limit = Limit::unknown(Quantity::BodyBytes);
+    match limit.allows(put.body().len(), put.key, prober).await {
+        Ok(is_allowed) => Ok((!is_allowed).then(|| value_too_large(entry))),
+        Err(error) if error.is_not_granted() => Ok(Some(NOT_GRANTED.to_owned())),
+        Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => Err(error.to_string()),
+        Err(_) => Ok(None),
+    }
+}
+
+/// True if a write has reached fewer replicas than the node's `--replicas` requests. An earlier
+/// release omits the request, but reports a count only if more than 1 is requested.
+pub(super) fn lacks_copies(response: &Response) -> bool {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    struct Copies {
+        replicas: usize,
+        replicas_requested: Option<usize>,
+    }
+    let copies = serde_json::from_str::<Copies>(&response.body);
+    copies.is_ok_and(|it| it.replicas < it.replicas_requested.unwrap_or(2))
+}
+
+fn refusal(entry: &Entry, response: &Response) -> Outcome {
+    let reason = match response.error_text() {
+        Some(error) if error == "Key is too long" => key_too_long(entry),
+        Some(_) if response.status == 413 => value_too_large(entry),
+        Some(error) => error,
+        None => response.summary(),
+    };
+    refused(entry, reason)
+}
+
+fn refused(entry: &Entry, reason: String) -> Outcome {
+    let key = Some(entry.key.clone());
+    Outcome::Refused(Refusal { key, reason })
+}
+
+pub(super) fn key_too_long(entry: &Entry) -> String {
+    let chars = entry.key.chars().count();
+    format!("Key is too long: it has {chars} characters; raise --key-max-chars on the replicas")
+}
+
+pub(super) fn value_too_large(entry: &Entry) -> String {
+    let bytes = entry.value.len();
+    format!("Value is too large: it has {bytes} bytes; raise --body-max-bytes on the replicas")
+}
