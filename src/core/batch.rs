@@ -3,7 +3,7 @@
 //! A *run* is the writes that one owner executes for one request. Within a run, a *wave* is the
 //! writes that need not wait for each other. A batch is never atomic.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use crate::core::id::ShardId;
 use crate::core::sharding::map::ShardMap;
@@ -40,7 +40,7 @@ pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
         return (0..writes.len()).map(|index| vec![index]).collect();
     }
     let mut waves: Vec<Vec<usize>> = Vec::new();
-    let mut counts = HashMap::with_capacity(writes.len());
+    let mut counts = BTreeMap::new();
     for (index, write) in writes.iter().enumerate() {
         let earlier: &mut usize = counts.entry(write.key.as_bytes()).or_default();
         if *earlier == waves.len() {

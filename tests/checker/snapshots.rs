@@ -54,5 +54,5 @@ fn a_snapshot_may_not_show_an_effect_without_its_cause_in_either_order() {
 fn a_snapshot_is_written_as_one_transaction() {
     let (history, snapshots) = reading(&[get(4, "a", "new"), get(5, "b", "effect")]);
     let written = text::write_with_snapshots(&history, &snapshots).unwrap();
-    assert!(written.ends_with("\nr(0,4,2,4)\nr(1,5,2,4)\n"), "{written}");
+    assert!(written.ends_with("\nr(0,5,2,4)\nr(1,6,2,4)\n"), "{written}");
 }

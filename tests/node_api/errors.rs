@@ -48,14 +48,15 @@ fn the_metadata_of_a_404_covers_the_delete() {
 }
 
 #[test]
-fn a_404_for_a_key_that_never_existed_returns_the_metadata_unchanged() {
+fn a_404_for_a_key_that_never_existed_adds_no_write_to_the_metadata() {
     let replica = Replica::start();
     let metadata = replica.create("other", "1");
     let response = replica.get("absent", &metadata).expect_error(404, ABSENT);
-    assert!(
-        response.metadata().covers(&metadata) && metadata.covers(&response.metadata()),
-        "{response:?} {metadata:?}"
-    );
+    let returned = response.metadata();
+    assert!(returned.covers(&metadata), "{response:?} {metadata:?}");
+    // Only `base` may rise, to the GC horizon.
+    assert_eq!(returned.timestamp(), metadata.timestamp());
+    assert!(returned.clocks().is_empty() || returned.clocks() == metadata.clocks());
 }
 
 #[test]

@@ -55,13 +55,26 @@ where
 pub(crate) fn every_variant<E: Serialize + DeserializeOwned>(
     values: impl IntoIterator<Item = E>,
 ) -> std::vec::IntoIter<E> {
+    every_variant_before(values, &[])
+}
+
+/// Like [`every_variant`], for an enum to which later protocols have appended the variants `later`.
+#[track_caller]
+pub(crate) fn every_variant_before<E: Serialize + DeserializeOwned>(
+    values: impl IntoIterator<Item = E>,
+    later: &[&str],
+) -> std::vec::IntoIter<E> {
     let values: Vec<E> = values.into_iter().collect();
     let mut names = VariantNames(&[]);
     assert!(E::deserialize(&mut names).is_err() && !names.0.is_empty());
     // In postcard format, an enum starts with the index of its variant.
     let index = |value| postcard::to_stdvec(value).unwrap()[0];
     let present: BTreeSet<u8> = values.iter().map(index).collect();
-    for (index, name) in (0..).zip(names.0) {
+    let names = names
+        .0
+        .strip_suffix(later)
+        .expect("later variants come last");
+    for (index, name) in (0..).zip(names) {
         assert!(present.contains(&index), "{name} has no fixture");
     }
     values.into_iter()

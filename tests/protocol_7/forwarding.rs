@@ -10,7 +10,7 @@ use causet::core::wire::forward::{
     LossReport, OwnerError, StoredValue, Wait, WriteConcern,
 };
 
-use crate::fixture::{assert_call, every_variant};
+use crate::fixture::{assert_call, every_variant, every_variant_before};
 use crate::samples::{self, address, at, key, metadata, value};
 
 fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
@@ -76,7 +76,8 @@ fn every_forwarded_request_keeps_its_bytes() {
         ForwardedOperation::List(list),
         ForwardedOperation::OpenFeed(feed),
     ]);
-    let requests = every_variant(operations).map(|operation| ForwardRequest {
+    let operations = every_variant_before(operations, &["ReadPart", "WriteRun"]);
+    let requests = operations.map(|operation| ForwardRequest {
         from: address(2),
         map: samples::resharded_map().id(),
         operation,
@@ -126,7 +127,7 @@ fn owner_errors() -> impl Iterator<Item = OwnerError> {
         InvalidRequest::KeyTooLong,
         InvalidRequest::KeyNotUtf8,
     ]);
-    every_variant(defects.map(OwnerError::Invalid).chain([
+    let errors = defects.map(OwnerError::Invalid).chain([
         OwnerError::UnmetDependencies {
             missing: samples::dependencies(),
             on_their_way: true,
@@ -135,7 +136,8 @@ fn owner_errors() -> impl Iterator<Item = OwnerError> {
         OwnerError::ClockSkew { ahead_ms: 61_000 },
         OwnerError::StoreFull,
         OwnerError::Overloaded,
-    ]))
+    ]);
+    every_variant_before(errors, &["ValuesTooLarge"])
 }
 
 #[test]
@@ -163,5 +165,6 @@ fn every_response_to_a_forwarded_request_keeps_its_bytes() {
     responses.extend(every_variant(openings).map(ForwardResponse::Feed));
     responses.extend(kvs_responses().map(ForwardResponse::Kvs));
     responses.extend(owner_errors().map(ForwardResponse::Failed));
-    assert_call("forward-response", every_variant(responses).as_slice());
+    let responses = every_variant_before(responses, &["Part", "Run"]);
+    assert_call("forward-response", responses.as_slice());
 }

@@ -10,8 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::list::PageBudget;
-use super::part::{PartReader, Versions};
+use super::part::{PageBudget, PartReader, Versions};
 use crate::core::Millis;
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Dependencies, Write};

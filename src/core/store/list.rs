@@ -5,9 +5,10 @@
 //! records the keys that change meanwhile. It applies those changes when the caller installs the
 //! finished index.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 
-use super::part::{Entry, KeyOrder};
 use super::{SortedKeys, Store, StoreSnapshot};
 use crate::core::id::Key;
 
@@ -30,39 +31,22 @@ pub const PAGE_KEY_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of keys that the store examines for one page. The limit keeps a list request
 /// from blocking other actors on the same thread for long.
 pub const EXAMINED_KEYS_MAX: usize = 4_000;
-/// A page ends once its values reach this many bytes.
-const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The room that is left in a page.
-#[derive(Debug)]
-pub(super) struct PageBudget {
-    keys: usize,
-    examined: usize,
-    key_bytes: usize,
-    value_bytes: usize,
+/// The direction of a list, by the keys' bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyOrder {
+    /// From the least key to the greatest.
+    Ascending,
+    /// From the greatest key to the least.
+    Descending,
 }
 
-impl PageBudget {
-    pub(super) fn new(keys: usize) -> Self {
-        Self {
-            keys,
-            examined: EXAMINED_KEYS_MAX,
-            key_bytes: PAGE_KEY_BYTES_MAX,
-            value_bytes: VALUE_BYTES_MAX,
-        }
-    }
-
-    pub(super) fn is_spent(&self) -> bool {
-        [self.keys, self.examined, self.key_bytes, self.value_bytes].contains(&0)
-    }
-
-    /// Counts an examined key, and its entry if it has one. The budget must not be spent.
-    pub(super) fn spend(&mut self, entry: Option<&Entry>) {
-        self.examined -= 1;
-        if let Some(entry) = entry {
-            self.keys -= usize::from(entry.exists);
-            self.key_bytes = self.key_bytes.saturating_sub(entry.key.as_bytes().len());
-            self.value_bytes = self.value_bytes.saturating_sub(entry.value_bytes());
+impl KeyOrder {
+    /// Returns `Less` if `one` is listed before `other`.
+    pub fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
+        match self {
+            Self::Ascending => one.cmp(other),
+            Self::Descending => other.cmp(one),
         }
     }
 }

@@ -4,13 +4,12 @@
 //! that were read are [observed](Versions::observed) even if they are tombstones, since an absence
 //! has causes too.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Store;
-use super::list::{ListQuery, PageBudget};
+use super::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Value, Version};
@@ -19,21 +18,39 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::sharding::placement::slot_of;
 
-/// The direction of a list, by the keys' bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyOrder {
-    /// From the least key to the greatest.
-    Ascending,
-    /// From the greatest key to the least.
-    Descending,
+/// A page ends once its values reach this many bytes.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// The room that is left in a page.
+#[derive(Debug)]
+pub(super) struct PageBudget {
+    keys: usize,
+    examined: usize,
+    key_bytes: usize,
+    value_bytes: usize,
 }
 
-impl KeyOrder {
-    /// Returns `Less` if `one` is listed before `other`.
-    pub fn compare(self, one: &[u8], other: &[u8]) -> Ordering {
-        match self {
-            Self::Ascending => one.cmp(other),
-            Self::Descending => other.cmp(one),
+impl PageBudget {
+    pub(super) fn new(keys: usize) -> Self {
+        Self {
+            keys,
+            examined: EXAMINED_KEYS_MAX,
+            key_bytes: PAGE_KEY_BYTES_MAX,
+            value_bytes: VALUE_BYTES_MAX,
+        }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        [self.keys, self.examined, self.key_bytes, self.value_bytes].contains(&0)
+    }
+
+    /// Counts an examined key, and its entry if it has one. The budget must not be spent.
+    pub(super) fn spend(&mut self, entry: Option<&Entry>) {
+        self.examined -= 1;
+        if let Some(entry) = entry {
+            self.keys -= usize::from(entry.exists);
+            self.key_bytes = self.key_bytes.saturating_sub(entry.key.as_bytes().len());
+            self.value_bytes = self.value_bytes.saturating_sub(entry.value_bytes());
         }
     }
 }

@@ -54,16 +54,17 @@ impl Run {
         }
     }
 
+    /// Returns the keys of the plan, and those that its batches have written.
+    pub(super) fn key_names(&self) -> BTreeSet<String> {
+        let planned = self.plan.operations.iter().map(|it| key_name(it.event.key));
+        let mut keys: BTreeSet<String> = planned.collect();
+        keys.extend((self.ledger.writes().iter()).map(|it| it.key.as_str().to_owned()));
+        keys
+    }
+
     /// Reads every key at every node with the merged latest metadata of all clients.
     async fn final_states(&mut self) -> Vec<FinalState> {
-        let planned = self.plan.operations.iter().map(|o| key_name(o.event.key));
-        let mut keys: BTreeSet<String> = planned.collect();
-        keys.extend(
-            self.ledger
-                .writes()
-                .iter()
-                .map(|it| it.key.as_str().to_owned()),
-        );
+        let keys = self.key_names();
         let newest = self.clients.borrow().newest();
         let mut states = Vec::new();
         for node in 0..self.cluster.addresses.len() {

@@ -1,13 +1,12 @@
 //! Starts the watchers of a run, and compares their copies with the store once it is at rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use actix_rt::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::super::clients::key_name;
 use super::super::watcher::Watcher;
 use super::Run;
 use crate::core::causality::metadata::Metadata;
@@ -60,10 +59,9 @@ impl Run {
 
     /// Reads each key of the plan at one of its owners. Returns `None` if a read is refused.
     async fn present_keys(&self) -> Option<BTreeMap<Key, Version>> {
-        let numbers: BTreeSet<u32> = self.plan.operations.iter().map(|it| it.event.key).collect();
         let mut present = BTreeMap::new();
-        for number in numbers {
-            let key = Key::new(&key_name(number))?;
+        for name in self.key_names() {
+            let key = Key::new(&name)?;
             let mut handles = self.cluster.running().map(|(_, node)| node.handle());
             let owner = handles.find(|handle| {
                 let topology = handle.topology();
