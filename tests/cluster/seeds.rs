@@ -80,6 +80,16 @@ fn pinned_seeds_with_snapshots_and_batches_pass() {
     assert_occur(&run_watched(1..7, plan), &events);
 }
 
+/// A shard loses its data while one owner's clock is 71 s behind, and a reshard follows.
+#[test]
+fn a_watch_is_reset_after_an_empty_start_with_a_slow_clock() {
+    let plan = |seed| Plan::with_reshards(seed).with_batches();
+    assert_occur(
+        &run_watched(68_120_571..68_120_572, plan),
+        &["watch resumes with a reset"],
+    );
+}
+
 #[test]
 fn pinned_seeds_with_clients_that_prefer_availability_pass() {
     let unsharded = |seed| Plan::from_seed(seed).with_available_clients();

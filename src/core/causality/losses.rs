@@ -34,7 +34,7 @@ pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryBounds {
     /// The time at which the slots started without data. It is set to the first watermark that the
-    /// slots get after that start, and is zero until then.
+    /// slots get after that start, raised above all others that are known, and is zero until then.
     pub origin: Timestamp,
     /// Zero, unless the vector clock was rebuilt from a data directory in the old format 1. A
     /// rebuilt clock may lack the writers that ended at or before this timestamp.

@@ -174,17 +174,41 @@ impl StabilityTracker {
     /// Raises the stable watermark to the least watermark of any member, and returns it. `own`
     /// holds this node and its watermark. The result never decreases. That is safe even if a member
     /// loses its data, because the member copies the data back before it serves again.
-    pub fn stable(&mut self, own: (Member, Watermark), cluster: &ClusterState) -> &Watermark {
+    ///
+    /// It waits until it can pass `origin` and the origins of the peers' slots. A client's `base`
+    /// comes from it, and would otherwise be taken for one from before those slots started empty.
+    pub fn stable(
+        &mut self,
+        own: (Member, Watermark),
+        mut origin: Timestamp,
+        cluster: &ClusterState,
+    ) -> &Watermark {
         let (own, mut least) = own;
         for member in cluster.members().filter(|member| *member != own) {
-            let report = self.peers.get(&member).and_then(|it| it.agreed.as_deref());
-            match report {
-                Some(report) => least = least.meet(&report.watermark),
-                None => return &self.stable,
-            }
+            let Some(report) = self.peers.get(&member).and_then(|it| it.agreed.as_deref()) else {
+                return &self.stable;
+            };
+            least = least.meet(&report.watermark);
+            let origins = report.range_states.iter().map(|it| it.history.origin);
+            origin = origins.fold(origin, Timestamp::max);
         }
-        self.stable.merge(&least);
+        if least.highest() > origin {
+            self.stable.merge(&least);
+        }
         &self.stable
+    }
+
+    /// Returns the highest watermark of any slot, in `own` or in the peers' latest reports. No
+    /// client has a later `base`.
+    pub fn highest_watermark(&self, own: &RangeStates) -> Timestamp {
+        let reported = self
+            .peers
+            .values()
+            .flat_map(|it| &it.latest.report.range_states);
+        let watermarks = reported
+            .chain(own.iter())
+            .map(|it| it.coverage.watermark.highest());
+        watermarks.fold(self.stable.highest(), Timestamp::max)
     }
 
     /// Drops the reports of nodes that are no longer members.
@@ -351,7 +375,11 @@ mod tests {
         let (mut tracker, replica) = (StabilityTracker::default(), replica(1, &[2, 3]));
         let stable = |tracker: &mut StabilityTracker| {
             tracker
-                .stable((member(1), watermark(900)), replica.cluster())
+                .stable(
+                    (member(1), watermark(900)),
+                    Timestamp::ZERO,
+                    replica.cluster(),
+                )
                 .clone()
         };
         tracker.record_heartbeat(heartbeat(2, 700, 0), 0, true);

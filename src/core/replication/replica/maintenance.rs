@@ -90,9 +90,11 @@ impl Replica {
             return;
         }
         let watermark = self.uniform_watermark(timestamp);
+        // A slow clock can put the first watermark of slots before the loss of their data.
+        let earlier = self.stability.highest_watermark(&self.range_states);
         for range_state in self.range_states.iter_mut() {
             if range_state.coverage.watermark.is_empty() {
-                range_state.history.origin = timestamp;
+                range_state.history.origin = timestamp.max(earlier.next());
             }
             range_state.coverage.watermark.merge(&watermark);
         }
@@ -102,7 +104,8 @@ impl Replica {
     /// horizons, up to which the store may collect tombstones.
     fn raise_horizons(&mut self) {
         let own = (self.own, self.watermark());
-        let stable = self.stability.stable(own, &self.cluster);
+        let origins = self.range_states.iter().map(|it| it.history.origin);
+        let stable = (self.stability).stable(own, origins.max().unwrap_or_default(), &self.cluster);
         if *stable != *self.stable {
             self.stable = Arc::new(stable.clone());
         }
@@ -336,6 +339,10 @@ mod tests {
     #[test]
     fn tombstones_are_collected_only_up_to_the_watermark_of_every_member() {
         let (mut one, mut other) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+        other.tick(10, wall(10));
+        one.receive_heartbeat(heartbeat(&other, 10), 10);
+        one.tick(10, wall(10));
+        other.receive_heartbeat(heartbeat(&one, 10), 10);
         other.tick(20, wall(20));
         one.receive_heartbeat(heartbeat(&other, 20), 20);
         assert_eq!(one.tick(20, wall(20)).collect_upto, Timestamp::ZERO);

@@ -9,6 +9,7 @@ mod distance;
 mod lag;
 mod merging;
 mod missing;
+mod origins;
 mod outages;
 mod time;
 mod watching;
@@ -274,6 +275,7 @@ fn writes_are_reported_as_lost_if_their_only_source_dies_during_a_bootstrap() {
     newcomer.replica.set_cluster(alone, BTreeSet::new(), 40);
     assert_eq!(newcomer.replica.next_repair(60), None);
     newcomer.tick(60);
+    newcomer.tick(70);
     let mut metadata = Metadata::default();
     metadata.observe(&source.store.get(&keys[1]).unwrap());
     let lost = keys.map(|key| {

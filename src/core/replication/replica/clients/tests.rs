@@ -156,9 +156,18 @@ fn exchange_progress(replica: &mut Replica, peer: &mut Replica, ms: u64) {
     peer.receive_heartbeat(heartbeat(replica, ms), ms);
 }
 
+/// Returns two replicas that got their first watermarks at 10 ms.
+fn started_pair() -> (Replica, Replica) {
+    let (mut replica, mut peer) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+    for _ in 0..2 {
+        exchange_progress(&mut replica, &mut peer, 10);
+    }
+    (replica, peer)
+}
+
 #[test]
 fn a_write_is_not_lost_before_all_owners_have_the_writes_that_precede_it() {
-    let (mut replica, mut behind) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+    let (mut replica, mut behind) = started_pair();
     let (survivor, sent) = (write_after(3, 20, &[]), observing(&[write_id(3, 30)]));
     replica.deliver(batch(0, vec![survivor]));
     for _ in 0..3 {
@@ -176,7 +185,7 @@ fn a_write_is_not_lost_before_all_owners_have_the_writes_that_precede_it() {
 
 #[test]
 fn a_write_that_survives_in_other_slots_is_not_lost_before_all_owners_have_it() {
-    let (mut replica, mut behind) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+    let (mut replica, mut behind) = started_pair();
     let (id, key) = (write_id(3, 30), Key::placeholder());
     // A repair had reached all other slots when its source died.
     let mut copied = replica.range_states.iter().next().unwrap().clone();
@@ -207,13 +216,13 @@ fn a_write_whose_range_reaches_into_another_shard_is_lost_only_at_the_gc_horizon
         let cluster = Arc::new(cluster.clone());
         let mut replica = Replica::new(member(n), writer(n).generation, cluster, CONFIG, 0);
         assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
-        replica.tick(40, wall(40));
+        replica.tick(10, wall(10));
         replica
     });
     let (before_reshard, mut in_own_range) = (write_id(9, 30), write_id(9, 30));
     in_own_range.writer.range = replicas[0].writer().unwrap().range;
-    // The first round raises the watermarks, and the second the GC horizons.
-    for expected in [[true, false], [true, true]] {
+    // The second round raises the watermarks to 40 ms, and the third the GC horizons.
+    for expected in [[false, false], [true, false], [true, true]] {
         let heartbeats = replicas.each_ref().map(|it| heartbeat(it, 40));
         for replica in &mut replicas {
             let own = replica.own;

@@ -131,6 +131,7 @@ fn a_slow_page_is_applied_although_the_peers_stable_clock_has_changed_since() {
     let mut source = Node::empty(2, &[]);
     source.put("x", 20);
     source.renew(&[], 20);
+    source.tick(22);
     source.tick(25);
     let mut node = newcomer(&[2]);
     node.receive_heartbeat(&source, 30);

@@ -82,9 +82,10 @@ fn only_an_operator_can_give_up_the_rest_of_a_copy() {
     let (mut node, _) = half_copied();
     node.forget(2, false);
     assert_eq!(node.review(LATE), (true, false));
+    node.tick(LATE);
     assert_eq!(
-        node.tick(LATE).collect_upto.ms(),
-        LATE,
+        node.tick(LATE + 1).collect_upto.ms(),
+        LATE + 1,
         "collection goes on"
     );
     node.forget(2, true);
@@ -168,7 +169,8 @@ fn a_delete_outlasts_the_older_write_of_a_member_that_was_away() {
     away.put("x", 15);
     node.write("x", Content::Tombstone, 16);
     node.forget(2, false);
-    for now in [20, 30] {
+    node.tick(20);
+    for now in [25, 30] {
         assert_eq!(node.tick(now).collect_upto.ms(), now);
     }
     away.renew(&[1], 30);
