@@ -1,6 +1,7 @@
 """Measures causet beside Redis and etcd, and writes the performance page.
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
+  batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
@@ -27,6 +28,7 @@ from pathlib import Path
 from local_cluster import REPOSITORY, TARGET, binary, run
 
 from . import (
+    batches,
     costs,
     footprint,
     instructions,
@@ -41,6 +43,7 @@ from .results import SECTIONS, Results, Section
 
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
+    "batches": batches.measure,
     "scale-out": scale_out.measure,
     "visibility": visibility.measure,
     "footprint": footprint.measure,

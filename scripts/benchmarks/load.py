@@ -22,9 +22,11 @@ class Load:
     is_read: bool = False
     connections: int = 64
     keys: int = KEYS
+    batch: int | None = None
 
     def flags(self) -> list[str]:
         flags = [f"--duration={self.seconds}", f"--reads={100 * self.is_read}", f"--connections={self.connections}"]
+        flags += [f"--batch={self.batch}"] if self.batch else []
         return [*flags, f"--keys={self.keys}", f"--value-bytes={len(VALUE)}"]
 
 
