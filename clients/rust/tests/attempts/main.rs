@@ -160,10 +160,15 @@ async fn request(stream: &mut TcpStream) -> Option<String> {
     }
 }
 
-/// Returns a local address on which nothing listens.
+/// Returns a local address on which nothing listens. A connection keeps its port in use, or the
+/// mock of another test could get it.
 async fn unused_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let holder = TcpStream::connect(listener.local_addr().unwrap()).await;
+    let holder = holder.unwrap().into_std().unwrap();
+    let address = holder.local_addr().unwrap().to_string();
+    std::mem::forget((listener, holder));
+    address
 }
 
 fn session(nodes: &[&MockNode]) -> Session {
