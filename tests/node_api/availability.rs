@@ -70,6 +70,7 @@ fn a_write_passes_on_no_missing_dependency_of_another_shard() {
     };
     let (own, foreign) = (key_where(true), key_where(false));
     let ahead = cluster[0].create(&own, "1").with_future_write();
+    cluster.await_convergence(TIMEOUT);
     cluster[0].kill();
     eventually(TIMEOUT, "the node has left the view", || {
         send_available(&cluster[1], get(&own, &ahead)).check_status(200)
