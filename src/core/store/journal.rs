@@ -58,7 +58,7 @@ impl Journal {
         self.used_at = Some(self.now);
     }
 
-    /// Passes on the time, and ends a journal that is no longer used.
+    /// Passes on the time, and ends a journal that is idle.
     pub fn advance(&mut self, now: Millis) {
         self.now = now;
         if self.used_at.take_if(|at| now > *at + IDLE_MAX_MS).is_some() {
