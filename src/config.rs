@@ -44,6 +44,8 @@ pub struct Settings {
     pub shard_count: Option<usize>,
     /// The zone of this node. A reshard spreads each shard's owners over the zones.
     pub zone: Option<Zone>,
+    /// The level to which this node raises its cluster as soon as all members allow it.
+    pub level: u64,
     /// The settings that control how writes reach the other replicas.
     pub replication: ReplicationSettings,
     /// The settings of failure detection and membership.
@@ -76,6 +78,7 @@ impl Settings {
             view,
             shard_count: None,
             zone: None,
+            level: 1,
             replication: ReplicationSettings::default(),
             membership: MembershipSettings::default(),
             limits: Limits::default(),

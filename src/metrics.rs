@@ -239,6 +239,12 @@ families! {
     owned_bytes: IntGauge("causet_store_owned_bytes");
     /// 1 while the store is at its limit, so that PUTs are refused.
     store_full: IntGauge("causet_store_full");
+    /// Cells of counters, objects and sets, including their tombstones.
+    cells: IntGauge("causet_cells");
+    /// Patches that wait for an earlier patch of their key.
+    patches_waiting: IntGauge("causet_patches_waiting");
+    /// The kinds of write in use: 1 for PUT and DELETE, 2 for PATCH as well.
+    level: IntGauge("causet_level");
     /// Bytes of stored tombstones.
     tombstone_bytes: IntGauge("causet_tombstone_bytes");
     /// 1 if tombstones of DELETEs were collected for lack of room while a member is away.
@@ -396,10 +402,11 @@ impl Metrics {
         self.limit.with_label_values(&[name]).set(as_gauge(value));
     }
 
-    /// Sets the gauges for the store's keys, tombstones and bytes.
+    /// Sets the gauges for the store's keys, tombstones, cells and bytes.
     pub fn set_store(&self, summary: StoreSummary) {
         self.keys.set(as_gauge(summary.keys));
         self.tombstones.set(as_gauge(summary.tombstones));
+        self.cells.set(as_gauge(summary.cells));
         self.store_bytes.set(as_gauge(summary.bytes));
     }
 

@@ -170,6 +170,7 @@ impl Node {
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),
             condition_confirmed: graph.to_causality(),
+            patch_checked: graph.to_causality(),
             store_full: graph.to_causality(),
             tombstones_full: graph.to_causality(),
             digest_computed: graph.to_causality(),

@@ -17,9 +17,11 @@ mod availability;
 mod catch_up;
 mod clients;
 mod copies;
+mod level;
 mod maintenance;
 mod merging;
 mod parking;
+mod patches;
 mod peers;
 mod persistence;
 mod repair;
@@ -48,15 +50,16 @@ use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
 use crate::core::replication::replica::{
     CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of,
 };
-use crate::core::wire::ServingStatus;
+use crate::core::replication::turns::Turns;
+use crate::core::wire::{Level, ServingStatus};
 use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
-    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
-    ReadSummary, ReleaseSlots,
+    CheckPatch, CollectGarbage, ComputeDigest, OpenFeed, PendingPatch, Persist, ReadKey, ReadPage,
+    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::metrics::{Metrics, as_gauge};
@@ -78,6 +81,8 @@ pub struct CausalityConfig {
     pub wait_default_ms: Option<u64>,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
+    /// The level to which the node raises the cluster as soon as all members allow it.
+    pub level: Level,
 }
 
 /// The channels on which the [`Causality`] actor sends its messages.
@@ -95,6 +100,8 @@ pub struct CausalityEdges {
     pub read_key: Edge<ReadKey>,
     /// Has `Store` check the condition of a DELETE or a conditional PUT.
     pub check_condition: Edge<CheckCondition>,
+    /// Has `Store` check a patch against the state of its key.
+    pub check_patch: Edge<CheckPatch>,
     /// Has `Store` read a part of a snapshot.
     pub read_part: Edge<ReadPart>,
     /// Has `Store` open the feed of a watch.
@@ -178,6 +185,10 @@ pub struct Causality {
     parking: ParkingLot<(ClientRequest, Millis)>,
     /// Requests that wait while this node checks its wall clock against its peers' clocks.
     awaiting_time: Vec<ClientRequest>,
+    /// The patches that wait for an earlier one of their key.
+    turns: Turns<Box<PendingPatch>>,
+    /// The level that the metrics, the heartbeats and the next checkpoint show.
+    reported_level: Level,
     /// The peers that have applied the same writes as this node but hold different values, as last
     /// reported in the metrics.
     differing_peers: BTreeSet<Member>,
@@ -233,13 +244,16 @@ impl Causality {
         if parts.sync.is_some() {
             replica.enable_persistence();
         }
+        parts.metrics.level.set(replica.level().number().into());
         Self {
+            reported_level: replica.level(),
             replica,
             catch_up: CatchUp::new(now),
             persistence: parts.sync.map(|sync| PersistSchedule::new(sync, now)),
             generation: parts.generation,
             parking: ParkingLot::new(parts.config.parked_max),
             awaiting_time: Vec::new(),
+            turns: Turns::default(),
             differing_peers: BTreeSet::new(),
             reported: peers::Reported::default(),
             waiters: Waiters::default(),
@@ -285,6 +299,7 @@ impl Causality {
         self.check_deadlines(ctx);
         self.persist_progress();
         self.start_repair();
+        self.reach_configured_level();
         self.update_catch_up();
         self.update_copy_gauges();
         self.send_heartbeat();

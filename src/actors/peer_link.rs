@@ -103,7 +103,7 @@ pub struct PeerLinkParts {
     pub transport: Rc<dyn PeerTransport>,
     /// This node's identity, and its record of refused connections.
     pub sender: Rc<dyn Sender>,
-    /// The protocol versions that the link offers.
+    /// The protocol versions that the link offers at the lowest level.
     pub versions: VersionRange,
     /// Executes the requests that the peer forwards.
     pub executor: RequestExecutor,
@@ -138,11 +138,12 @@ impl PeerLink {
     /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a connection.
     pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
         let (transport, sender) = (parts.transport.clone(), parts.sender.clone());
+        let versions = parts.versions.at(announcement.heartbeat.level);
         Self {
             peer,
             role: LinkRole::Guest,
             link: Link::new(parts.config.link, parts.uptime.now()),
-            connector: Connector::new(peer, transport, sender, parts.versions),
+            connector: Connector::new(peer, transport, sender, versions),
             connection: None,
             announcement,
             call_timeout: tokio::sync::watch::Sender::default(),
@@ -285,6 +286,15 @@ impl PeerLink {
         self.connection.as_mut().map(|it| &mut it.session)
     }
 
+    /// Stops offering the versions that lack the node's level, and ends a connection in one of them.
+    fn follow_level(&mut self) {
+        let versions = self.parts.versions.at(self.announcement.heartbeat.level);
+        let version = self.link.status(self.now()).version;
+        if self.connector.offer_only(versions) && version.is_some_and(|it| it < versions.oldest) {
+            self.disconnect(&Ending::Outdated);
+        }
+    }
+
     /// Sends the latest heartbeat, and dials if the connection's secret is outdated. Without a
     /// connection, dials a member or gives up a guest.
     fn tick(&mut self) {
@@ -346,6 +356,7 @@ impl Handler<Mail<HeartbeatTick>> for PeerLink {
 
     fn handle(&mut self, mail: Mail<HeartbeatTick>, ctx: &mut Context<Self>) {
         self.announcement = mail.open().announcement;
+        self.follow_level();
         self.tick();
         self.cancel_outdated_repairs(ctx);
     }

@@ -8,22 +8,20 @@
 //! responses to writes until they are on disk; see the `persistence` module. The `watching` module
 //! tells the feeds of watches about the changes.
 
+mod clients;
 mod persistence;
 mod watching;
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::sync::oneshot;
 
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
-use crate::core::causality::metadata::read_token;
-use crate::core::causality::write::Version;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::store::{
-    ApplyOutcome, Collection, DeleteRetention, PageLimits, Store as VersionStore, StoreLimits,
+    Collection, DeleteRetention, PageLimits, Store as VersionStore, StoreLimits,
 };
 use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::{Digest, RepairResponse};
@@ -34,8 +32,8 @@ use crate::messages::causality::{
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
-    ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage, ComputeDigest,
-    ConditionConfirmed, ReadKey, ReadPage, ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots,
+    ApplyPage, ApplyWrites, CollectGarbage, ComputeDigest, ConditionConfirmed, PatchChecked,
+    ReadPage, ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use crate::metrics::{Metrics, as_gauge};
 
@@ -61,6 +59,8 @@ pub struct StoreParts {
     pub first_feed_id: u64,
     /// To `Causality`: the condition of a delete or conditional write holds.
     pub condition_confirmed: Edge<ConditionConfirmed>,
+    /// To `Causality`: the result of the check of a patch.
+    pub patch_checked: Edge<PatchChecked>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
     /// To `Causality`: the tombstones have used up their budget, or are within it again.
@@ -210,73 +210,6 @@ impl Handler<Mail<ApplyPage>> for Store {
         self.versions.apply_page(page);
         self.serve_feeds();
         self.report_sizes();
-    }
-}
-
-impl Handler<Mail<ApplyLocalWrite>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ApplyLocalWrite>, _: &mut Context<Self>) {
-        let ApplyLocalWrite { write, reply } = self.open_mutation(mail);
-        let version = write.version.clone();
-        let applied = self.versions.apply(write);
-        debug_assert!(
-            applied != ApplyOutcome::Superseded,
-            "a local write is later than every applied write"
-        );
-        self.report_sizes();
-        let outcome = write_outcome(applied, version, reply.now());
-        self.respond_when_persisted(reply, outcome);
-        self.serve_feeds();
-    }
-}
-
-/// Returns the result to report to the client that made a write: created, replaced, deleted or
-/// absent. The result depends on whether the key had an unexpired value at `now`.
-fn write_outcome(applied: ApplyOutcome, version: Arc<Version>, now: Timestamp) -> ClientOutcome {
-    let was_live =
-        matches!(applied, ApplyOutcome::Stored { previous_until } if now < previous_until);
-    match (version.content.value().is_some(), was_live) {
-        (true, true) => ClientOutcome::Replaced(version),
-        (true, false) => ClientOutcome::Created(version),
-        (false, true) => ClientOutcome::Deleted(version),
-        // The value expired between the delete's check and its write.
-        (false, false) => ClientOutcome::Absent(Some(version)),
-    }
-}
-
-impl Handler<Mail<ReadKey>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReadKey>, _: &mut Context<Self>) {
-        let ReadKey { key, now, reply } = mail.open();
-        reply.send(match self.versions.get(&key) {
-            Some(version) if version.value_at(now).is_some() => ClientOutcome::Found(version),
-            absent => ClientOutcome::Absent(absent),
-        });
-    }
-}
-
-impl Handler<Mail<CheckCondition>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<CheckCondition>, _: &mut Context<Self>) {
-        let check = mail.open();
-        let write = &check.write;
-        let current = self.versions.get(&write.key);
-        let live = current
-            .as_ref()
-            .filter(|version| version.value_at(check.now).is_some());
-        let token = || read_token(&write.key, live.map(|version| version.id));
-        if write.if_unchanged.is_some_and(|read| read != token()) {
-            check.reply.send(ClientOutcome::Conflict(current));
-        } else if write.value.is_none() && live.is_none() {
-            check.reply.send(ClientOutcome::Absent(current));
-        } else {
-            self.parts
-                .condition_confirmed
-                .tell(ConditionConfirmed(check));
-        }
     }
 }
 

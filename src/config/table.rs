@@ -197,7 +197,7 @@ macro_rules! file {
 }
 
 macro_rules! number {
-    ($flag:literal, $variable:literal, $unit:expr, $range:expr, $width:ident $group:ident . $field:ident, $about:literal) => {
+    ($flag:literal, $variable:literal, $unit:expr, $range:expr, $width:ident $($field:ident).+, $about:literal) => {
         Setting {
             flag: $flag,
             variable: concat!("CAUSET_", $variable),
@@ -205,7 +205,7 @@ macro_rules! number {
             kind: SettingKind::Number(NumberSetting {
                 unit: $unit,
                 range: $range,
-                field: FieldAccessor::$width(|settings| &mut settings.$group.$field),
+                field: FieldAccessor::$width(|settings| &mut settings.$($field).+),
             }),
         }
     };
@@ -231,6 +231,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("view", "VIEW", View, "Addresses of all initial members, comma-separated; this replica is added if missing"),
     text!("shard-count", "SHARD_COUNT", ShardCount, "Number of shards of a new cluster, each with at least two nodes of VIEW; leave unset on nodes that join an existing cluster"),
     text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
+    number!("level", "LEVEL", Count("levels"), 1..=2, U64 level, "Level to which this node raises the cluster once all members are up and upgraded; 2 allows PATCH at any time, and ends the way back to version 0.1"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),

@@ -4,7 +4,7 @@
 //! stores its client's metadata as its dependencies. A replica records the writes it has applied in
 //! a [`vector_clock`], and has one such clock for each [`range_state`] (a part of the key space).
 //! Metadata and vector clocks both use the timestamp maps in [`clock`]. A PUT's write has a
-//! [`value`].
+//! [`value`], and that of a [`patch`] has a [`cell`] for each part of the value that it changes.
 //!
 //! A request that depends on a missing write waits in the [`parking`] lot, and a pushed write that
 //! arrives before its causes waits in the causal [`buffer`]. A write that the replica has stopped
@@ -16,11 +16,13 @@
 
 pub(super) mod binary_metadata;
 pub mod buffer;
+pub mod cell;
 pub mod clock;
 pub mod json_integer;
 pub mod losses;
 pub mod metadata;
 pub mod parking;
+pub mod patch;
 pub mod range_state;
 pub mod value;
 pub mod vector_clock;

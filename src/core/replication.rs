@@ -25,3 +25,4 @@ pub mod round_trip;
 pub mod session;
 pub mod stability;
 pub mod survey;
+pub mod turns;

@@ -10,6 +10,8 @@
 
 mod owner;
 
+use std::collections::BTreeSet;
+
 pub use self::owner::{AdmittedQuery, PartContents};
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Dependencies;
@@ -96,12 +98,22 @@ impl ShardRead {
                 (self.coverage, self.position) = (coverage, position);
             }
             PartKind::Changes => {
+                let merged = entries.iter().filter(|it| it.merged.is_some());
+                let replaced: BTreeSet<&Key> = merged.map(|it| &it.key).collect();
+                self.entries.retain(|it| !replaced.contains(&it.key));
                 self.entries.extend(entries);
                 (self.entries).sort_by(|a, b| a.key.cmp(&b.key).then(b.id.cmp(&a.id)));
                 self.entries.dedup_by(|later, first| later.key == first.key);
             }
         }
         self.coverage.merge(cut);
+    }
+
+    /// Returns the latest time up to `now` at which a part of an entry has expired since it was
+    /// read. Only the owner can tell the value without that part.
+    fn outdated_at(&self, now: Timestamp) -> Option<Timestamp> {
+        let changes = self.entries.iter().filter_map(|it| it.merged?.changes_at);
+        changes.filter(|time| *time <= now).max()
     }
 }
 
@@ -158,7 +170,9 @@ impl SnapshotRead {
     }
 
     fn is_behind(&self, shard: &ShardRead) -> bool {
-        self.rounds == 0 || !shard.coverage.includes_in(&self.cut.deps, shard.range)
+        self.rounds == 0
+            || !shard.coverage.includes_in(&self.cut.deps, shard.range)
+            || shard.outdated_at(self.now).is_some()
     }
 
     /// True once every part covers the cut.
@@ -200,6 +214,11 @@ impl SnapshotRead {
             self.lost.merge(part.lost);
             if let Some(shard) = self.shards.iter_mut().find(|it| it.range == range) {
                 shard.receive(part.kind, part.entries, &sent.deps);
+            }
+        }
+        for shard in &mut self.shards {
+            if let Some(time) = shard.outdated_at(self.now) {
+                (self.cut.timestamp, shard.position) = (self.cut.timestamp.max(time), None);
             }
         }
     }

@@ -4,12 +4,15 @@
 //! order of write IDs extends happens-before. Applying versions is commutative, associative and
 //! idempotent, so replicas that have applied the same writes agree, regardless of order.
 //!
+//! A patched key also has cells, which merge in the same way; see the `cells` module.
+//!
 //! Keys are grouped by slot. A slot can therefore be released as a unit, and a repair skips the
 //! slots that have no recent writes. Slots are copied on write, which makes snapshots cheap.
 //!
 //! The store does not check causal dependencies and performs no I/O. The replica decides which
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 
+mod cells;
 mod changes;
 mod chunked;
 mod expiry;
@@ -19,19 +22,23 @@ mod limits;
 mod list;
 mod page;
 mod part;
+mod patched;
 mod pruning;
 mod recent_deletes;
 pub mod slot_counters;
 mod snapshot;
 mod sorted_keys;
 mod stored_deps;
+mod summary;
 mod table;
 mod tombstones;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 use std::sync::Arc;
 
+use self::cells::KeyCells;
+pub use self::cells::{Detail, OpenTotals, PatchQuery};
 use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
@@ -41,15 +48,16 @@ pub use self::limits::StoreLimits;
 use self::list::KeyIndex;
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
-pub use self::part::{Entry, PartReader, ReadError, Selection, Versions};
+pub use self::part::{Entry, MergedEntry, PartReader, ReadError, Selection, Versions};
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::snapshot::StoreSnapshot;
 pub use self::sorted_keys::SortedKeys;
+pub use self::summary::StoreSummary;
 use self::table::{KeyHash, Record, SharedParts, VersionTable};
 pub use self::tombstones::{Collection, DeleteRetention};
 use crate::core::causality::clock::Clock;
-use crate::core::causality::write::{Content, Version, Write, fingerprint, weight};
+use crate::core::causality::write::{Content, Version, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
@@ -68,73 +76,36 @@ pub enum ApplyOutcome {
         /// value, and [`Timestamp::MAX`] if the value had no deadline.
         previous_until: Timestamp,
     },
+    /// The write has changed cells of the key.
+    Patched,
     /// The key already has this version or a later one; nothing was changed.
     Superseded,
-}
-
-/// Counts and hashes of the contents of a store, or of some of its slots.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct StoreSummary {
-    /// The number of keys that have a value, including expired values that are not removed yet.
-    pub keys: u64,
-    /// The number of keys whose current version is a tombstone.
-    pub tombstones: u64,
-    /// The total [`Write::weight`] of values and tombstones.
-    pub bytes: u64,
-    /// A checksum of the values that never expire: the wrapping sum of a hash of each one's key and
-    /// write ID. Replicas with the same values have the same checksum. It excludes tombstones and
-    /// expiring values, because replicas remove those at different times.
-    pub hash: u64,
-    /// A checksum of the values that have an expiry deadline: the wrapping sum of a hash of each
-    /// one's key and write ID.
-    pub expiring_hash: u64,
-}
-
-impl StoreSummary {
-    fn of(key: &Key, version: &Version) -> Self {
-        let is_live = version.content.value().is_some();
-        let hash = || fingerprint(key, Some(version.id));
-        let (hash, expiring_hash) = match version.content {
-            Content::Value(_) => (hash(), 0),
-            Content::Expiring(..) => (0, hash()),
-            Content::Tombstone | Content::Expired(_) => (0, 0),
-        };
-        Self {
-            keys: u64::from(is_live),
-            tombstones: u64::from(!is_live),
-            bytes: weight(key, version) as u64,
-            hash,
-            expiring_hash,
-        }
-    }
-
-    /// Adds the counts and hashes of `other` to this summary.
-    pub fn add(&mut self, other: Self) {
-        self.keys += other.keys;
-        self.tombstones += other.tombstones;
-        self.bytes += other.bytes;
-        self.hash = self.hash.wrapping_add(other.hash);
-        self.expiring_hash = self.expiring_hash.wrapping_add(other.expiring_hash);
-    }
-
-    fn subtract(&mut self, other: Self) {
-        self.keys -= other.keys;
-        self.tombstones -= other.tombstones;
-        self.bytes -= other.bytes;
-        self.hash = self.hash.wrapping_sub(other.hash);
-        self.expiring_hash = self.expiring_hash.wrapping_sub(other.expiring_hash);
-    }
 }
 
 /// The current versions of the keys in one slot.
 #[derive(Debug, Clone, Default)]
 struct SlotData {
     versions: VersionTable,
-    /// An upper bound of the timestamps of the slot's versions.
+    /// The cells of the keys that have any.
+    cells: BTreeMap<Key, Arc<KeyCells>>,
+    /// False if pruning has nothing left to drop from the clocks of `cells`.
+    has_unpruned_cells: bool,
+    /// An upper bound of the timestamps of the slot's versions and cells.
     newest: Timestamp,
     /// The number of tombstones plus the number of values that have an expiry deadline.
     transient: usize,
     summary: StoreSummary,
+}
+
+impl SlotData {
+    fn is_empty(&self) -> bool {
+        self.versions.is_empty() && self.cells.is_empty()
+    }
+
+    /// Returns one write for each key with cells, which recreates them.
+    fn cell_writes(&self) -> impl Iterator<Item = Write> {
+        (self.cells.iter()).filter_map(|(key, cells)| cells.to_write(key))
+    }
 }
 
 /// The contents of slots that were removed from the store. Dropping many keys is slow, so the
@@ -189,7 +160,7 @@ impl Default for Store {
 
 impl Store {
     /// Makes `write` the current version of its key, unless the key has that version or a later
-    /// one.
+    /// one. A patch changes the key's cells instead.
     pub fn apply(&mut self, write: Write) -> ApplyOutcome {
         self.apply_hashed(KeyHash::of(&write.key), write)
     }
@@ -229,7 +200,25 @@ impl Store {
     }
 
     fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
-        self.journal.record(&write);
+        if let Content::Patch(changes) = &write.version.content {
+            return self.apply_patch(&write, changes);
+        }
+        let cells = self.slots[usize::from(hash.slot())].cells.get(&write.key);
+        self.journal.record(&write, cells.is_some());
+        let Some(until) = cells.map(|cells| cells.live_until()) else {
+            return self.apply_version(hash, write);
+        };
+        let key = write.key.clone();
+        if self.apply_version(hash, write) == ApplyOutcome::Superseded {
+            return ApplyOutcome::Superseded;
+        }
+        self.rebase_cells(&key);
+        ApplyOutcome::Stored {
+            previous_until: until,
+        }
+    }
+
+    fn apply_version(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
         let found = data.versions.find(hash, &write.key);
         if found.is_some_and(|(_, old)| old.id() >= write.id()) {
@@ -261,7 +250,7 @@ impl Store {
     }
 
     /// Returns the key's current version, which may be a tombstone or an expired value. The version
-    /// shares its value with the store.
+    /// shares its value with the store. Unlike [`Store::read`], this ignores the key's cells.
     pub fn get(&self, key: &Key) -> Option<Arc<Version>> {
         self.version(key).map(Arc::new)
     }
@@ -358,6 +347,9 @@ impl Store {
                     let tombstone = self.version_of(record);
                     self.ledger.untrack_tombstone(&record.key, &tombstone);
                 }
+                for cells in data.cells.values() {
+                    self.ledger.untrack_cell_tombstones(cells);
+                }
             }
             self.slots[usize::from(slot)] = Arc::default();
             released.push(data);
@@ -384,13 +376,16 @@ impl Store {
         summary
     }
 
-    /// Returns all current versions, including tombstones, in slot order.
+    /// Returns all current versions and cells, including tombstones, in slot order.
     pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
-        let occupied =
-            (0..SLOTS).filter(|slot| !self.slots[usize::from(*slot)].versions.is_empty());
-        occupied.flat_map(|slot| self.slot_writes(slot))
+        let occupied = self.slots.iter().filter(|data| !data.is_empty());
+        occupied.flat_map(|data| {
+            let records = data.versions.sorted_records().into_iter();
+            (records.map(|record| self.write_of(record))).chain(data.cell_writes())
+        })
     }
 
+    /// Removes a key's version without leaving a tombstone. Its cells stay.
     fn remove(&mut self, key: &Key) {
         if let Some(change_log) = &mut self.change_log {
             change_log.record_remove(key);
@@ -401,7 +396,9 @@ impl Store {
             let version = data.versions.version(hash, position, &self.shared);
             data.versions.remove(hash, position);
             self.ledger.untrack((hash.slot(), data), key, &version);
-            if let Some(index) = &mut self.index {
+            if data.cells.contains_key(key) {
+                self.rebase_cells(key);
+            } else if let Some(index) = &mut self.index {
                 index.remove(key);
             }
         }

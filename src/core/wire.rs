@@ -21,6 +21,7 @@
 pub mod envelope;
 pub mod forward;
 pub mod large_write;
+mod level;
 pub mod link;
 mod version;
 
@@ -41,6 +42,7 @@ use crate::core::sharding::slots::SlotSet;
 pub use crate::core::store::{RepairPage, RepairPart};
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
+pub use self::level::{Level, PATCH_VERSION};
 use self::version::VersionRange;
 
 /// The oldest version of the peer protocol that this release speaks.
@@ -131,6 +133,8 @@ pub struct Heartbeat {
     /// The latest time at which the sender found that old data had returned; zero if it never has.
     /// The receiver resets the watches that may have missed that data.
     pub merge_mark: Timestamp,
+    /// The sender's level.
+    pub level: Level,
 }
 
 /// Identifies the set of writes that a [`Digest`] covers. If two digests have equal scopes but
@@ -194,7 +198,8 @@ impl WriteBatch {
     /// # Errors
     /// [`WireError::Inconsistent`]; the whole batch must be discarded.
     pub fn validate(self) -> Result<Self, WireError> {
-        let same_writer = self.writes.iter().all(|w| w.id().writer == self.writer);
+        let same_writer =
+            (self.writes.iter()).all(|w| w.id().writer == self.writer && w.is_single());
         let timestamps = self.writes.iter().map(|w| w.id().timestamp);
         let ascending = [self.previous_timestamp]
             .into_iter()

@@ -9,9 +9,12 @@ use super::error::{DiskError, io_error};
 use super::files;
 use super::log_end::{self, LogEnd};
 use super::segment::segment_numbers;
+use crate::core::wire::Level;
 
-/// The format that this version writes. It also reads all earlier formats.
-const FORMAT: u32 = 2;
+/// The format of a directory at the lowest level, which the previous release can open.
+const PLAIN_FORMAT: u32 = 2;
+/// The format whose log may hold cells. This version also reads all earlier formats.
+const FORMAT: u32 = 3;
 pub(super) const FILE_NAME: &str = "causet-format";
 /// File systems, storage appliances and desktops put these entries on a new volume. They, and all
 /// names that start with a dot, do not keep a directory from counting as empty.
@@ -36,7 +39,6 @@ pub(super) struct FormatFile {
     /// The directory's random ID. Only copies of the directory have the same one.
     pub(super) id: String,
     cluster: Option<String>,
-    /// The format number that the file contained when it was read.
     format: u32,
 }
 
@@ -55,13 +57,13 @@ impl FormatFile {
                 check_empty(path)?;
                 prepare(path).map_err(|error| io_error(path, "write to", error))?;
                 let (id, cluster) = (format!("{random:016x}"), cluster.map(str::to_owned));
-                let format = FORMAT;
+                let format = PLAIN_FORMAT;
                 return Self {
                     id,
                     cluster,
                     format,
                 }
-                .write(path);
+                .written(path);
             }
             Err(error) => return Err(io_error(&file, "read", error)),
         };
@@ -83,40 +85,66 @@ impl FormatFile {
         }
     }
 
-    /// Writes the current format number to the file. Adds the cluster name if the file had none.
-    /// Call this before writing any log record. Otherwise an earlier version of causet would report
-    /// the newer records as corruption.
+    /// Replaces format 1 by format 2 in the file. Adds the cluster name if the file had none. Call
+    /// this before writing any log record. Otherwise an earlier version of causet would report the
+    /// newer records as corruption.
     pub(super) fn update(self, path: &Path, cluster: Option<&str>) -> Result<Self, DiskError> {
-        if self.cluster.as_deref() == cluster && self.format == FORMAT {
+        if self.cluster.as_deref() == cluster && self.format >= PLAIN_FORMAT {
             return Ok(self);
         }
-        let cluster = cluster.map(str::to_owned);
-        Self { cluster, ..self }.write(path)
+        let updated = Self {
+            cluster: cluster.map(str::to_owned),
+            format: self.format.max(PLAIN_FORMAT),
+            id: self.id,
+        };
+        updated.written(path)
+    }
+
+    /// Returns the level of the node that the directory belongs to.
+    pub(super) fn level(&self) -> Level {
+        if self.format > PLAIN_FORMAT {
+            Level::Mergeable
+        } else {
+            Level::Plain
+        }
+    }
+
+    /// Gives the directory the format of `level`. Call this before writing any record of that level.
+    pub(super) fn raise(&mut self, path: &Path, level: Level) -> io::Result<()> {
+        if level > self.level() {
+            self.write(path, FORMAT)?;
+            self.format = FORMAT;
+        }
+        Ok(())
+    }
+
+    fn written(self, path: &Path) -> Result<Self, DiskError> {
+        let written = self.write(path, self.format);
+        written.map_err(|error| io_error(path, "write to", error))?;
+        Ok(self)
     }
 
     /// Replaces the file atomically and syncs it.
-    fn write(self, path: &Path) -> Result<Self, DiskError> {
+    fn write(&self, path: &Path, format: u32) -> io::Result<()> {
         let target = path.join(FILE_NAME);
         let temporary = target.with_extension("new");
         let created = files::writable()
             .create(true)
             .truncate(true)
             .open(&temporary);
-        let written = created.and_then(|mut file| {
+        created.and_then(|mut file| {
             if let Ok(replaced) = fs::metadata(&target) {
                 // Some file systems have no modes to set.
                 let _ = file.set_permissions(replaced.permissions());
             }
-            writeln!(file, "{FORMAT}\n{}", self.id)?;
+            writeln!(file, "{format}\n{}", self.id)?;
             if let Some(cluster) = &self.cluster {
                 writeln!(file, "{cluster}")?;
             }
             file.sync_all()?;
             fs::rename(&temporary, target)?;
             File::open(path)?.sync_all()
-        });
-        written.map_err(|error| io_error(path, "write to", error))?;
-        Ok(self)
+        })
     }
 }
 

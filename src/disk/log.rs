@@ -168,6 +168,18 @@ impl Log {
         Ok(())
     }
 
+    /// Runs a step that creates a small file. If the disk is full, the step gets the reserve's
+    /// blocks and its inode.
+    pub(super) fn with_reserve(
+        &mut self,
+        mut step: impl FnMut() -> io::Result<()>,
+    ) -> io::Result<()> {
+        match step() {
+            Err(error) if is_out_of_space(&error) && self.space.release_all() => step(),
+            result => result,
+        }
+    }
+
     /// Syncs the appended records if `sync` is true, and checks that a restart would find them.
     /// Starts a new segment if the current one has reached its target size.
     pub(super) fn commit(&mut self, sync: bool) -> Result<(), WriteError> {
@@ -303,7 +315,7 @@ fn require(path: &Path, is_intact: io::Result<bool>) -> Result<(), WriteError> {
 }
 
 /// True if an operation failed for lack of space, inodes or file descriptors.
-fn is_temporary(error: &io::Error) -> bool {
+pub(super) fn is_temporary(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     is_out_of_space(error) || matches!(errno, Some(Errno::MFILE | Errno::NFILE))
 }

@@ -19,7 +19,7 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{MalformedChanges, Store};
-use crate::core::wire::ProgressReport;
+use crate::core::wire::{Level, ProgressReport};
 
 /// A record of the log. The order of the variants and their fields is part of the stored format.
 #[derive(Debug, Serialize, Deserialize)]
@@ -186,7 +186,7 @@ impl Recovery {
     }
 
     /// Finishes recovery. Returns the latest generation in the log, the last checkpoint if there is
-    /// one, and the rebuilt store.
+    /// one, and the rebuilt store. The checkpoint lacks the level, which the format number tells.
     ///
     /// # Errors
     /// Fails if the changes cannot be decoded. Also fails if the log lacks the membership state or
@@ -236,6 +236,7 @@ impl CheckpointRecord {
             stable: self.stable,
             cluster: self.cluster.filter(|_| is_resolved)?,
             merge_marks: self.merge_marks,
+            level: Level::default(),
         })
     }
 }

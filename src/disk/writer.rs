@@ -17,7 +17,8 @@ use tokio::sync::oneshot;
 
 use super::error::WriteError;
 use super::files::is_out_of_space;
-use super::log::Log;
+use super::format_file::FormatFile;
+use super::log::{Log, is_temporary};
 use super::record::{CheckpointEncoder, Record};
 use super::{Disk, DiskError, PersistBatch, PersistOutcome};
 use crate::core::id::writer::Generation;
@@ -52,7 +53,7 @@ impl DataDirectory {
     /// Starts the writer thread, which holds `locks` until it exits. If the thread fails, it sends
     /// the error to `failed` before it drops the reply to its command.
     pub(super) fn start(
-        log: Log,
+        (log, format_file): (Log, FormatFile),
         (path, generation): (PathBuf, Generation),
         locks: Vec<File>,
         failed: oneshot::Sender<DiskError>,
@@ -63,6 +64,7 @@ impl DataDirectory {
             encoder: (log.current_segment(), CheckpointEncoder::default()),
             flags: flags.clone(),
             log,
+            format_file,
             path,
             generation,
         };
@@ -107,6 +109,7 @@ impl Disk for DataDirectory {
 
 struct Writer {
     log: Log,
+    format_file: FormatFile,
     path: PathBuf,
     generation: Generation,
     /// The number of a segment, and the encoder for its checkpoints.
@@ -134,8 +137,13 @@ impl Writer {
             self.encoder = (self.log.current_segment(), CheckpointEncoder::default());
         }
         let (sync, log_bytes_max) = (batch.sync, batch.changes.log_bytes_max);
+        let level = batch.checkpoint.level;
+        self.repeat(is_temporary, |it| {
+            let (file, path) = (&mut it.format_file, &it.path);
+            it.log.with_reserve(|| file.raise(path, level))
+        })?;
         let record = self.encoder.1.encode(batch);
-        self.append(&record)?;
+        self.repeat(is_out_of_space, |it| it.log.append(&record))?;
         self.log.commit(sync)?;
         let needs_compaction = self.log.space().is_short() || self.log.bytes() > log_bytes_max;
         if needs_compaction {
@@ -157,11 +165,15 @@ impl Writer {
         self.log.commit(true)
     }
 
-    /// Appends a record. Waits for room if even the reserve is used up.
-    fn append(&mut self, record: &Record) -> Result<(), WriteError> {
+    /// Runs a step that changes nothing if it fails, and repeats it while its error `may_pass`.
+    fn repeat(
+        &mut self,
+        may_pass: fn(&io::Error) -> bool,
+        step: impl Fn(&mut Self) -> io::Result<()>,
+    ) -> Result<(), WriteError> {
         let mut is_waiting = false;
-        while let Err(error) = self.log.append(record) {
-            if !is_out_of_space(&error) || self.flags.is_stopping.load(Ordering::Relaxed) {
+        while let Err(error) = step(self) {
+            if !may_pass(&error) || self.flags.is_stopping.load(Ordering::Relaxed) {
                 return Err(error.into());
             }
             if !std::mem::replace(&mut is_waiting, true) {

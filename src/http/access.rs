@@ -55,7 +55,7 @@ fn rule(route: Route) -> Rule {
         Route::Console | Route::ConsoleFile | Route::OpenApi => Rule::Static,
         Route::Peer(_) => Rule::Peers,
         Route::ReadKey => Rule::Clients(Right::ReadKey),
-        Route::WriteKey => Rule::Clients(Right::WriteKey),
+        Route::WriteKey | Route::PatchKey => Rule::Clients(Right::WriteKey),
         Route::ListKeys | Route::Watch => Rule::Clients(Right::List),
         Route::BatchGet => Rule::Clients(Right::ReadSome),
         Route::BatchWrite => Rule::Clients(Right::WriteSome),
@@ -63,6 +63,7 @@ fn rule(route: Route) -> Rule {
         | Route::Status
         | Route::Digest
         | Route::ReadView
+        | Route::ReadLevel
         | Route::ShardIds
         | Route::OwnShard
         | Route::ShardStatus
@@ -70,6 +71,7 @@ fn rule(route: Route) -> Rule {
         | Route::KeyCount => Rule::Clients(Right::Monitor),
         Route::AddToView
         | Route::RemoveFromView
+        | Route::RaiseLevel
         | Route::Reshard
         | Route::AddMember
         | Route::Export

@@ -20,6 +20,7 @@ pub(crate) fn allowing(origins: &[String]) -> Cors {
             Method::GET,
             Method::HEAD,
             Method::PUT,
+            Method::PATCH,
             Method::DELETE,
             Method::POST,
         ])

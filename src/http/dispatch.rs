@@ -14,7 +14,9 @@ use actix_web::web::ServiceConfig;
 
 use super::error::ApiError;
 use super::handler_wrapper::{BodyKind, HandlerWrapper, RouteService};
-use super::handlers::{batch, console, keys, list, operator, peer, readiness, shard, view, watch};
+use super::handlers::{
+    batch, console, keys, level, list, operator, peer, readiness, shard, view, watch,
+};
 use super::request::Request;
 use super::route::Route;
 use super::state::{SharedState, Worker};
@@ -62,6 +64,7 @@ fn handler(route: Route) -> RouteService {
     match route {
         Route::ReadKey => wrapper.around(keys::read),
         Route::WriteKey => wrapper.around(keys::write),
+        Route::PatchKey => wrapper.around(keys::patch),
         Route::Peer(call) => {
             wrapper.around(async move |request: &Request<'_>| peer::call(request, call).await)
         }
@@ -72,6 +75,8 @@ fn handler(route: Route) -> RouteService {
         Route::ReadView => wrapper.around(view::read),
         Route::AddToView => wrapper.around(view::add),
         Route::RemoveFromView => wrapper.around(view::remove),
+        Route::ReadLevel => wrapper.around(level::read),
+        Route::RaiseLevel => wrapper.around(level::raise),
         Route::Health => wrapper.around(operator::health),
         Route::Ready => wrapper.around(readiness::ready),
         Route::Metrics => wrapper.around(operator::metrics),

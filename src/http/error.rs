@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use super::response;
 use crate::core::causality::metadata::deps_to_json;
+use crate::core::causality::patch::PatchError;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::ServiceError;
@@ -43,6 +44,7 @@ pub(super) enum ApiError {
     MalformedQuery(String),
     /// Holds the entry and its defect.
     MalformedBatch(String),
+    MalformedPatch(String),
     /// Holds the entry of a batch whose key the token does not grant.
     EntryNotGranted(String),
     MalformedCursor(#[from] MalformedCursor),
@@ -53,6 +55,8 @@ pub(super) enum ApiError {
     /// object.
     MalformedShardCount(Option<String>),
     MalformedForget,
+    MalformedLevel,
+    LevelNotLowered,
     MalformedPeerMessage(String),
     /// The replica is starting, and this is what holds it up. Only `/ready` may use this variant,
     /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
@@ -159,6 +163,7 @@ impl ApiError {
             Self::BodyIncomplete(detail)
             | Self::MalformedQuery(detail)
             | Self::MalformedBatch(detail)
+            | Self::MalformedPatch(detail)
             | Self::EntryNotGranted(detail)
             | Self::CannotStart(detail)
             | Self::MalformedPeerMessage(detail) => body.detail = Some(detail),
@@ -178,6 +183,8 @@ impl ApiError {
             | Self::BodyBudgetExceeded
             | Self::BodyWithoutLength
             | Self::BodyTimeout
+            | Self::MalformedLevel
+            | Self::LevelNotLowered
             | Self::MalformedForget => {}
         }
         let mut response = response::json(status, &body);
@@ -208,6 +215,9 @@ impl ApiError {
             Self::UnsupportedPrecondition => (BAD_REQUEST, "Precondition is not supported"),
             Self::MalformedQuery(_) => (BAD_REQUEST, "Query is malformed"),
             Self::MalformedBatch(_) => (BAD_REQUEST, "Batch is malformed"),
+            Self::MalformedPatch(_) => (BAD_REQUEST, "Patch is malformed"),
+            Self::MalformedLevel => (BAD_REQUEST, "level is missing or malformed"),
+            Self::LevelNotLowered => (BAD_REQUEST, "Level cannot be lowered"),
             Self::EntryNotGranted(_) => (FORBIDDEN, NOT_GRANTED),
             Self::MalformedCursor(_) => (BAD_REQUEST, "Cursor is malformed"),
             Self::MalformedAddress(_) => (BAD_REQUEST, "socket-address is missing or malformed"),
@@ -257,6 +267,10 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
             "No snapshot within the limit of rounds; try again later",
         ),
         ServiceError::OutdatedOwners(_) => (UNAVAILABLE, "Nodes must be upgraded for this request"),
+        ServiceError::LevelBlocked(_) => (
+            UNAVAILABLE,
+            "Nodes must be up and upgraded to raise the level",
+        ),
         ServiceError::TooManyWatchers => (UNAVAILABLE, "Too many watchers; try again later"),
         ServiceError::ActorStopped => (UNAVAILABLE, "Replica is stopping or has failed"),
         ServiceError::NoSuchShard => (NOT_FOUND, "No such shard"),
@@ -278,6 +292,31 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
         ServiceError::ReshardSuperseded => (
             UNAVAILABLE,
             "Another reshard has taken the place of this one",
+        ),
+    }
+}
+
+/// Returns the status for a patch that its key does not take, and the `"error"` and `"detail"`
+/// members of the response. They do not tell the key's value, which the token may not grant.
+pub(super) fn rejection(error: PatchError) -> (StatusCode, &'static str) {
+    match error {
+        PatchError::WrongType => (
+            StatusCode::CONFLICT,
+            concat!(
+                r#""error":"Key has another type","detail":"an increment needs an integer, "#,
+                r#"fields need an object, and add and remove need an array of strings""#,
+            ),
+        ),
+        PatchError::Overflow => (
+            StatusCode::CONFLICT,
+            r#""error":"Counter would overflow","detail":"a counter has 64 bits and a sign""#,
+        ),
+        PatchError::KeyFull => (
+            StatusCode::INSUFFICIENT_STORAGE,
+            concat!(
+                r#""error":"Key is full","detail":"the key would exceed 8 MiB; "#,
+                r#"remove parts of it, or spread the data over several keys""#,
+            ),
         ),
     }
 }
@@ -327,7 +366,9 @@ impl ErrorBody {
             }
             ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),
             ServiceError::ValuesTooLarge(limit) => self.limit_bytes = Some(limit as u64),
-            ServiceError::OutdatedOwners(nodes) => self.nodes = Some(response::strings(nodes)),
+            ServiceError::OutdatedOwners(nodes) | ServiceError::LevelBlocked(nodes) => {
+                self.nodes = Some(response::strings(nodes))
+            }
             ServiceError::ShardDown(shard) => self.shard_id = Some(shard.to_string()),
             ServiceError::DataDoesNotFit(shortfall) => {
                 self.detail = Some(shortfall.to_string());

@@ -4,8 +4,10 @@
 pub(super) mod batch;
 pub(super) mod console;
 pub(super) mod keys;
+pub(super) mod level;
 pub(super) mod list;
 pub(super) mod operator;
+mod patch;
 pub(super) mod peer;
 pub(super) mod readiness;
 pub(super) mod shard;

@@ -35,6 +35,28 @@ impl<const N: usize> Members<'_, N> {
     };
 }
 
+impl<'a, const N: usize> Members<'a, N> {
+    /// Returns the requested fields, or an explanation if there is another. `names` lists them.
+    pub(super) fn only_known(
+        &self,
+        names: &[&str; N],
+    ) -> Result<[Option<&'a RawValue>; N], String> {
+        let explain = |name| {
+            format!(
+                "unknown member {}; expected {}",
+                quoted(name),
+                names.join(", ")
+            )
+        };
+        (self.unknown.first()).map_or(Ok(self.known), |name| Err(explain(name)))
+    }
+}
+
+/// Quotes the start of a client's text for an error.
+pub(super) fn quoted(text: &str) -> String {
+    format!("{:?}", text.chars().take(50).collect::<String>())
+}
+
 /// Splits the JSON object in `body` into fields, and returns those that `names` lists. A blank body
 /// counts as an empty object.
 ///

@@ -14,6 +14,8 @@ pub enum Route {
     ReadKey,
     /// Writes or deletes a key.
     WriteKey,
+    /// Changes a part of a key's value.
+    PatchKey,
     /// A call from another node.
     Peer(Call),
     /// Lists keys.
@@ -30,6 +32,10 @@ pub enum Route {
     AddToView,
     /// Removes a node from the view, or forgets it.
     RemoveFromView,
+    /// Returns the level.
+    ReadLevel,
+    /// Raises the level.
+    RaiseLevel,
     /// The liveness probe.
     Health,
     /// The readiness probe.
@@ -68,9 +74,10 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 35] = [
         Self::ReadKey,
         Self::WriteKey,
+        Self::PatchKey,
         Self::Peer(Call::Forward),
         Self::Peer(Call::Write),
         Self::Peer(Call::Join),
@@ -84,6 +91,8 @@ impl Route {
         Self::ReadView,
         Self::AddToView,
         Self::RemoveFromView,
+        Self::ReadLevel,
+        Self::RaiseLevel,
         Self::Health,
         Self::Ready,
         Self::Metrics,
@@ -107,12 +116,13 @@ impl Route {
     pub fn pattern(self) -> String {
         let pattern = match self {
             Self::Peer(call) => return http::path(call),
-            Self::ReadKey | Self::WriteKey => "/kvs/{key}",
+            Self::ReadKey | Self::WriteKey | Self::PatchKey => "/kvs/{key}",
             Self::ListKeys => "/kvs",
             Self::BatchGet => "/batch/get",
             Self::BatchWrite => "/batch/write",
             Self::Watch => "/watch",
             Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
+            Self::ReadLevel | Self::RaiseLevel => "/level",
             Self::Health => "/health",
             Self::Ready => "/ready",
             Self::Metrics => "/metrics",
@@ -138,13 +148,17 @@ impl Route {
     pub fn methods(self) -> &'static [Method] {
         match self {
             Self::WriteKey => const { &[Method::PUT, Method::DELETE] },
+            Self::PatchKey => const { &[Method::PATCH] },
             Self::Watch => const { &[Method::GET] },
             Self::Peer(_) | Self::BatchGet | Self::BatchWrite => const { &[Method::POST] },
-            Self::AddToView | Self::Reshard | Self::AddMember => const { &[Method::PUT] },
+            Self::AddToView | Self::RaiseLevel | Self::Reshard | Self::AddMember => {
+                const { &[Method::PUT] }
+            }
             Self::RemoveFromView => const { &[Method::DELETE] },
             Self::ReadKey
             | Self::ListKeys
             | Self::ReadView
+            | Self::ReadLevel
             | Self::Health
             | Self::Ready
             | Self::Metrics
@@ -170,6 +184,7 @@ impl Route {
             self,
             Self::ReadKey
                 | Self::WriteKey
+                | Self::PatchKey
                 | Self::ListKeys
                 | Self::BatchGet
                 | Self::BatchWrite

@@ -23,8 +23,8 @@ use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{StoreSnapshot, StoreSummary};
 use crate::core::wire::{
-    Digest, Heartbeat, ProgressReport, PushResponse, RepairRequest, RepairResponse, ServingStatus,
-    WriteBatch,
+    Digest, Heartbeat, Level, ProgressReport, PushResponse, RepairRequest, RepairResponse,
+    ServingStatus, WriteBatch,
 };
 
 /// `PeerLink` → `Causality`: delivers a batch of writes that a peer has sent to this node.
@@ -126,6 +126,17 @@ pub struct NodeStatus {
     pub serving: ServingStatus,
     /// True while the node refuses writes and has no links, because its disk hangs.
     pub is_disk_hung: bool,
+    /// The kinds of write in use.
+    pub level: Level,
+}
+
+/// Service → `Causality`: raises the cluster's level, if every member has a link that allows it.
+#[derive(Debug)]
+pub struct RaiseLevel {
+    /// The least level to have afterwards.
+    pub level: Level,
+    /// Receives the level from before, or the members that block the rise.
+    pub reply: Reply<Result<Level, Vec<Address>>>,
 }
 
 /// Service → `Causality`: asks whether the node has caught up since its start.
@@ -220,6 +231,8 @@ pub enum ClusterCondition {
     MapActive(MapId),
     /// Every peer has all of the writes that this node has, for the keys that both nodes store.
     WritesReplicated,
+    /// Every member has at least this level.
+    LevelReached(Level),
 }
 
 /// Service → `Causality`: asks for each member's liveness, active shard map and readiness.

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::causality::{ClientReply, ClientWrite, DigestReport};
+use super::causality::{ClientOutcome, ClientReply, ClientWrite, DigestReport};
 use super::mailbox::Reply;
 use crate::core::Millis;
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::patch::{Patch, PatchPlan};
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Dependencies, Write};
 use crate::core::id::Key;
@@ -18,7 +19,7 @@ use crate::core::id::writer::Writer;
 use crate::core::replication::replica::ReplicaCheckpoint;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::{DeleteRetention, PageQuery, StoreSnapshot};
+use crate::core::store::{DeleteRetention, OpenTotals, PageQuery, StoreSnapshot};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 
@@ -95,6 +96,43 @@ pub struct CheckCondition {
 /// the write.
 #[derive(Debug)]
 pub struct ConditionConfirmed(pub CheckCondition);
+
+/// A client's patch whose dependencies are met.
+#[derive(Debug)]
+pub struct PendingPatch {
+    /// The key to change.
+    pub key: Key,
+    /// The change.
+    pub patch: Arc<Patch>,
+    /// The time to live if the patch creates the key, in milliseconds.
+    pub ttl_ms: Option<u64>,
+    /// The read token that the key must have, if the patch is conditional.
+    pub if_unchanged: Option<u64>,
+    /// The client's causal metadata.
+    pub metadata: Metadata,
+    /// Delivers the outcome to the client. It holds the time of the request.
+    pub reply: ClientReply,
+}
+
+/// Checks a patch against the state of its key. `Store` always responds with [`PatchChecked`].
+#[derive(Debug)]
+pub struct CheckPatch {
+    /// The patch.
+    pub pending: Box<PendingPatch>,
+    /// The totals that an increment may continue.
+    pub totals: OpenTotals,
+    /// The slot's write counter, as in [`CheckCondition`]. It matters only with a condition.
+    pub write_counter: (u32, u32),
+}
+
+/// `Store` → `Causality`: the result of a [`CheckPatch`].
+#[derive(Debug)]
+pub struct PatchChecked {
+    /// The request.
+    pub check: CheckPatch,
+    /// The plan for the write, or the outcome for the client if the key does not take the patch.
+    pub verdict: Result<PatchPlan, ClientOutcome>,
+}
 
 /// Reads a part of a snapshot: the current versions, or the changes to an earlier part. `Store`
 /// refuses a page until it has built its sorted index of the keys for the first time.

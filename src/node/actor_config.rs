@@ -12,6 +12,7 @@ use crate::core::replication::link::LinkRules;
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::replica::ReplicaConfig;
 use crate::core::watch::FeedLimits;
+use crate::core::wire::Level;
 
 /// The extra bytes that a peer message may need for encoding its writes. The estimate is generous.
 const FRAMING_BYTES: usize = 1 << 20;
@@ -87,6 +88,7 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
         wait_max_ms: limits.wait_max_ms,
         wait_default_ms: limits.wait_default_ms,
         heartbeat_ms: replication.heartbeat_ms,
+        level: Level::from_number(settings.level).unwrap_or_default(),
     }
 }
 

@@ -82,6 +82,7 @@ impl Graph {
         HandleEdges {
             client_request: self.to_causality(),
             read_status: self.to_causality(),
+            raise_level: self.to_causality(),
             read_catch_up: self.to_causality(),
             read_waiver: self.to_causality(),
             read_digest: self.to_causality(),
@@ -109,6 +110,7 @@ impl Graph {
             apply_page: self.to_store(),
             read_key: self.to_store(),
             check_condition: self.to_store(),
+            check_patch: self.to_store(),
             read_part: self.to_store(),
             open_feed: self.to_store(),
             advance_feeds: self.to_store(),

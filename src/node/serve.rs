@@ -20,6 +20,7 @@ use super::actor_config::{connect_timeout_ms, peer_message_max};
 use super::open_files::{FileBudget, TooFewFiles};
 use super::{Environment, Node, listener, own_address};
 use crate::config::Settings;
+use crate::core::causality::patch::KEY_BYTES_MAX;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::store::PAGE_KEY_BYTES_MAX;
@@ -184,7 +185,8 @@ fn router_source(
     handle: Arc<OnceLock<NodeHandle>>,
 ) -> impl Fn() -> Option<Router> + Clone + Send + use<> {
     let entries_max = PAGE_KEY_BYTES_MAX + PART_ENTRIES_MAX_BYTES;
-    let response_max = peer_message_max(settings) + entries_max;
+    // Replicas that fill a key concurrently can take it beyond its limit.
+    let response_max = peer_message_max(settings) + entries_max + 4 * KEY_BYTES_MAX;
     let base_ms = connect_timeout_ms(&settings.replication);
     let slots = CallSlots::new(budget.forwards);
     move || {

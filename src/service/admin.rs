@@ -13,7 +13,7 @@ use crate::core::membership::liveness::Contact;
 use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::StoreSummary;
-use crate::core::wire::ServingStatus;
+use crate::core::wire::{Level, ServingStatus};
 use crate::messages::causality::ClusterCondition;
 use crate::messages::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 use crate::status::slot_clocks::SlotClocks;
@@ -72,6 +72,23 @@ pub async fn remove_from_view(
         RemoveOutcome::NotInView => Err(ServiceError::NotInView),
         RemoveOutcome::SelfForgotten => Err(ServiceError::SelfForgotten),
     }
+}
+
+/// Raises the cluster to the highest level, and waits until every node that is up has it. Returns
+/// the level from before.
+///
+/// # Errors
+/// [`ServiceError::LevelBlocked`], or the reason why this node does not serve.
+pub async fn raise_level(handle: &NodeHandle) -> Result<Level, ServiceError> {
+    check_disk(handle).await?;
+    // A node that is still starting may not know all members.
+    if handle.status().await? == ServingStatus::Starting {
+        return Err(ServiceError::Starting);
+    }
+    let before = handle.raise_level(Level::Mergeable).await?;
+    let condition = ClusterCondition::LevelReached(Level::Mergeable);
+    handle.await_condition(condition).await?;
+    Ok(before)
 }
 
 /// Makes `node` an owner of `shard`. Waits until every live node uses a shard map that includes

@@ -64,6 +64,9 @@ pub enum ServiceError {
     /// These owners run a release that lacks the operation, and no other owner can execute it.
     #[error("some owners must be upgraded")]
     OutdatedOwners(Vec<Address>),
+    /// The level cannot rise, because these members are down, away or run an older release.
+    #[error("some members must be up and upgraded")]
+    LevelBlocked(Vec<Address>),
     /// This node serves as many watches as it may.
     #[error("too many watchers")]
     TooManyWatchers,
@@ -144,6 +147,7 @@ impl From<ClientRefusal> for ServiceError {
             ClientRefusal::DiskHung => Self::DiskHung,
             ClientRefusal::Overloaded => Self::Overloaded,
             ClientRefusal::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
+            ClientRefusal::LevelBlocked(members) => Self::LevelBlocked(members),
         }
     }
 }
@@ -164,6 +168,7 @@ impl From<OwnerError> for ServiceError {
             OwnerError::StoreFull => Self::StoreFull,
             OwnerError::Overloaded => Self::Overloaded,
             OwnerError::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
+            OwnerError::LevelBlocked(members) => Self::LevelBlocked(members),
         }
     }
 }

@@ -22,8 +22,8 @@ use crate::core::wire;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::VersionRange;
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, ReadCatchUp, ReadDigest,
-    ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, RaiseLevel, ReadCatchUp,
+    ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -48,6 +48,7 @@ pub(crate) struct HandleEdges {
     // To `Causality`.
     pub(crate) client_request: Edge<ClientRequest>,
     pub(crate) read_status: Edge<ReadStatus>,
+    pub(crate) raise_level: Edge<RaiseLevel>,
     pub(crate) read_catch_up: Edge<ReadCatchUp>,
     pub(crate) read_waiver: Edge<ReadWaiver>,
     pub(crate) read_digest: Edge<ReadDigest>,

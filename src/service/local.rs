@@ -5,7 +5,7 @@
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use super::write_run;
-use crate::core::causality::metadata::read_token;
+use crate::core::causality::metadata::token_at;
 use crate::core::causality::write::Version;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
@@ -57,6 +57,11 @@ fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
             if_unchanged,
             ..ClientWrite::put(key.clone(), value.clone())
         }),
+        KvsOperation::Patch { key, patch, ttl_ms } => Operation::Write(ClientWrite {
+            ttl_ms: *ttl_ms,
+            if_unchanged,
+            ..ClientWrite::patch(key.clone(), patch.clone())
+        }),
         KvsOperation::Delete { key } => Operation::Write(ClientWrite {
             if_unchanged,
             ..ClientWrite::delete(key.clone())
@@ -78,7 +83,7 @@ pub(super) async fn complete(
     response: ClientResponse,
 ) -> Result<KvsResponse, ServiceError> {
     let now = response.admitted.now;
-    let outcome = client_outcome(&response.outcome, now);
+    let outcome = client_outcome(&request.operation, &response.outcome, now);
     let (Some(key), Some(outcome)) = (request.operation.key(), outcome) else {
         return Err(UNEXPECTED_REPLY);
     };
@@ -93,8 +98,7 @@ pub(super) async fn complete(
     };
     let lost = response.admitted.loss_report(&request.metadata);
     let mut metadata = response.updated_metadata(request.metadata);
-    let live_version = version.filter(|version| version.value_at(now).is_some());
-    metadata.read_token = read_token(key, live_version.map(|version| version.id));
+    metadata.read_token = token_at(key, version.map(AsRef::as_ref), now);
     Ok(KvsResponse {
         outcome,
         metadata,
@@ -108,9 +112,13 @@ pub(super) async fn complete(
 /// happen. The error tells the client that the effect of the request is unknown.
 const UNEXPECTED_REPLY: ServiceError = ServiceError::ActorStopped;
 
-/// Converts the actors' outcome of a GET, PUT or DELETE into the result for the client. Returns
+/// Converts the actors' outcome of a request for one key into the result for the client. Returns
 /// `None` for a refusal, or for the outcome of any other operation.
-fn client_outcome(outcome: &ClientOutcome, now: Timestamp) -> Option<KvsOutcome> {
+fn client_outcome(
+    operation: &KvsOperation,
+    outcome: &ClientOutcome,
+    now: Timestamp,
+) -> Option<KvsOutcome> {
     Some(match outcome {
         ClientOutcome::Created(_) => KvsOutcome::Created,
         ClientOutcome::Replaced(_) => KvsOutcome::Replaced,
@@ -121,6 +129,15 @@ fn client_outcome(outcome: &ClientOutcome, now: Timestamp) -> Option<KvsOutcome>
             let live = version.as_ref().filter(|it| it.value_at(now).is_some());
             KvsOutcome::Conflict(live.and_then(|version| stored_value(version, now)))
         }
+        ClientOutcome::Patched { state, is_created } => {
+            let is_increment =
+                matches!(operation, KvsOperation::Patch { patch, .. } if patch.is_increment());
+            KvsOutcome::Patched {
+                is_created: *is_created,
+                counter: is_increment.then(|| stored_value(state, now)).flatten(),
+            }
+        }
+        ClientOutcome::Rejected(error, _) => KvsOutcome::Rejected(*error),
         ClientOutcome::Part(_)
         | ClientOutcome::FeedOpened(_)
         | ClientOutcome::CursorRejected(_)

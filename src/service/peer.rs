@@ -188,6 +188,7 @@ async fn error_response(handle: &NodeHandle, error: ServiceError, map: MapId) ->
         ServiceError::StoreFull => OwnerError::StoreFull,
         ServiceError::Overloaded => OwnerError::Overloaded,
         ServiceError::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
+        ServiceError::LevelBlocked(members) => OwnerError::LevelBlocked(members),
         ServiceError::Moved => {
             handle.await_map_after(map).await;
             return ForwardResponse::OtherMap(handle.topology().map.clone());

@@ -11,7 +11,7 @@ use super::snapshot::{KeyCount, Reader, RequestContext};
 use super::status::{PeerSource, SharedPoll};
 use super::waiver::Served;
 use super::watch::{FeedSource, Watch, WatchRequest};
-use super::{admin, capacity, export, local, probe};
+use super::{admin, capacity, export, local, probe, scatter};
 use crate::core::id::{Key, ShardId};
 use crate::core::replication::survey::Survey;
 use crate::core::snapshot::Snapshot;
@@ -167,17 +167,24 @@ impl Router {
             return Err(ServiceError::Removed);
         }
         let operation = ForwardedOperation::Kvs(request);
-        let response = if operation.is_conditional() {
+        let outdated = || scatter::outdated_owners(&operation, &self.handle.topology());
+        let result = if operation.is_conditional() {
             let wait = || match deadline.remaining() {
                 Wait::Stated(default_ms) if !has_stated_wait => {
                     Wait::Stated(default_ms.max(self.conditional_wait_ms()))
                 }
                 wait => wait,
             };
-            self.forwarder.to_first_owner(&operation, wait).await?
+            self.forwarder.to_first_owner(&operation, wait).await
         } else {
-            self.forwarder.to_any_owner(&operation, deadline).await?
+            self.forwarder.to_any_owner(&operation, deadline).await
         };
+        let response = result.map_err(|error| match error {
+            ServiceError::NoOwnerAvailable if !outdated().is_empty() => {
+                ServiceError::OutdatedOwners(outdated())
+            }
+            error => error,
+        })?;
         match response {
             ForwardResponse::Kvs(response) => Ok(response),
             other => Err(into_error(other)),

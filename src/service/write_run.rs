@@ -10,10 +10,12 @@ use tokio::sync::oneshot;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::batch::waves;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Version;
+use crate::core::causality::metadata::{Metadata, token_at};
+use crate::core::causality::patch::Patch;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::wire::forward::{LossReport, RunResponse, WriteEffect, WriteRun};
+use crate::core::wire::forward::{
+    ClientWrite, LossReport, RunResponse, VersionTag, WriteEffect, WriteRun,
+};
 use crate::messages::causality::{ClientOutcome, ClientResponse};
 
 /// Executes the run up to the first wave in which a write is refused.
@@ -91,7 +93,7 @@ impl Execution<'_> {
             let result = match channels {
                 Ok((response, persisted)) => {
                     let response = response.await.map_err(|_| ServiceError::ActorStopped)?;
-                    self.record(&response, &metadata, persisted)
+                    self.record((*index, &response), &metadata, persisted)
                 }
                 Err(error) => Err(error),
             };
@@ -105,11 +107,15 @@ impl Execution<'_> {
 
     fn record(
         &mut self,
-        response: &ClientResponse,
+        (index, response): (usize, &ClientResponse),
         sent: &Metadata,
         persisted: oneshot::Receiver<()>,
     ) -> Result<WriteEffect, ServiceError> {
-        let effect = effect_of(&response.outcome, response.admitted.now)?;
+        let effect = effect_of(
+            &self.run.writes[index],
+            &response.outcome,
+            response.admitted.now,
+        )?;
         self.unpersisted.extend(effect.written().map(|_| persisted));
         self.response
             .lost
@@ -144,16 +150,34 @@ impl Execution<'_> {
     }
 }
 
-fn effect_of(outcome: &ClientOutcome, now: Timestamp) -> Result<WriteEffect, ServiceError> {
-    let live_id = |version: &Arc<Version>| version.value_at(now).map(|_| version.id);
+fn effect_of(
+    write: &ClientWrite,
+    outcome: &ClientOutcome,
+    now: Timestamp,
+) -> Result<WriteEffect, ServiceError> {
     Ok(match outcome {
         ClientOutcome::Created(version) => WriteEffect::Created(version.id),
         ClientOutcome::Replaced(version) => WriteEffect::Replaced(version.id),
         ClientOutcome::Deleted(version) => WriteEffect::Deleted(version.id),
         ClientOutcome::Absent(_) => WriteEffect::Absent,
         ClientOutcome::Conflict(version) => {
-            WriteEffect::Conflict(version.as_ref().and_then(live_id))
+            let live = version.as_deref().filter(|it| it.value_at(now).is_some());
+            WriteEffect::Conflict(VersionTag {
+                timestamp: live.map_or(Timestamp::ZERO, |it| it.id.timestamp),
+                token: token_at(&write.key, live, now),
+            })
         }
+        ClientOutcome::Patched { state, is_created } => {
+            let is_increment = write.patch.as_deref().is_some_and(Patch::is_increment);
+            let counter = state.content.value().filter(|_| is_increment);
+            WriteEffect::Patched {
+                id: state.id,
+                token: state.read_token(&write.key, now),
+                is_created: *is_created,
+                counter: counter.and_then(|value| value.json().parse().ok()),
+            }
+        }
+        ClientOutcome::Rejected(error, _) => WriteEffect::Rejected(*error),
         ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
         _ => return Err(ServiceError::ActorStopped),
     })

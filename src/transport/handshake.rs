@@ -147,21 +147,22 @@ impl OfferedLink {
     /// Answers with `hello`, and waits for the confirmation.
     ///
     /// # Errors
-    /// [`HandshakeError`] if the confirmation does not arrive in time.
+    /// [`HandshakeError`] if the hellos share no version, or no confirmation arrives in time.
     pub async fn answer(mut self, hello: Hello) -> Result<Established, HandshakeError> {
         let started = Instant::now();
         let exchange = async {
             send(&mut self.stream, &hello).await?;
-            Ok(self.stream.read_u8().await?)
+            let version = hello.common_version(self.versions)?;
+            Ok((version, self.stream.read_u8().await?))
         };
-        let confirmation = within_deadline(exchange).await?;
+        let (version, confirmation) = within_deadline(exchange).await?;
         if ![CONFIRMATION, CONTINUATION].contains(&confirmation) {
             return Err(HelloError::from(WireError::Inconsistent("no confirmation")).into());
         }
         Ok(Established {
             stream: self.stream,
             generation: self.generation,
-            version: hello.common_version(self.versions)?,
+            version,
             round_trip: started.elapsed(),
             has_dialled: false,
             is_continuation: confirmation == CONTINUATION,

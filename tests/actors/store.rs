@@ -30,7 +30,8 @@ use causet::messages::causality::{
     TombstoneLimitCrossed,
 };
 use causet::messages::store::{
-    ApplyLocalWrite, ApplyWrites, CollectGarbage, ConditionConfirmed, ReadKey, ReadPart,
+    ApplyLocalWrite, ApplyWrites, CollectGarbage, ConditionConfirmed, PatchChecked, ReadKey,
+    ReadPart,
 };
 use causet::metrics::Metrics;
 use tokio::sync::oneshot;
@@ -63,6 +64,7 @@ impl Default for Setup {
 struct Fixture {
     actor: Mailbox<Store>,
     confirmed: Received<ConditionConfirmed>,
+    checked: Received<PatchChecked>,
     store_limit: Received<StoreLimitCrossed>,
     tombstone_limit: Received<TombstoneLimitCrossed>,
     persisted: Received<Persisted>,
@@ -78,6 +80,7 @@ impl Fixture {
 
     fn start(setup: Setup) -> Self {
         let (condition_met, confirmed) = probe();
+        let (patch_checked, checked) = probe();
         let (store_full, store_limit) = probe();
         let (tombstones_full, tombstone_limit) = probe();
         let (persisted_edge, persisted) = probe();
@@ -99,6 +102,7 @@ impl Fixture {
             },
             first_feed_id: 0,
             condition_confirmed: condition_met,
+            patch_checked,
             store_full,
             tombstones_full,
             persisted: persisted_edge,
@@ -108,6 +112,7 @@ impl Fixture {
         Self {
             actor: Mailbox::of(Store::new(parts).start()),
             confirmed,
+            checked,
             store_limit,
             tombstone_limit,
             persisted,

@@ -11,8 +11,8 @@ use causet::core::wire::link::{
     HeartbeatFrame, Hello, VersionRange,
 };
 use causet::core::wire::{
-    ArrivingWrites, Digest, DigestScope, Heartbeat, ProgressReport, PushRefusal, PushResponse,
-    ServingStatus, WriteBatch,
+    ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, PushRefusal,
+    PushResponse, ServingStatus, WriteBatch,
 };
 
 use crate::fixture::{assert_pinned, every_variant};
@@ -69,6 +69,7 @@ fn heartbeat(status: ServingStatus) -> Heartbeat {
         raw_wall_ms: WALL_MS + 54,
         digest: ready.then_some(Digest { scope, hash: 55 }),
         merge_mark: at(56),
+        level: Level::Plain,
     }
 }
 

@@ -70,6 +70,9 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::ReadKey => (GET, "/kvs/app1", READ),
         Route::ListKeys => (GET, "/kvs?prefix=app", READ),
         Route::WriteKey => ("PUT DELETE", "/kvs/app1", Allowed::Callers(&["writer"])),
+        Route::PatchKey => ("PATCH", "/kvs/app1", Allowed::Callers(&["writer"])),
+        Route::ReadLevel => (GET, "/level", MONITOR),
+        Route::RaiseLevel => ("PUT", "/level", ADMIN),
         Route::BatchGet => (
             "POST",
             "/batch/get",

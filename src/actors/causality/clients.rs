@@ -8,8 +8,9 @@ use crate::core::causality::buffer::PushedWrite;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::causality::write::Content;
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::ShardRange;
+use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::wire::forward::{PartQuery, Wait};
@@ -20,7 +21,7 @@ use crate::messages::causality::{
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
 use crate::messages::store::{
-    ApplyLocalWrite, CheckCondition, ConditionConfirmed, ReadKey, ReadPart,
+    ApplyLocalWrite, CheckCondition, ConditionConfirmed, PendingPatch, ReadKey, ReadPart,
 };
 
 impl Causality {
@@ -80,6 +81,20 @@ impl Causality {
         let edges = &self.parts.edges;
         match operation {
             Operation::Get { key } => edges.read_key.tell(ReadKey { key, now, reply }),
+            Operation::Write(ClientWrite {
+                key,
+                patch: Some(patch),
+                ttl_ms,
+                if_unchanged,
+                ..
+            }) => self.start_patch(Box::new(PendingPatch {
+                key,
+                patch,
+                ttl_ms,
+                if_unchanged,
+                metadata,
+                reply,
+            })),
             Operation::Write(change) if change.value.is_some() && change.if_unchanged.is_none() => {
                 self.write(change, &metadata, reply, wall);
             }
@@ -130,8 +145,7 @@ impl Causality {
         });
     }
 
-    /// Assigns a write ID to a client's write, and sends the write to `Store` and to the key's
-    /// other owners. `Store` answers the client.
+    /// Makes a client's PUT or DELETE.
     fn write(
         &mut self,
         change: ClientWrite,
@@ -139,7 +153,6 @@ impl Causality {
         reply: ClientReply,
         wall: WallTime,
     ) {
-        let wall_ms = wall.ms;
         let deadline = |ttl_ms| {
             let now = self.replica.time_for(metadata, wall);
             Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
@@ -149,11 +162,24 @@ impl Causality {
             (Some(value), None) => Content::Value(value),
             (Some(value), Some(ttl_ms)) => Content::Expiring(value, deadline(ttl_ms)),
         };
-        let ahead_ms = self.replica.skew_ms(metadata, wall_ms);
+        self.turns.outdate(&change.key);
+        self.commit((change.key, |_| content), metadata, reply, wall);
+    }
+
+    /// Assigns a write ID to a client's write, and sends the write to `Store` and to the key's
+    /// other owners. `Store` answers the client.
+    pub(super) fn commit(
+        &mut self,
+        (key, content): (Key, impl FnOnce(WriteId) -> Content),
+        metadata: &Metadata,
+        reply: ClientReply,
+        wall: WallTime,
+    ) {
+        let ahead_ms = self.replica.skew_ms(metadata, wall.ms);
         if ahead_ms > self.parts.config.replica.max_drift_ms {
             return self.refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
-        let written = self.replica.write(change.key, content, metadata, wall_ms);
+        let written = self.replica.write_with(key, content, metadata, wall.ms);
         let Some((write, previous_timestamp)) = written else {
             return self.refuse(reply, ClientRefusal::Moved);
         };
@@ -214,6 +240,7 @@ impl Causality {
             ClientRefusal::ClockSkew { .. } => "clock_skew",
             ClientRefusal::StoreFull => "store_full",
             ClientRefusal::DiskHung => "disk_hung",
+            ClientRefusal::LevelBlocked(_) => "level",
             ClientRefusal::Overloaded | ClientRefusal::ValuesTooLarge(_) => "overloaded",
         };
         let refused = &self.parts.metrics.refused;
@@ -255,6 +282,7 @@ impl Handler<Mail<ReadStatus>> for Causality {
         let _ = mail.open().reply.send(NodeStatus {
             serving: self.status(),
             is_disk_hung: self.is_disk_hung(),
+            level: self.replica.level(),
         });
     }
 }

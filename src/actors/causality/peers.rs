@@ -61,6 +61,12 @@ impl Causality {
     /// Sends peers' writes to `Store`, and then retries the client requests that waited for them.
     /// The caller must see to a checkpoint.
     pub(super) fn apply(&mut self, writes: Vec<Write>) {
+        self.report_level();
+        if !self.turns.is_empty() {
+            for version in writes.iter().filter(|write| !write.is_patch()) {
+                self.turns.outdate(&version.key);
+            }
+        }
         if !writes.is_empty() {
             self.parts.edges.apply_writes.tell(ApplyWrites { writes });
         }
@@ -119,6 +125,7 @@ impl Handler<Mail<PeerReported>> for Causality {
         self.update_clock_gauges(heartbeat.from.member, heartbeat.raw_wall_ms);
         let shares_slots = self.replica.shares_slots(&heartbeat.report);
         self.replica.receive_heartbeat(heartbeat, self.now());
+        self.report_level();
         if !self.awaiting_time.is_empty() {
             self.check_deadlines(ctx);
         }

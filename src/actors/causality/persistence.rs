@@ -7,8 +7,7 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::causality::write::Value;
-use crate::core::causality::write::Write;
+use crate::core::causality::write::{Content, Write};
 use crate::core::replication::persistence::{
     DISK_HUNG_AFTER_MS, PersistSchedule, SyncPolicy, ValueSource,
 };
@@ -79,11 +78,11 @@ impl Causality {
         self.parts.edges.persist.tell(Persist { checkpoint, sync });
     }
 
-    /// Claims room for a client's write. Returns false if the write is a PUT, and the store is full
-    /// or the disk has no room for its value.
+    /// Claims room for a client's write. Returns false if the write adds data, and the store is
+    /// full or the disk has no room for it.
     pub(super) fn claim_room_for_client(&mut self, write: &ClientWrite) -> bool {
-        let is_refused = self.store_full && write.value.is_some();
-        let sizes = write.value.iter().map(Value::size);
+        let sizes = write.added_bytes().into_iter();
+        let is_refused = self.store_full && sizes.len() > 0;
         let schedule = self.persistence.as_mut();
         !is_refused && schedule.is_none_or(|it| it.claim_room(ValueSource::Client, sizes))
     }
@@ -93,9 +92,10 @@ impl Causality {
         let Some(schedule) = &mut self.persistence else {
             return true;
         };
-        let values = writes.iter().filter_map(|it| it.version.content.value());
+        let contents = writes.iter().map(|it| &it.version.content);
+        let values = contents.filter(|it| !it.only_removes());
         let deletes = writes.len() - values.clone().count();
-        schedule.claim_room_beside_deletes(values.map(Value::size), deletes)
+        schedule.claim_room_beside_deletes(values.map(Content::bytes), deletes)
     }
 
     pub(super) fn is_disk_hung(&self) -> bool {

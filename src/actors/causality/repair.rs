@@ -114,6 +114,7 @@ impl Causality {
         metrics.relayed_keys.inc_by(relayed.count() as u64);
         metrics.repaired_keys.inc_by(page.writes.len() as u64);
         self.parts.edges.apply_page.tell(ApplyPage { page });
+        self.turns.outdate_all();
         self.apply(released);
         self.schedule_persist();
         self.report_merge(false);

@@ -28,6 +28,7 @@ impl Causality {
                 }
                 ClusterCondition::MapActive(map) => self.replica.is_map_active_everywhere(map),
                 ClusterCondition::WritesReplicated => self.replica.is_replicated_everywhere(),
+                ClusterCondition::LevelReached(level) => self.replica.is_level_everywhere(level),
             };
             if holds {
                 let _ = reply.send(());

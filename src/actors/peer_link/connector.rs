@@ -155,6 +155,16 @@ impl Connector {
         self.inbound = Some(async { Ok(handshake.await?) }.boxed_local());
     }
 
+    /// Changes the versions on offer, and abandons the handshakes that have offered others. Returns
+    /// false if they are the same as before.
+    pub(super) fn offer_only(&mut self, versions: VersionRange) -> bool {
+        let has_changed = std::mem::replace(&mut self.versions, versions) != versions;
+        if has_changed {
+            (self.outbound, self.inbound) = (None, None);
+        }
+        has_changed
+    }
+
     /// Abandons all attempts.
     pub(super) fn cancel(&mut self) {
         (self.patient, self.quick) = (None, None);

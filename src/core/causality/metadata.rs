@@ -31,7 +31,7 @@ use serde::{Deserialize, Deserializer};
 use crate::core::causality::clock::Clock;
 use crate::core::causality::json_integer::JsonInteger;
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Dependencies, Version, fingerprint};
+use crate::core::causality::write::{Dependencies, Version, fingerprint, token_of};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
@@ -53,7 +53,12 @@ pub struct Metadata {
 /// `found`, the ID of the key's current write. `found` is `None` if the key is absent. The hash is
 /// never 0. It has 53 bits, so a JSON double holds it exactly.
 pub fn read_token(key: &Key, found: Option<WriteId>) -> u64 {
-    (fingerprint(key, found) >> 11).max(1)
+    token_of(fingerprint(key, found))
+}
+
+/// Returns the [`read_token`] of a key's state at `now`. `state` is `None` if the store has none.
+pub fn token_at(key: &Key, state: Option<&Version>, now: Timestamp) -> u64 {
+    state.map_or_else(|| read_token(key, None), |it| it.read_token(key, now))
 }
 
 /// The error for client metadata that cannot be parsed. It holds the reason. The replica does not
@@ -214,12 +219,12 @@ enum Field {
 }
 
 /// The fields of a JSON object in input order. Duplicates are kept so that they can be rejected.
-struct Pairs<'a, V>(Vec<(Name<'a>, V)>);
+pub(super) struct Pairs<'a, V>(pub(super) Vec<(Name<'a>, V)>);
 
 /// The name of a field, borrowed from the input unless it contains escapes.
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct Name<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 impl<V> Default for Pairs<'_, V> {
     fn default() -> Self {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::core::causality::cell::CellChange;
 use crate::core::causality::clock::Clock;
 pub use crate::core::causality::value::Value;
 use crate::core::id::Key;
@@ -16,7 +17,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::sharding::slots::SlotSet;
 
-/// The content of a version: a value, or a marker that the key is absent.
+/// The content of a version: a value, a marker that the key is absent, or changes to its cells.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
     /// A value without a deadline, written by a PUT.
@@ -27,14 +28,68 @@ pub enum Content {
     Expiring(Value, Timestamp),
     /// The tombstone that replaces an expired value. It keeps the deadline.
     Expired(Timestamp),
+    /// Changes to the key's cells, which leave its version in place. In a push they are those of
+    /// one patch. In a repair or the log they may be those of many, and the version has the largest
+    /// write ID and all dependencies.
+    Patch(Arc<[CellChange]>),
+    /// The result of reading a key that has cells. It is never stored or sent.
+    #[serde(skip)]
+    Merged(Arc<Merged>),
+}
+
+/// A key's version and cells, as read at one time. The enclosing [`Version`] has the key's largest
+/// write ID, and depends on all its other writes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Merged {
+    /// The value, or `None` if the key is absent. It is `null` in place of an object or a set that
+    /// the reader does not need.
+    pub value: Option<Value>,
+    /// The key's deadline, if it exists and has one.
+    pub deadline: Option<Timestamp>,
+    /// The first deadline of any part of the value, if the parts have different ones.
+    pub changes_at: Option<Timestamp>,
+    /// The latest deadline of a part that has expired; zero if there is none.
+    pub expired_upto: Timestamp,
+    /// A hash of the key and of the writes that make up its value.
+    pub fingerprint: u64,
+    /// The writes to the key, without their dependencies.
+    pub writes: Dependencies,
 }
 
 impl Content {
-    /// Returns the stored value, even if its deadline has passed.
+    /// Returns the stored value, even if its deadline has passed. A patch has none.
     pub fn value(&self) -> Option<&Value> {
         match self {
             Self::Value(value) | Self::Expiring(value, _) => Some(value),
-            Self::Tombstone | Self::Expired(_) => None,
+            Self::Merged(merged) => merged.value.as_ref(),
+            Self::Tombstone | Self::Expired(_) | Self::Patch(_) => None,
+        }
+    }
+
+    /// Returns the changes of a patch, and `None` for any other content.
+    pub fn cell_changes(&self) -> Option<&Arc<[CellChange]>> {
+        match self {
+            Self::Patch(changes) => Some(changes),
+            _ => None,
+        }
+    }
+
+    /// Returns the size of the value or the cells, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Patch(changes) => changes.iter().map(CellChange::bytes).sum(),
+            _ => self.value().map_or(0, Value::size),
+        }
+    }
+
+    /// True if the write only deletes: a tombstone, or a patch with nothing but tombstones.
+    pub fn only_removes(&self) -> bool {
+        match self {
+            Self::Patch(changes) => {
+                let mut cells = changes.iter().filter_map(CellChange::cell);
+                cells.all(|cell| cell.is_tombstone())
+            }
+            _ => self.value().is_none(),
         }
     }
 }
@@ -89,11 +144,36 @@ impl Version {
     /// Returns when the key was deleted, or when its value expires. Returns `None` for a value that
     /// never expires.
     pub fn absent_from(&self) -> Option<Timestamp> {
-        match self.content {
-            Content::Value(_) => None,
+        match &self.content {
+            Content::Value(_) | Content::Patch(_) => None,
             Content::Tombstone => Some(self.id.timestamp),
-            Content::Expiring(_, end) | Content::Expired(end) => Some(end),
+            Content::Expiring(_, end) | Content::Expired(end) => Some(*end),
+            Content::Merged(merged) if merged.value.is_some() => merged.deadline,
+            Content::Merged(merged) => Some(merged.expired_upto.max(self.id.timestamp)),
         }
+    }
+
+    /// Returns the latest deadline that a reader at `now` finds passed, or zero.
+    pub fn expired_upto(&self, now: Timestamp) -> Timestamp {
+        match &self.content {
+            Content::Expiring(_, deadline) if *deadline <= now => *deadline,
+            Content::Expired(deadline) => *deadline,
+            Content::Merged(merged) => merged.expired_upto,
+            _ => Timestamp::ZERO,
+        }
+    }
+
+    /// Returns the time of the last write or expiry that a reader at `now` sees.
+    pub fn changed_at(&self, now: Timestamp) -> Timestamp {
+        self.id.timestamp.max(self.expired_upto(now))
+    }
+
+    /// Returns the hash by which `if-unchanged` identifies the state that a reader at `now` sees.
+    pub fn read_token(&self, key: &Key, now: Timestamp) -> u64 {
+        token_of(match &self.content {
+            Content::Merged(merged) => merged.fingerprint,
+            _ => fingerprint(key, self.value_at(now).map(|_| self.id)),
+        })
     }
 
     /// Returns the value, or `None` if this version is a tombstone or has expired at `now`.
@@ -121,6 +201,7 @@ enum BorrowedContent<'a> {
     Tombstone,
     Expiring(&'a str, Timestamp),
     Expired(Timestamp),
+    Patch(Arc<[CellChange]>),
 }
 
 impl BorrowedVersion<'_> {
@@ -134,6 +215,7 @@ impl BorrowedVersion<'_> {
             BorrowedContent::Tombstone => Content::Tombstone,
             BorrowedContent::Expiring(text, end) => Content::Expiring(to_value(text)?, end),
             BorrowedContent::Expired(end) => Content::Expired(end),
+            BorrowedContent::Patch(changes) => Content::Patch(changes),
         };
         let (id, deps) = (self.id, self.deps.into());
         Ok(Version { id, deps, content })
@@ -165,6 +247,17 @@ impl Write {
         self.version.id
     }
 
+    /// False if the write holds cells of other writes, which only a repair may send.
+    pub fn is_single(&self) -> bool {
+        let is_own = |it: &CellChange| it.cell().is_some_and(|cell| cell.id == self.id());
+        (self.version.content.cell_changes()).is_none_or(|changes| changes.iter().all(is_own))
+    }
+
+    /// True if the write changes cells and leaves the key's version in place.
+    pub fn is_patch(&self) -> bool {
+        matches!(self.version.content, Content::Patch(_))
+    }
+
     /// Estimates the size of the write in memory and on the wire, in bytes: the key, the value, 56
     /// bytes for each dependency, and a fixed overhead.
     pub fn weight(&self) -> usize {
@@ -175,9 +268,13 @@ impl Write {
 /// Returns the [`Write::weight`] of a key and its version.
 pub fn weight(key: &Key, version: &Version) -> usize {
     const FIXED: usize = 192;
-    let value = version.content.value();
-    let value = value.map_or(0, Value::size);
+    let value = version.content.bytes();
     FIXED + key.as_bytes().len() + value + Write::DEPENDENCY_WEIGHT * version.deps.clock.len()
+}
+
+/// Shortens a fingerprint to 53 bits, which a JSON double holds exactly. The result is never 0.
+pub(super) fn token_of(fingerprint: u64) -> u64 {
+    (fingerprint >> 11).max(1)
 }
 
 /// Hashes a key together with the ID of the key's current write, if there is one. The hash is the

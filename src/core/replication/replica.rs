@@ -22,6 +22,7 @@ mod clients;
 mod copies;
 mod digests;
 mod lag;
+mod level;
 mod links;
 mod maintenance;
 mod member_progress;
@@ -61,7 +62,7 @@ use crate::core::membership::liveness::LinkStatus;
 use crate::core::replication::stability::StabilityTracker;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::slot_counters::SlotCounters;
-use crate::core::wire::{ArrivingWrites, Heartbeat, ProgressReport, ServingStatus};
+use crate::core::wire::{ArrivingWrites, Heartbeat, Level, ProgressReport, ServingStatus};
 
 pub use self::catch_up::{CatchUp, CatchUpStatus};
 pub use self::checkpoint::ReplicaCheckpoint;
@@ -150,6 +151,9 @@ pub struct Replica {
     /// range.
     next_writer_generation: Generation,
     last_written: Timestamp,
+    /// Increments do not continue the totals that began at or below this timestamp.
+    totals_ended: Timestamp,
+    level: Level,
     /// A cache of the slots of recently used shard ranges.
     range_slots: BTreeMap<ShardRange, Arc<SlotSet>>,
     /// True once a peer's heartbeat has listed this node's current generation (run), or the node
@@ -208,6 +212,8 @@ impl Replica {
             writer: None,
             next_writer_generation: generation,
             last_written: Timestamp::ZERO,
+            totals_ended: Timestamp::ZERO,
+            level: Level::Plain,
             range_slots: BTreeMap::new(),
             is_acknowledged: false,
             bootstrap: Bootstrap::default(),
@@ -300,6 +306,7 @@ impl Replica {
         let agrees = is_resolved && self.stability.agrees(&heartbeat, &self.cluster);
         let from = heartbeat.from.member;
         self.clock_vote.record(from, heartbeat.raw_wall_ms, now);
+        self.level = self.level.max(heartbeat.level);
         self.watch_history.record_merge_mark(heartbeat.merge_mark);
         if let Some(digest) = heartbeat.digest {
             self.compare(from, digest, now);

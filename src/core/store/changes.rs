@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::compaction::Compaction;
 use super::Store;
-use super::table::VersionTable;
+use crate::core::causality::cell::CellName;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{BorrowedVersion, Version, Write};
 use crate::core::id::Key;
@@ -24,12 +24,14 @@ use crate::core::sharding::slots::SlotSet;
 /// length. This encoding is part of the data directory's format.
 #[derive(Debug, Deserialize)]
 enum StoredChange<'a> {
-    /// Applies a version to a key.
+    /// Applies a version to a key, or from format 3 on a patch.
     Put(Key, #[serde(borrow)] BorrowedVersion<'a>),
-    /// Removes a key without leaving a tombstone.
+    /// Removes a key's version without leaving a tombstone.
     Remove(Key),
     /// Removes all keys of these slots.
     Clear(SlotSet),
+    /// Removes a cell without leaving a tombstone. Only from format 3 on.
+    RemoveCell(Key, CellName),
 }
 
 /// The borrowed form of [`StoredChange`], for encoding. The variants must be in the same order.
@@ -38,6 +40,7 @@ enum ChangeRef<'a> {
     Put(&'a Key, &'a Version),
     Remove(&'a Key),
     Clear(&'a SlotSet),
+    RemoveCell(&'a Key, &'a CellName),
 }
 
 /// The encoded tag of [`StoredChange::Clear`], the only variant that does not start with a key.
@@ -105,6 +108,10 @@ impl ChangeLog {
         self.changes.append(&ChangeRef::Remove(key));
     }
 
+    pub(super) fn record_remove_cell(&mut self, key: &Key, name: &CellName) {
+        self.changes.append(&ChangeRef::RemoveCell(key, name));
+    }
+
     pub(super) fn record_clear(&mut self, slots: &SlotSet) {
         self.changes.complete_slots = self.changes.complete_slots.union(slots);
         self.changes.append(&ChangeRef::Clear(slots));
@@ -131,12 +138,14 @@ impl Store {
         let slots = log.compaction.take_slots(self);
         if !slots.is_empty() {
             log.record_clear(&slots);
-            let tables = slots
-                .iter()
-                .map(|slot| &self.slots[usize::from(slot)].versions);
-            for record in tables.flat_map(VersionTable::records) {
-                let version = self.version_of(record);
-                log.changes.append(&ChangeRef::Put(&record.key, &version));
+            for data in slots.iter().map(|slot| &self.slots[usize::from(slot)]) {
+                for record in data.versions.records() {
+                    let version = self.version_of(record);
+                    log.changes.append(&ChangeRef::Put(&record.key, &version));
+                }
+                for write in data.cell_writes() {
+                    (log.changes).append(&ChangeRef::Put(&write.key, &write.version));
+                }
             }
         }
         // The next batch probably has a similar size.
@@ -175,9 +184,9 @@ impl Store {
                         self.apply(Write { key, version });
                     }
                     StoredChange::Remove(key) => self.remove(&key),
+                    StoredChange::RemoveCell(key, name) => self.remove_cell(&key, &name),
                     StoredChange::Clear(slots) => {
-                        let non_empty =
-                            |slot: &Slot| !self.slots[usize::from(*slot)].versions.is_empty();
+                        let non_empty = |slot: &Slot| !self.slots[usize::from(*slot)].is_empty();
                         let non_empty: SlotSet = slots.iter().filter(non_empty).collect();
                         drop(self.release(&non_empty));
                     }
@@ -191,7 +200,7 @@ impl Store {
     /// Moves the contents of `other` into this store. No slot may have keys in both stores.
     pub fn absorb(&mut self, other: Self) {
         for (ours, theirs) in self.slots.iter_mut().zip(other.slots) {
-            if !theirs.versions.is_empty() {
+            if !theirs.is_empty() {
                 *ours = theirs;
             }
         }

@@ -20,34 +20,44 @@ use crate::core::sharding::slots::SlotSet;
 const EXPIRE_BATCH_MAX: usize = 10_000;
 
 impl Store {
-    /// Replaces the values whose deadline is at most `upto` with tombstones, earliest first. One
-    /// call handles at most 10,000 values.
+    /// Replaces the values and cells whose deadline is at most `upto` with tombstones, earliest
+    /// first. One call ends with the key in which it has handled 10,000 of them.
     pub fn expire(&mut self, upto: Timestamp) {
-        for _ in 0..EXPIRE_BATCH_MAX {
-            let due = self.ledger.expiring.pop_first();
-            let Some((deadline, key)) = due else {
-                return;
-            };
-            if deadline > upto {
-                self.ledger.expiring.insert((deadline, key));
-                return;
+        let mut handled = 0;
+        while handled < EXPIRE_BATCH_MAX
+            && (self.ledger.expiring.first()).is_some_and(|(deadline, _)| *deadline <= upto)
+            && let Some((deadline, key)) = self.ledger.expiring.pop_first()
+        {
+            let has_expired = self.expire_version(&key, deadline);
+            if self.key_cells(&key).is_some() {
+                if has_expired {
+                    self.rebase_cells(&key);
+                }
+                handled += self.change_cells(&key, |cells| cells.expire(deadline));
             }
-            let hash = KeyHash::of(&key);
-            let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-            let found = data.versions.find(hash, &key);
-            let Some((position, _)) = found.filter(|(_, it)| expires_at(it, deadline)) else {
-                continue;
-            };
-            let mut version = data.versions.version(hash, position, &self.shared);
-            self.ledger.untrack((hash.slot(), data), &key, &version);
-            version.content = Content::Expired(deadline);
-            self.ledger.track((hash.slot(), data), &key, &version);
-            (data.versions).set((hash, Some(position)), key, version, &mut self.shared);
+            handled += 1;
         }
     }
 
-    /// Iterates over the keys whose values have a deadline after `after` and at most `upto`. It may
-    /// include keys of slots that the store has removed.
+    /// Returns false if the key's version has no value with this deadline.
+    fn expire_version(&mut self, key: &Key, deadline: Timestamp) -> bool {
+        let hash = KeyHash::of(key);
+        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
+        let found = data.versions.find(hash, key);
+        let Some((position, _)) = found.filter(|(_, it)| expires_at(it, deadline)) else {
+            return false;
+        };
+        let mut version = data.versions.version(hash, position, &self.shared);
+        self.ledger.untrack((hash.slot(), data), key, &version);
+        version.content = Content::Expired(deadline);
+        self.ledger.track((hash.slot(), data), key, &version);
+        let place = (hash, Some(position));
+        (data.versions).set(place, key.clone(), version, &mut self.shared);
+        true
+    }
+
+    /// Iterates over the keys with a deadline after `after` and at most `upto`. It may repeat keys,
+    /// and include keys of slots that the store has removed.
     pub fn expiring_between(
         &self,
         after: Timestamp,
@@ -58,31 +68,37 @@ impl Store {
         due.map(|(_, key)| key)
     }
 
-    /// Returns the number of values in `slots` that have expired by `now` but are not removed yet.
+    /// Returns the number of keys in `slots` that have expired by `now` but are not removed yet.
     pub fn hidden_count(&self, slots: &SlotSet, now: Timestamp) -> u64 {
-        self.expiring_before(now.next(), slots).count() as u64
+        let is_last = |(deadline, key): &&(Timestamp, Key)| match self.key_cells(key) {
+            Some(cells) => cells.live_until() == *deadline,
+            None => self.record(key).is_some_and(|it| expires_at(it, *deadline)),
+        };
+        let due = self.deadlines_before(now.next(), slots);
+        due.filter(is_last).count() as u64
     }
 
-    /// Returns a hash of the values in `slots`. Omits the values whose deadline is before
+    /// Returns a hash of the values and cells in `slots`. Omits those whose deadline is before
     /// `expiring_before`.
     pub fn digest(&self, slots: &SlotSet, expiring_before: Timestamp) -> u64 {
         let summary = self.summary_of(slots);
         let all = summary.hash.wrapping_add(summary.expiring_hash);
-        let omitted = self.expiring_before(expiring_before, slots);
-        let omitted = omitted.map(|record| fingerprint(&record.key, Some(record.id())));
-        omitted.fold(all, u64::wrapping_sub)
+        let hash = |(deadline, key): &(Timestamp, Key)| {
+            let record = self.record(key).filter(|it| expires_at(it, *deadline));
+            let version = record.map_or(0, |it| fingerprint(key, Some(it.id())));
+            version.wrapping_add(self.key_cells(key).map_or(0, |it| it.hash_until(*deadline)))
+        };
+        let omitted = self.deadlines_before(expiring_before, slots);
+        omitted.map(hash).fold(all, u64::wrapping_sub)
     }
 
-    fn expiring_before(&self, time: Timestamp, slots: &SlotSet) -> impl Iterator<Item = &Record> {
-        let due = self
-            .ledger
-            .expiring
-            .iter()
-            .take_while(move |(deadline, _)| *deadline < time);
-        due.filter_map(|(deadline, key)| {
-            let record = self.record(key).filter(|it| expires_at(it, *deadline))?;
-            slots.contains(slot_of(key)).then_some(record)
-        })
+    fn deadlines_before(
+        &self,
+        time: Timestamp,
+        slots: &SlotSet,
+    ) -> impl Iterator<Item = &(Timestamp, Key)> {
+        let due = (self.ledger.expiring.iter()).take_while(move |(deadline, _)| *deadline < time);
+        due.filter(|(_, key)| slots.contains(slot_of(key)))
     }
 }
 

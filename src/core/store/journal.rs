@@ -4,16 +4,22 @@
 //! versions, with newer causes in other shards, and might never end. With the journal, it gets only
 //! the writes that it depends on (protocol §20).
 //!
+//! For a key with cells, it gets the value without the patches that it does not depend on. The
+//! journal therefore keeps the cells that each patch has replaced.
+//!
 //! The journal runs only while snapshots need further rounds, and holds no state of any one read.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::Store;
 use super::part::{PageBudget, PartReader, Versions};
 use crate::core::Millis;
+use crate::core::causality::cell::Cell;
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Dependencies, Write};
+use crate::core::causality::write::{Dependencies, Version, Write};
 use crate::core::id::Key;
 use crate::core::id::writer::Writer;
 use crate::core::sharding::placement::slot_of;
@@ -40,10 +46,26 @@ pub struct Resume {
     pub end: Option<Key>,
 }
 
+/// A write in the journal.
+#[derive(Debug)]
+struct Applied {
+    write: Write,
+    /// For each change of a patch, the cell that had its name before. Empty for a version of a key
+    /// with cells, and `None` for a version of a plain key.
+    replaced: Option<Box<[Option<Arc<Cell>>]>>,
+}
+
+impl Applied {
+    fn weight(&self) -> usize {
+        let cells = self.replaced.iter().flatten().flatten();
+        self.write.weight() + cells.map(|cell| cell.bytes()).sum::<usize>()
+    }
+}
+
 /// A bounded queue of applied writes.
 #[derive(Debug, Default)]
 pub struct Journal {
-    writes: VecDeque<Write>,
+    writes: VecDeque<Applied>,
     /// The index of the first write. A position before it is invalid.
     start: u64,
     bytes: usize,
@@ -66,13 +88,27 @@ impl Journal {
         }
     }
 
-    /// Appends a write if the journal runs.
-    pub(super) fn record(&mut self, write: &Write) {
-        if self.used_at.is_none() {
-            return;
+    pub(super) fn is_running(&self) -> bool {
+        self.used_at.is_some()
+    }
+
+    /// Appends a version if the journal runs. `has_cells` tells whether its key has any.
+    pub(super) fn record(&mut self, write: &Write, has_cells: bool) {
+        if self.is_running() {
+            let (write, replaced) = (write.clone(), has_cells.then(Box::default));
+            self.push(Applied { write, replaced });
         }
-        self.bytes += write.weight();
-        self.writes.push_back(write.clone());
+    }
+
+    /// Appends a patch to a journal that runs, with the cell that each of its changes finds.
+    pub(super) fn record_patch(&mut self, write: &Write, replaced: Box<[Option<Arc<Cell>>]>) {
+        let (write, replaced) = (write.clone(), Some(replaced));
+        self.push(Applied { write, replaced });
+    }
+
+    fn push(&mut self, applied: Applied) {
+        self.bytes += applied.weight();
+        self.writes.push_back(applied);
         while self.bytes > JOURNAL_MAX_BYTES
             && let Some(oldest) = self.writes.pop_front()
         {
@@ -102,39 +138,89 @@ impl Journal {
         self.start + self.writes.len() as u64
     }
 
-    /// Returns for each selected key the newest write since `resume` that `cut` covers. Returns
-    /// `None` if the position is invalid, or if those writes exceed a page.
-    pub fn changes(
+    /// Returns the writes since `position`, or `None` if it is invalid.
+    fn since(&self, position: JournalPosition) -> Option<impl Iterator<Item = &Applied>> {
+        let skipped = usize::try_from(position.index.checked_sub(self.start)?).ok()?;
+        Some(self.writes.iter().skip(skipped))
+    }
+}
+
+impl Store {
+    /// Returns the state of each selected key after the writes since `resume` that `cut` covers, if
+    /// there are any. Returns `None` if the position is invalid, if those states exceed a page, or
+    /// if a key has had both a new version and cells.
+    pub fn changes_since(
         &self,
         (resume, writer): (&Resume, Writer),
         cut: &Dependencies,
         reader: PartReader<'_>,
     ) -> Option<Versions> {
         let position = Some(resume.position).filter(|it| it.writer == writer)?;
-        let skipped = usize::try_from(position.index.checked_sub(self.start)?).ok()?;
-        let is_wanted = |write: &&Write| {
-            write.id().timestamp <= cut.clock.get(&write.id().writer).max(cut.base)
-                && reader.selection.contains(&write.key, resume.end.as_ref())
-                && reader.range.contains(slot_of(&write.key))
+        let is_covered = |it: &Applied| {
+            let id = it.write.id();
+            id.timestamp <= cut.clock.get(&id.writer).max(cut.base)
         };
-        let mut newest: BTreeMap<&Key, &Write> = BTreeMap::new();
-        for write in self.writes.iter().skip(skipped).filter(is_wanted) {
-            let known = newest.entry(&write.key).or_insert(write);
-            if write.id() > known.id() {
-                *known = write;
-            }
+        let is_selected = |key: &Key| {
+            reader.selection.contains(key, resume.end.as_ref())
+                && reader.range.contains(slot_of(key))
+        };
+        let mut by_key: BTreeMap<&Key, Vec<&Applied>> = BTreeMap::new();
+        for applied in (self.journal.since(position)?).filter(|it| is_selected(&it.write.key)) {
+            by_key.entry(&applied.write.key).or_default().push(applied);
         }
         // A change must keep its ID even if it is stable, to replace the entry of the earlier part.
         let stable = &Watermark::default();
         let reader = PartReader { stable, ..reader };
         let (mut changes, mut budget) = (Versions::default(), PageBudget::new(usize::MAX));
-        for write in newest.into_values() {
+        for (key, writes) in by_key {
+            let covered = writes.iter().filter(|it| is_covered(it));
+            let Some(newest) = covered.map(|it| &it.write).max_by_key(|it| it.id()) else {
+                continue;
+            };
             if budget.is_spent() {
                 return None;
             }
-            reader.add(&mut changes, &write.key, &write.version);
+            if writes.iter().all(|it| it.replaced.is_none()) {
+                reader.add(&mut changes, key, &newest.version);
+            } else {
+                let state = self.replay_patches(newest, &writes, is_covered, reader)?;
+                reader.add(&mut changes, key, &state);
+            }
             budget.spend(changes.entries.last());
         }
         Some(changes)
+    }
+
+    /// Undoes `patches`, which are all writes to one key since a position, and repeats the covered
+    /// ones. The result depends only on those, of which `newest` is the last: the reader has
+    /// observed the rest. Returns `None` if one of the writes is a version.
+    fn replay_patches(
+        &self,
+        newest: &Write,
+        patches: &[&Applied],
+        is_covered: impl Fn(&Applied) -> bool,
+        reader: PartReader<'_>,
+    ) -> Option<Version> {
+        let mut cells = self.cells_or_none(&newest.key).into_owned();
+        for patch in patches.iter().rev() {
+            let changes = patch.write.version.content.cell_changes()?.iter();
+            for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
+                match replaced {
+                    Some(cell) => cells.insert(cell.clone()),
+                    None => cells.remove(change.identity().0),
+                }
+            }
+        }
+        let mut deps = Dependencies::default();
+        for patch in patches.iter().filter(|it| is_covered(it)) {
+            let version = &patch.write.version;
+            cells.apply(version.content.cell_changes()?, &version.deps);
+            deps.merge(&version.deps);
+            deps.clock.raise(version.id.writer, version.id.timestamp);
+        }
+        let (id, detail) = (newest.id(), reader.selection.detail());
+        let content = (self.merged((&newest.key, &cells), id, reader.now, detail)).content;
+        let deps = Arc::new(deps);
+        Some(Version { id, deps, content })
     }
 }

@@ -116,9 +116,12 @@ fn first_text_beyond(prefix: &str) -> Option<String> {
 impl StoreSnapshot {
     /// Returns the snapshot's keys in order, for [`Store::install_index`].
     pub fn build_index(&self) -> SortedKeys {
-        let slots = self.slots.iter();
-        let records = slots.flat_map(|data| data.versions.records());
-        SortedKeys::of(records.map(|record| record.key.clone()).collect())
+        let keys = self.slots.iter().flat_map(|data| {
+            let with_cells = data.cells.keys();
+            let without_version = with_cells.filter(|key| !data.versions.contains(key));
+            (data.versions.records().map(|it| &it.key)).chain(without_version)
+        });
+        SortedKeys::of(keys.cloned().collect())
     }
 }
 
@@ -145,7 +148,7 @@ impl Store {
         };
         let replaced = std::mem::replace(&mut index.keys, keys);
         for key in changed {
-            if self.record(&key).is_some() {
+            if self.record(&key).is_some() || self.key_cells(&key).is_some() {
                 index.keys.insert(key);
             } else {
                 index.keys.remove(&key);

@@ -6,23 +6,30 @@
 //! A *full* page also lists the IDs of the current versions that the requester already has. The
 //! requester looks for its own versions that the sender's clock covers but the page omits. It drops
 //! them, because the sender has overwritten or deleted them.
+//!
+//! A key's cells travel as one write. A full page lists there the cells that the requester has.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::recent_deletes::CopiedDeletes;
 use super::table::Record;
+use crate::core::causality::cell::{CellChange, CellName, WRITE_ID_BYTES};
 use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::VectorClock;
-use crate::core::causality::write::Write;
+use crate::core::causality::write::{Content, Write};
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 
-/// The maximum encoded size of a write ID in a page.
-const WRITE_ID_BYTES: usize = 48;
+/// The cells in a page: each one's key, name and first ID.
+type ListedCells<'a> = BTreeSet<(&'a Key, (&'a CellName, WriteId))>;
 
 /// One page of a repair: the writes that the requester lacks in some slots. The responding peer
 /// reads them from its store in one step.
@@ -31,7 +38,8 @@ pub struct RepairPage {
     /// The slots that this page repairs, in groups. The responding peer has one vector clock and
     /// one watermark for each group.
     pub parts: Vec<RepairPart>,
-    /// The current versions that the requester's clock does not cover, including tombstones.
+    /// The current versions and cells that the requester's clock does not cover, including
+    /// tombstones.
     pub writes: Vec<Write>,
     /// The write IDs of the peer's current versions that the requester already has. Lists them only
     /// for slots that get a full repair.
@@ -144,6 +152,10 @@ impl Store {
                 if part.full || stored.newest > complete_upto {
                     examined += stored.versions.len();
                     bytes += self.read_slot(slot, (&query.peer_clock, part.full), &mut page);
+                    let since = if part.full { None } else { Some(complete_upto) };
+                    let (cells, weight) =
+                        self.read_cells(slot, (&query.peer_clock, since), &mut page);
+                    (examined, bytes) = (examined + cells, bytes + weight);
                 }
             }
             if let Some(last) = last {
@@ -186,42 +198,100 @@ impl Store {
         bytes
     }
 
-    /// Returns the current versions of a slot, in key order.
-    pub(super) fn slot_writes(&self, slot: Slot) -> impl Iterator<Item = Write> + '_ {
-        let records = self.slots[usize::from(slot)].versions.sorted_records();
-        records.into_iter().map(|record| self.write_of(record))
+    /// Adds the cells of one slot to a page. `complete_upto` is `None` in a full repair. Returns
+    /// the number of examined cells, and the number of bytes added.
+    fn read_cells(
+        &self,
+        slot: Slot,
+        (peer_clock, complete_upto): (&VectorClock, Option<Timestamp>),
+        page: &mut RepairPage,
+    ) -> (usize, usize) {
+        let (mut examined, mut bytes) = (0, 0);
+        let keys = self.slots[usize::from(slot)].cells.iter();
+        for (key, cells) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
+            let wanted = (cells.iter())
+                .filter(|cell| complete_upto.is_none() || !peer_clock.covers(&cell.id))
+                .map(|cell| CellChange::storing(cell.clone(), |id| peer_clock.covers(id)));
+            let write = cells.write_of(key, wanted.collect());
+            examined += cells.len();
+            bytes += write.as_ref().map_or(0, Write::weight);
+            page.writes.extend(write);
+        }
+        (examined, bytes)
     }
 
     /// Applies a repair page from a peer. In slots that get a full repair, also removes each
-    /// version that the peer once applied but no longer stores. The caller must first remove the
-    /// page's writes that this replica's clock already covers.
+    /// version and cell that the peer once applied but no longer stores. The caller must first
+    /// [adapt](RepairPage::adapt) the page to this replica's clock.
     pub fn apply_page(&mut self, mut page: RepairPage) {
         page.retained.sort_unstable();
+        let is_full = page.parts.iter().any(|part| part.full);
+        let patches = page.writes.iter().filter(|_| is_full);
+        let listed: ListedCells = (patches.flat_map(|write| {
+            let changes = write.version.content.cell_changes().into_iter();
+            (changes.flat_map(|it| it.iter())).map(|change| (&write.key, change.identity()))
+        }))
+        .collect();
         for part in &page.parts {
             self.collected.merge(&part.collected);
-            let is_deleted = |record: &&Record| {
-                let id = record.id();
-                part.range_state.coverage.clock.covers(&id)
-                    && page.retained.binary_search(&id).is_err()
-            };
             for slot in part.range_state.slots.iter().filter(|_| part.full) {
-                let records = self.slots[usize::from(slot)].versions.records();
-                let mut deleted: Vec<_> = records
-                    .filter(is_deleted)
-                    .map(|it| it.key.clone())
-                    .collect();
-                deleted.sort_unstable();
-                for key in deleted {
-                    self.remove(&key);
-                    self.note_changed(&key);
-                    // The peer may have collected a tombstone that this store has not collected yet.
-                    let horizon = part.range_state.gc_horizon.highest();
-                    self.recent_deletes.record(key, horizon);
-                }
+                self.drop_unlisted(slot, &part.range_state, (&page.retained, &listed));
             }
         }
         self.recent_deletes.merge(page.deletes);
         self.apply_all(page.writes);
         self.journal.invalidate();
+    }
+
+    /// Removes the versions and cells of a slot that the peer's clock covers and its page omits.
+    fn drop_unlisted(
+        &mut self,
+        slot: Slot,
+        peer: &RangeState,
+        (retained, listed): (&[WriteId], &ListedCells),
+    ) {
+        let (data, clock) = (&self.slots[usize::from(slot)], &peer.coverage.clock);
+        let is_deleted =
+            |it: &&Record| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
+        let records = data.versions.records().filter(is_deleted);
+        let mut deleted: Vec<_> = records.map(|it| (it.key.clone(), None)).collect();
+        for (key, cells) in &data.cells {
+            let unlisted = cells.iter().filter(|cell| {
+                let first = cell.first_id();
+                clock.covers(&first) && !listed.contains(&(key, (&cell.name, first)))
+            });
+            deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.name.clone()))));
+        }
+        deleted.sort_unstable();
+        for (key, cell) in deleted {
+            match cell {
+                Some(name) => self.remove_cell(&key, &name),
+                None => self.remove(&key),
+            }
+            self.note_changed(&key);
+            // The peer may have collected a tombstone that this store has not collected yet.
+            self.recent_deletes.record(key, peer.gc_horizon.highest());
+        }
+    }
+}
+
+impl RepairPage {
+    /// Leaves in the page only the writes that are new to the requester, and lists the others.
+    /// `has_had` tells whether the requester's clock covers a write to a key. It may cover more
+    /// than when it sent its request.
+    pub fn adapt(&mut self, has_had: impl Fn(&Key, &WriteId) -> bool) {
+        let is_covered = |write: &mut Write| {
+            let Some(changes) = write.version.content.cell_changes() else {
+                return has_had(&write.key, &write.id());
+            };
+            let adapted = changes.iter().map(|change| match change.cell() {
+                Some(cell) => CellChange::storing(cell.clone(), |id| has_had(&write.key, id)),
+                None => change.clone(),
+            });
+            Arc::make_mut(&mut write.version).content = Content::Patch(adapted.collect());
+            false
+        };
+        let covered = self.writes.extract_if(.., is_covered);
+        self.retained.extend(covered.map(|write| write.id()));
     }
 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Store;
 use super::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
-use crate::core::causality::metadata::Metadata;
+use super::{Detail, Store};
+use crate::core::causality::metadata::{Metadata, read_token};
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Value, Version};
+use crate::core::causality::write::{Content, Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
@@ -91,6 +91,10 @@ impl Selection {
         !matches!(self, Self::Page(query, _) if !query.values)
     }
 
+    pub(super) fn detail(&self) -> Detail {
+        Detail::with_values(self.has_values())
+    }
+
     /// True if the selection includes `key`, given that its page ends at `end`.
     pub fn contains(&self, key: &Key, end: Option<&Key>) -> bool {
         let (query, order) = match self {
@@ -117,6 +121,17 @@ pub struct Entry {
     pub value: Option<Value>,
     /// The time at which the value expires, if it does.
     pub deadline: Option<Timestamp>,
+    /// Present if the key has cells. Such an entry replaces any earlier one of its read.
+    pub merged: Option<MergedEntry>,
+}
+
+/// The part of an [`Entry`] that only a key with cells has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MergedEntry {
+    /// The hash for `if-unchanged`, which the write ID alone does not determine.
+    pub token: u64,
+    /// The time at which a part of the value expires before another, if one does.
+    pub changes_at: Option<Timestamp>,
 }
 
 impl Entry {
@@ -128,7 +143,13 @@ impl Entry {
             exists: true,
             value,
             deadline: None,
+            merged: None,
         }
+    }
+
+    /// Returns the hash for `if-unchanged` of an entry that exists and has its write ID.
+    pub fn read_token(&self) -> u64 {
+        (self.merged).map_or_else(|| read_token(&self.key, self.id), |merged| merged.token)
     }
 
     /// Returns the size of the value in bytes.
@@ -174,15 +195,22 @@ impl PartReader<'_> {
     /// Records that `version` was read, and adds its entry unless no later round can need it.
     pub(super) fn add(&self, versions: &mut Versions, key: &Key, version: &Version) {
         let observed = &mut versions.observed;
-        let is_stable = version.id.timestamp <= self.stable.get(&version.id.writer.member);
+        let merged = match &version.content {
+            Content::Merged(merged) => Some(MergedEntry {
+                token: version.read_token(key, self.now),
+                changes_at: merged.changes_at,
+            }),
+            _ => None,
+        };
+        let is_stable =
+            merged.is_none() && version.id.timestamp <= self.stable.get(&version.id.writer.member);
         if is_stable {
             observed.raise_base(self.stable.highest());
         } else {
             observed.observe(version);
         }
         let (value, absent_from) = (version.value_at(self.now), version.absent_from());
-        let hidden_since = absent_from.filter(|_| value.is_none()).unwrap_or_default();
-        observed.timestamp = (observed.timestamp.max(version.id.timestamp)).max(hidden_since);
+        observed.timestamp = observed.timestamp.max(version.changed_at(self.now));
         let needs_id = !is_stable || matches!(self.selection, Selection::Keys { .. });
         if value.is_some() || !is_stable {
             versions.entries.push(Entry {
@@ -191,6 +219,7 @@ impl PartReader<'_> {
                 exists: value.is_some(),
                 value: value.filter(|_| self.selection.has_values()).cloned(),
                 deadline: value.and(absent_from),
+                merged,
             });
         }
     }
@@ -207,7 +236,7 @@ impl Store {
             Selection::Keys { keys, bytes_max } => {
                 let mut versions = Versions::default();
                 for key in keys.iter() {
-                    if let Some(version) = self.version(key) {
+                    if let Some(version) = self.read(key, reader.now, Detail::Value) {
                         reader.add(&mut versions, key, &version);
                     }
                 }
@@ -237,12 +266,13 @@ impl Store {
             let data = &self.slots[usize::from(slot)];
             // If every version in the slot is a stable value without a deadline, the key exists and
             // adds no dependency. That saves the lookup.
-            let is_plain = data.newest <= stable_upto && data.transient == 0;
+            let is_plain =
+                data.newest <= stable_upto && data.transient == 0 && data.cells.is_empty();
             if !reader.range.contains(slot) {
             } else if is_plain && is_exact && !query.values {
                 page.observed.timestamp = page.observed.timestamp.max(data.newest);
                 page.entries.push(Entry::existing(key.clone(), None));
-            } else if let Some(version) = self.version(key) {
+            } else if let Some(version) = self.read(key, reader.now, reader.selection.detail()) {
                 reader.add(&mut page, key, &version);
             }
             budget.spend(page.entries.get(count));

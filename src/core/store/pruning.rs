@@ -67,6 +67,7 @@ impl Store {
             self.preload_dependencies(group.clone());
             for slot in group {
                 examined += self.prune_slot(slot, is_stable);
+                examined += self.prune_cells(slot, gc_horizon, stable);
             }
         }
         self.pruning.next_slot %= SLOTS;
@@ -81,6 +82,27 @@ impl Store {
         for deps in lists.into_iter().flatten() {
             black_box(deps.base());
         }
+    }
+
+    /// Prunes the clocks of a slot's keys with cells. Returns the number of keys that it examined.
+    fn prune_cells(&mut self, slot: Slot, gc_horizon: Timestamp, stable: &Watermark) -> usize {
+        let data = &mut self.slots[usize::from(slot)];
+        if !data.has_unpruned_cells {
+            return 0;
+        }
+        let Some(data) = Arc::get_mut(data) else {
+            return 0;
+        };
+        data.has_unpruned_cells = false;
+        for (key, cells) in data.cells.iter_mut().filter(|it| it.1.has_unpruned()) {
+            if let Some(cells) = Arc::get_mut(cells) {
+                (self.ledger).untrack_cells((slot, &mut data.summary), key, cells);
+                cells.prune(gc_horizon, stable);
+                (self.ledger).track_cells((slot, &mut data.summary), key, cells);
+            }
+            data.has_unpruned_cells |= cells.has_unpruned();
+        }
+        data.cells.len()
     }
 
     /// Returns the number of versions that it examined.

@@ -3,8 +3,9 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::{SlotData, Store};
-use crate::core::causality::write::Dependencies;
+use super::{Detail, SlotData, Store};
+use crate::core::causality::write::{Dependencies, Value};
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
 
@@ -49,6 +50,9 @@ impl StoreSnapshot {
         for deps in self.slots.iter().flat_map(|data| data.versions.unpruned()) {
             all.merge(&deps.restore());
         }
+        for cells in self.slots.iter().flat_map(|data| data.cells.values()) {
+            all.clock.merge(&cells.deps().clock);
+        }
         all
     }
 
@@ -70,18 +74,28 @@ impl StoreSnapshot {
 
 fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
     for record in data.versions.sorted_records() {
-        let is_present = record.deadline().is_none_or(|deadline| now < deadline);
-        let Some(value) = record.value().filter(|_| is_present) else {
-            continue;
-        };
-        let key = serde_json::Value::from(record.key.as_str());
-        // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
-        let value = value.json().replace(['\n', '\r'], " ");
-        let expires = record.deadline().map_or_else(String::new, |deadline| {
-            let ms = deadline.ms();
-            format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
-        });
-        // Writing to a string cannot fail.
-        let _ = writeln!(lines, r#"{{"key":{key},"value":{value}{expires}}}"#);
+        let until = record.deadline().unwrap_or(Timestamp::MAX);
+        let is_plain = !data.cells.contains_key(&record.key);
+        if let Some(value) = record.value().filter(|_| is_plain && now < until) {
+            push_line(lines, &record.key, value, until);
+        }
     }
+    for (key, cells) in &data.cells {
+        if let Some((value_type, until)) = cells.lead(now) {
+            let value = cells.value(value_type, now, Detail::Value);
+            push_line(lines, key, &value, until);
+        }
+    }
+}
+
+fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp) {
+    let key = serde_json::Value::from(key.as_str());
+    // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
+    let value = value.json().replace(['\n', '\r'], " ");
+    let deadline_ms = (until < Timestamp::MAX).then(|| until.ms());
+    let expires = deadline_ms.map_or_else(String::new, |ms| {
+        format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
+    });
+    // Writing to a string cannot fail.
+    let _ = writeln!(lines, r#"{{"key":{key},"value":{value}{expires}}}"#);
 }

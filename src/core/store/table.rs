@@ -214,6 +214,10 @@ impl VersionTable {
         candidates.find(|(_, record)| record.key == *key)
     }
 
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.find(KeyHash::of(key), key).is_some()
+    }
+
     /// Returns the record that most likely has this hash, without reading it.
     pub(super) fn guess(&self, hash: KeyHash) -> Option<&Record> {
         let position = self.positions.iter_hash(hash.within_slot()).next()?;
@@ -255,6 +259,7 @@ impl VersionTable {
             Content::Expiring(value, deadline) => (Some(value), Some(deadline)),
             Content::Tombstone => (None, None),
             Content::Expired(deadline) => (None, Some(deadline)),
+            Content::Patch(_) | Content::Merged(_) => unreachable!("cells have no record"),
         };
         let WriteId { timestamp, writer } = id;
         let has_deps = deps.base > Timestamp::ZERO || !deps.clock.is_empty();

@@ -3,7 +3,8 @@
 //! No member has a write that a tombstone below the GC horizon must suppress, but a node that is
 //! away may have one. The tombstones of DELETEs therefore outlast the horizon while such a write can
 //! still arrive; until the node returns, in up to half of the budget. Those of expired values never
-//! do: they are the bulk that made the cluster forget the node.
+//! do: they are the bulk that made the cluster forget the node. A removed field or member counts
+//! as a DELETE.
 
 use super::ledger::{Ledger, TombstoneQueue};
 use super::{Store, StoreLimits};
@@ -67,12 +68,15 @@ impl Store {
     ) -> usize {
         let mut collected = 0;
         while queue(&self.ledger).len() as u64 > kept
-            && let Some((&(absent_from, id), key)) = queue(&self.ledger).first_key_value()
-            && absent_from <= upto
+            && let Some((order, key)) = queue(&self.ledger).first_key_value()
+            && order.0 <= upto
         {
-            let key = key.clone();
+            let ((absent_from, id, cell), key) = (order.clone(), key.clone());
             self.collected.raise(id.writer, id.timestamp);
-            self.remove(&key);
+            match cell {
+                Some(name) => self.remove_cell(&key, &name),
+                None => self.remove(&key),
+            }
             self.recent_deletes.record(key, absent_from);
             collected += 1;
         }

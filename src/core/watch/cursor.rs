@@ -57,12 +57,11 @@ impl SentWrites {
     pub(super) fn record(&mut self, version: &Version, now: Timestamp) {
         let id = version.id;
         self.writes.clock.raise(id.writer, id.timestamp);
-        // The time of a delete is its write's timestamp, which says nothing about the present.
-        if let Content::Expiring(_, deadline) | Content::Expired(deadline) = version.content
-            && version.value_at(now).is_none()
-        {
-            self.expired_upto = self.expired_upto.max(deadline);
+        if let Content::Merged(merged) = &version.content {
+            self.writes.merge(&merged.writes);
         }
+        // The time of a delete is its write's timestamp, which says nothing about the present.
+        self.expired_upto = self.expired_upto.max(version.expired_upto(now));
     }
 
     pub(super) fn merge(&mut self, other: &Self) {

@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use super::cursor::{Cursor, WatchQuery, Witnesses};
 use super::update::{FeedBatch, FeedCheckpoint, KeyChange, KeyState, ResetReason};
-use crate::core::causality::metadata::{Metadata, read_token};
+use crate::core::causality::metadata::{Metadata, token_at};
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Value, Version};
+use crate::core::causality::write::{Content, Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::sharding::placement::slot_of;
-use crate::core::store::Store;
+use crate::core::store::{Detail, Store};
 
 /// A batch ends once its cost reaches this. The cost estimates both its bytes and the work for it,
 /// so the limit also keeps a feed from blocking the other actors for long.
@@ -171,7 +171,8 @@ impl Feed {
         while batch.cost < due_share
             && let Some(key) = self.due.pop()
         {
-            batch.add(&key, store.version(&key).as_ref());
+            let detail = Detail::with_values(batch.values);
+            batch.add(&key, store.read(&key, batch.now, detail).as_ref());
         }
         self.scan(store, &mut batch);
         match self.phase {
@@ -202,10 +203,8 @@ impl Feed {
             }
             batch.cost += EXAMINED_COST;
             *position = Some(key.clone());
-            if self.range.contains(slot_of(key))
-                && let Some(version) = store.version(key)
-            {
-                batch.add_scanned(key, &version, self.since);
+            if self.range.contains(slot_of(key)) {
+                batch.add_scanned(key, store, self.since);
             }
         }
         self.phase = Phase::Following;
@@ -240,14 +239,17 @@ struct BatchBuilder<'a> {
 
 impl BatchBuilder<'_> {
     /// Adds a key that the scan has found, if the client may not know its state.
-    fn add_scanned(&mut self, key: &Key, version: &Version, since: Timestamp) {
-        let absent_from = version.absent_from();
-        let absent_from = absent_from.filter(|_| version.value_at(self.now).is_none());
-        if since == Timestamp::ZERO && absent_from.is_some() {
+    fn add_scanned(&mut self, key: &Key, store: &Store, since: Timestamp) {
+        let Some(version) = store.read(key, self.now, Detail::Outline) else {
+            return;
+        };
+        if since == Timestamp::ZERO && version.value_at(self.now).is_none() {
             // A listing needs no event, but a later feed must not show the value again.
-            self.batch.sent.record(version, self.now);
-        } else if version.id.timestamp > since || absent_from > Some(since) {
-            self.add(key, Some(version));
+            self.batch.sent.record(&version, self.now);
+        } else if version.changed_at(self.now) > since {
+            let lacks_value = self.values && matches!(version.content, Content::Merged(_));
+            let whole = lacks_value.then(|| store.read(key, self.now, Detail::Value));
+            self.add(key, Some(&whole.flatten().unwrap_or(version)));
         }
     }
 
@@ -258,8 +260,7 @@ impl BatchBuilder<'_> {
         if let Some(version) = version {
             self.batch.sent.record(version, self.now);
             metadata.observe(version);
-            let absent_from = version.absent_from().filter(|_| value.is_none());
-            metadata.timestamp = metadata.timestamp.max(absent_from.unwrap_or_default());
+            metadata.timestamp = version.changed_at(self.now);
             metadata.prune(self.stable, |_, _| false);
         } else {
             // After a repair, the store can have collected tombstones above the stable watermark.
@@ -267,7 +268,7 @@ impl BatchBuilder<'_> {
             self.batch.sent.writes.base = base;
             (metadata.timestamp, Arc::make_mut(&mut metadata.deps).base) = (base, base);
         }
-        metadata.read_token = read_token(key, value.and(version).map(|version| version.id));
+        metadata.read_token = token_at(key, version, self.now);
         let shown = value.filter(|_| self.values);
         self.cost += CHANGE_COST
             + key.as_str().len()

@@ -12,13 +12,14 @@ use serde::{Deserialize, Serialize};
 
 pub use self::batch::{
     BATCH_VERSION, ClientWrite, PART_ENTRIES_MAX_BYTES, Part, PartKind, PartQuery, PartRequest,
-    RunResponse, WriteEffect, WriteRun,
+    RunResponse, VersionTag, WriteEffect, WriteRun,
 };
 pub use self::kvs::{
     InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue,
     WriteConcern,
 };
 pub use self::wait::{SHORT_WAIT_MAX_MS, Wait};
+use super::PATCH_VERSION;
 use crate::core::causality::binary_metadata::MetadataFields;
 use crate::core::causality::losses::LostWrites;
 use crate::core::causality::metadata::Metadata;
@@ -80,7 +81,13 @@ impl ForwardedOperation {
 
     /// True if an owner with this protocol version knows the operation.
     pub fn is_known_in(&self, version: u8) -> bool {
-        version >= BATCH_VERSION || !matches!(self, Self::ReadPart(_) | Self::WriteRun(_))
+        match self {
+            Self::ReadPart(_) | Self::WriteRun(_) => version >= BATCH_VERSION,
+            Self::Kvs(request) if matches!(request.operation, KvsOperation::Patch { .. }) => {
+                version >= PATCH_VERSION
+            }
+            _ => true,
+        }
     }
 
     /// Returns the number of replicas that the operation waits for.
@@ -299,6 +306,8 @@ pub enum OwnerError {
     Overloaded,
     /// The values of the requested keys exceed this number of bytes.
     ValuesTooLarge(usize),
+    /// The owner cannot raise the level, because it has no link in a new version to these members.
+    LevelBlocked(Vec<Address>),
 }
 
 impl OwnerError {
@@ -308,6 +317,7 @@ impl OwnerError {
             | Self::Paused
             | Self::ClockSkew { .. }
             | Self::StoreFull
+            | Self::LevelBlocked(_)
             | Self::Overloaded => true,
             Self::Invalid(_) | Self::ValuesTooLarge(_) => false,
         }

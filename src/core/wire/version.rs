@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{PROTOCOL, WireError};
+use super::{Level, PROTOCOL, WireError};
 
 /// The latest version of the peer protocol that this release speaks.
 const LATEST: u8 = 8;
@@ -39,6 +39,15 @@ impl VersionRange {
         let version = bytes.first().copied();
         let known = version.filter(|it| (self.oldest..=self.latest).contains(it));
         known.ok_or(WireError::Version(version))
+    }
+
+    /// Returns the versions that a node at `level` still offers.
+    #[must_use]
+    pub fn at(self, level: Level) -> Self {
+        Self {
+            oldest: self.oldest.max(level.oldest_version()),
+            ..self
+        }
     }
 
     /// Returns the latest version in both ranges, if there is one.

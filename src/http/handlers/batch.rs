@@ -7,12 +7,11 @@ mod body;
 use actix_web::HttpResponse;
 
 use self::body::BatchParser;
-use crate::core::causality::metadata::read_token;
 use crate::core::id::Key;
-use crate::core::id::writer::WriteId;
 use crate::core::snapshot::Snapshot;
-use crate::core::wire::forward::WriteEffect;
-use crate::http::error::{ApiError, ErrorBody};
+use crate::core::store::Entry;
+use crate::core::wire::forward::{VersionTag, WriteEffect};
+use crate::http::error::{ApiError, ErrorBody, rejection};
 use crate::http::request::Request;
 use crate::http::response::{self, push_array, push_string};
 use crate::service::ServiceError;
@@ -44,7 +43,8 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
     let mut body = format!(r#"{{"complete":{is_complete},"results":"#);
     let results = batch.writes.iter().map(|it| &it.key).zip(&done.results);
     push_array(&mut body, results, |body, (key, result)| {
-        push_written(body, key, result);
+        let may_read = || request.caller.may(|grants| grants.may_read(key.as_str()));
+        push_written(body, key, result, may_read);
     });
     response::push_replicas(&mut body, done.replicas, batch.write_concern.replicas);
     let causality = (&done.metadata, &served.missing, &done.lost);
@@ -67,22 +67,34 @@ fn push_read(body: &mut String, key: &Key, snapshot: &Snapshot) {
         let ttl_ms = deadline.ms().saturating_sub(snapshot.now.ms());
         body.extend([r#","ttl":"#, &response::seconds(ttl_ms)]);
     }
-    push_version(body, key, entry.and_then(|it| it.id));
+    let mut version = VersionTag::of(key, entry.and_then(|it| it.id));
+    version.token = entry.map_or(version.token, Entry::read_token);
+    push_version(body, version);
     body.push('}');
 }
 
-fn push_written(body: &mut String, key: &Key, result: &Result<WriteEffect, ServiceError>) {
+fn push_written(
+    body: &mut String,
+    key: &Key,
+    result: &Result<WriteEffect, ServiceError>,
+    may_read: impl Fn() -> bool,
+) {
     body.push_str(r#"{"key":"#);
     push_string(body, key.as_str());
     match result {
         Ok(effect) => {
-            body.push_str(match effect {
-                WriteEffect::Created(_) => r#","status":201"#,
-                WriteEffect::Replaced(_) | WriteEffect::Deleted(_) => r#","status":200"#,
-                WriteEffect::Absent => r#","status":404"#,
-                WriteEffect::Conflict(_) => r#","status":409,"error":"Key has changed""#,
-            });
-            push_version(body, key, effect.version());
+            push_status(body, effect);
+            if let WriteEffect::Patched {
+                counter: Some(counter),
+                ..
+            } = effect
+                && may_read()
+            {
+                body.extend([r#","value":"#, itoa::Buffer::new().format(*counter)]);
+            }
+            if let Some(version) = effect.version(key) {
+                push_version(body, version);
+            }
             body.push('}');
         }
         Err(error) => {
@@ -93,16 +105,35 @@ fn push_written(body: &mut String, key: &Key, result: &Result<WriteEffect, Servi
     }
 }
 
+fn push_status(body: &mut String, effect: &WriteEffect) {
+    body.push_str(r#","status":"#);
+    match effect {
+        WriteEffect::Created(_)
+        | WriteEffect::Patched {
+            is_created: true, ..
+        } => body.push_str("201"),
+        WriteEffect::Replaced(_) | WriteEffect::Deleted(_) | WriteEffect::Patched { .. } => {
+            body.push_str("200");
+        }
+        WriteEffect::Absent => body.push_str("404"),
+        WriteEffect::Conflict(_) => body.push_str(r#"409,"error":"Key has changed""#),
+        WriteEffect::Rejected(error) => {
+            let (status, members) = rejection(*error);
+            body.extend([status.as_str(), ",", members]);
+        }
+    }
+}
+
 /// Appends the metadata for `if-unchanged`. It has no clocks, because the response's metadata does.
-fn push_version(body: &mut String, key: &Key, id: Option<WriteId>) {
-    let (stamp, mut digits) = (
-        id.map_or(0, |it| it.timestamp.as_u64()),
-        itoa::Buffer::new(),
-    );
-    body.extend([r#","version":{"stamp":"#, digits.format(stamp)]);
+fn push_version(body: &mut String, version: VersionTag) {
+    let mut digits = itoa::Buffer::new();
+    body.extend([
+        r#","version":{"stamp":"#,
+        digits.format(version.timestamp.as_u64()),
+    ]);
     body.extend([
         r#","read":"#,
-        digits.format(read_token(key, id)),
+        digits.format(version.token),
         r#","clocks":{}}"#,
     ]);
 }

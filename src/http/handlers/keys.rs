@@ -1,4 +1,4 @@
-//! `GET`, `PUT` and `DELETE /kvs/<key>` (contract §2).
+//! `GET`, `PUT`, `PATCH` and `DELETE /kvs/<key>` (contract §2).
 
 use std::time::Duration;
 
@@ -7,17 +7,18 @@ use actix_web::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
+use super::patch;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::wire::forward::{
-    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait,
+    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue, Wait,
 };
-use crate::http::error::ApiError;
+use crate::http::error::{ApiError, rejection};
 use crate::http::precondition::Precondition;
-use crate::http::request::{ClientBody, Request};
+use crate::http::request::{ClientBody, METADATA_MEMBER, Request};
 use crate::http::response::{self, CHUNK_BYTES, SharedBody};
-use crate::http::target;
+use crate::http::{json, target};
 use crate::service::ServiceError;
 use crate::service::availability::{self, Served};
 
@@ -26,6 +27,17 @@ const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
 
 /// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
+
+const PATCH_MEMBERS: [&str; 8] = [
+    METADATA_MEMBER,
+    "ttl",
+    "if-unchanged",
+    "increment",
+    "id",
+    "fields",
+    "add",
+    "remove",
+];
 
 /// Reads the key in the path.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
@@ -39,7 +51,19 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
         Method::DELETE => KvsMethod::Delete,
         _ => KvsMethod::Put,
     };
-    let mut parsed = parse(request, method);
+    change(request, parse(request, method), method).await
+}
+
+/// Changes a part of the value of the key in the path. Its headers work as those of a PUT.
+pub(in crate::http) async fn patch(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    change(request, parse_patch(request)?, KvsMethod::Put).await
+}
+
+async fn change(
+    request: &Request<'_>,
+    mut parsed: KvsRequest,
+    method: KvsMethod,
+) -> Result<HttpResponse, ApiError> {
     let precondition = Precondition::of(request.http.headers(), method)?;
     if precondition == Precondition::KeyIsAbsent {
         if parsed.is_conditional() {
@@ -49,10 +73,15 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
     }
     let wanted = parsed.write_concern.replicas;
     let mut served = execute(request, parsed).await?;
-    if let KvsOutcome::Conflict(stored) = &mut served.response.outcome {
-        if precondition == Precondition::KeyIsAbsent {
-            return Err(ApiError::PreconditionFailed("the key exists"));
-        }
+    let outcome = &mut served.response.outcome;
+    if matches!(outcome, KvsOutcome::Conflict(_)) && precondition == Precondition::KeyIsAbsent {
+        return Err(ApiError::PreconditionFailed("the key exists"));
+    }
+    if let KvsOutcome::Conflict(stored)
+    | KvsOutcome::Patched {
+        counter: stored, ..
+    } = outcome
+    {
         // The key's owner does not know the token, so the value is withheld here.
         let key = target::key(request.http.uri()).decode_utf8_lossy();
         stored.take_if(|_| !request.caller.may(|grants| grants.may_read(&key)));
@@ -84,7 +113,7 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
         method,
         error,
     };
-    let mut parsed = match ClientBody::parse(&request.body) {
+    let parsed = match ClientBody::parse(&request.body) {
         Ok(body) => {
             warn_of_misspelled_metadata(request, &body);
             let condition = body.if_unchanged.filter(|_| method != KvsMethod::Get);
@@ -105,6 +134,31 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
         }
         Err(detail) => KvsRequest::new(invalid(unreadable(method, detail)), Metadata::default()),
     };
+    with_preferences(request, parsed)
+}
+
+/// Parses a PATCH. Like a batch, it may have no unknown member, and a malformed one fails at once.
+fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
+    let members = json::members(&request.body, PATCH_MEMBERS);
+    let members = members.map_err(InvalidRequest::UnreadableBody)?;
+    let metadata = request.metadata(members.known[0])?;
+    let known = members.only_known(&PATCH_MEMBERS);
+    let [_, ttl, condition, parts @ ..] = known.map_err(ApiError::MalformedPatch)?;
+    let missing = || format!("expected one of {}", patch::KINDS);
+    let patch = patch::parse(parts).and_then(|patch| patch.ok_or_else(missing));
+    let operation = KvsOperation::Patch {
+        patch: patch.map_err(ApiError::MalformedPatch)?.into(),
+        ttl_ms: parse_ttl(ttl)?,
+        key: parse_key(request.http.uri(), request.shared().limits.key_max_chars)?,
+    };
+    let mut parsed = KvsRequest::new(operation, metadata);
+    if let Some(json) = condition {
+        parsed.require_unchanged(&parse_condition(json)?);
+    }
+    Ok(with_preferences(request, parsed))
+}
+
+fn with_preferences(request: &Request<'_>, mut parsed: KvsRequest) -> KvsRequest {
     let (replicas, wait_ms) = (request.preferred_replicas(), request.preferred_wait_ms());
     parsed.wait = wait_ms.map(Wait::Stated);
     parsed.write_concern = request.router().write_concern(replicas, wait_ms);
@@ -188,9 +242,13 @@ fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidR
             Value::MAX_DEPTH
         ))
     })?;
-    let ttl = body.ttl.map(RawValue::get).filter(|ttl| *ttl != "null");
+    Ok((value, parse_ttl(body.ttl)?))
+}
+
+fn parse_ttl(json: Option<&RawValue>) -> Result<Option<u64>, InvalidRequest> {
+    let ttl = json.map(RawValue::get).filter(|ttl| *ttl != "null");
     let ttl_ms = ttl.map(parse_ttl_ms).transpose();
-    Ok((value, ttl_ms.map_err(InvalidRequest::MalformedTtl)?))
+    ttl_ms.map_err(InvalidRequest::MalformedTtl)
 }
 
 /// Parses a time to live in seconds, and returns it in milliseconds. Rounds down, but returns at
@@ -212,27 +270,12 @@ pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
 /// value straight from the store's buffer. `wanted` is the write concern.
 fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> HttpResponse {
     let result = &served.response;
-    let (status, start, stored) = match &result.outcome {
-        KvsOutcome::Created => (StatusCode::CREATED, r#"{"result":"created""#, None),
-        KvsOutcome::Replaced => (StatusCode::OK, r#"{"result":"replaced""#, None),
-        KvsOutcome::Deleted => (StatusCode::OK, r#"{"result":"deleted""#, None),
-        KvsOutcome::Found(stored) => (StatusCode::OK, r#"{"result":"found""#, Some(stored)),
-        KvsOutcome::Absent => (
-            StatusCode::NOT_FOUND,
-            r#"{"error":"Key does not exist""#,
-            None,
-        ),
-        KvsOutcome::Conflict(stored) => (
-            StatusCode::CONFLICT,
-            r#"{"error":"Key has changed""#,
-            stored.as_ref(),
-        ),
-    };
+    let (status, start, stored) = describe(&result.outcome);
     let metadata = result.metadata.to_json();
     let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
     let mut response = match stored.map(|stored| &stored.value) {
         Some(value) if value.size() > CHUNK_BYTES => {
-            let (head, mut tail) = ([start, r#","value":"#].concat(), String::new());
+            let (head, mut tail) = (["{", start, r#","value":"#].concat(), String::new());
             push_tail(&mut tail, (served, wanted), ttl_ms, &metadata);
             let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
             response::json_text(status, SharedBody::new(parts))
@@ -241,6 +284,7 @@ fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> Http
             let value_bytes = value.map_or(0, Value::size);
             let mut body =
                 String::with_capacity(value_bytes + metadata.len() + OTHER_MEMBERS_BYTES);
+            body.push('{');
             body.push_str(start);
             if let Some(value) = value {
                 body.extend([r#","value":"#, value.json()]);
@@ -253,6 +297,38 @@ fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> Http
         response::set_metadata_header(&mut response, &metadata);
     }
     response
+}
+
+/// Returns the status, the first JSON fields and the value of the response for an outcome.
+fn describe(outcome: &KvsOutcome) -> (StatusCode, &'static str, Option<&StoredValue>) {
+    const CREATED: &str = r#""result":"created""#;
+    match outcome {
+        KvsOutcome::Created => (StatusCode::CREATED, CREATED, None),
+        KvsOutcome::Replaced => (StatusCode::OK, r#""result":"replaced""#, None),
+        KvsOutcome::Deleted => (StatusCode::OK, r#""result":"deleted""#, None),
+        KvsOutcome::Found(stored) => (StatusCode::OK, r#""result":"found""#, Some(stored)),
+        KvsOutcome::Absent => (
+            StatusCode::NOT_FOUND,
+            r#""error":"Key does not exist""#,
+            None,
+        ),
+        KvsOutcome::Conflict(stored) => (
+            StatusCode::CONFLICT,
+            r#""error":"Key has changed""#,
+            stored.as_ref(),
+        ),
+        KvsOutcome::Patched {
+            is_created: true,
+            counter,
+        } => (StatusCode::CREATED, CREATED, counter.as_ref()),
+        KvsOutcome::Patched { counter, .. } => {
+            (StatusCode::OK, r#""result":"updated""#, counter.as_ref())
+        }
+        KvsOutcome::Rejected(error) => {
+            let (status, members) = rejection(*error);
+            (status, members, None)
+        }
+    }
 }
 
 /// Appends the JSON fields that follow the value, and the closing brace.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::patch::PatchError;
 use crate::core::causality::write::{Dependencies, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
-use crate::core::id::{Key, ShardId};
+use crate::core::id::{Address, Key, ShardId};
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
 use crate::core::snapshot::PartContents;
 use crate::core::store::ReadError;
@@ -96,6 +97,11 @@ impl ClientReply {
         self.admitted.now
     }
 
+    /// Moves the time of a request that has waited since its admission.
+    pub fn set_now(&mut self, now: Timestamp) {
+        self.admitted.now = now;
+    }
+
     /// Sends the response. If the client has disconnected, this drops the response but does not
     /// undo the client's write.
     pub fn send(self, outcome: ClientOutcome) {
@@ -126,7 +132,9 @@ impl ClientResponse {
                 sent.raise_base(self.admitted.gc_horizon);
             }
             // The key may be absent by a delete whose tombstone is gone.
-            ClientOutcome::Absent(None) | ClientOutcome::Conflict(None) => {
+            ClientOutcome::Absent(None)
+            | ClientOutcome::Conflict(None)
+            | ClientOutcome::Rejected(_, None) => {
                 sent.raise_base(self.admitted.gc_horizon);
             }
             _ => {}
@@ -138,7 +146,7 @@ impl ClientResponse {
 /// An operation that a client can request.
 #[derive(Debug, Clone)]
 pub enum Operation {
-    /// Puts or deletes a key.
+    /// Puts, patches or deletes a key.
     Write(ClientWrite),
     /// Reads a key.
     Get {
@@ -196,6 +204,15 @@ pub enum ClientOutcome {
     /// A conditional write found that the key has changed since the client read it. Holds the key's
     /// current version, if any. Nothing was written.
     Conflict(Option<Arc<Version>>),
+    /// A patch was written.
+    Patched {
+        /// The key afterwards, under the patch's write ID. It has a value only for a counter.
+        state: Arc<Version>,
+        /// True if the key did not exist before, and exists afterwards.
+        is_created: bool,
+    },
+    /// The key does not take a patch. Holds the key's state, if any. Nothing was written.
+    Rejected(PatchError, Option<Arc<Version>>),
     /// `Store` has read a part of a snapshot.
     Part(Box<PartContents>),
     /// `Store` has opened this feed.
@@ -216,10 +233,13 @@ impl ClientOutcome {
             | Self::Replaced(version)
             | Self::Deleted(version)
             | Self::Found(version)
+            | Self::Patched { state: version, .. }
+            | Self::Rejected(_, Some(version))
             | Self::Absent(Some(version))
             | Self::Conflict(Some(version)) => Some(version),
             Self::Absent(None)
             | Self::Conflict(None)
+            | Self::Rejected(_, None)
             | Self::Part(_)
             | Self::FeedOpened(_)
             | Self::CursorRejected(_)
@@ -259,7 +279,7 @@ pub enum ClientRefusal {
         ahead_ms: u64,
     },
     /// The store has reached its byte limit, or its disk is full. This refusal applies only to
-    /// PUTs.
+    /// writes that add data.
     StoreFull,
     /// The node's disk does not complete its work. This refusal applies only to writes.
     DiskHung,
@@ -268,6 +288,8 @@ pub enum ClientRefusal {
     Overloaded,
     /// The values of the requested keys exceed this number of bytes.
     ValuesTooLarge(usize),
+    /// A patch needs a higher level, and these members have no link in a version that has it.
+    LevelBlocked(Vec<Address>),
 }
 
 impl From<AdmitError> for ClientRefusal {

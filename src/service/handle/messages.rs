@@ -18,11 +18,11 @@ use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::forward::{ClientWrite, Wait, WriteConcern};
 use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{
-    ForwardResponse, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
+    ForwardResponse, Level, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
 };
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
-    DigestReport, ExportSnapshot, NodeStatus, Operation, ReadCatchUp, ReadDigest,
+    DigestReport, ExportSnapshot, NodeStatus, Operation, RaiseLevel, ReadCatchUp, ReadDigest,
     ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
@@ -123,6 +123,21 @@ impl NodeHandle {
     pub(in crate::service) async fn node_status(&self) -> Result<NodeStatus, ServiceError> {
         let message = |reply| ReadStatus { reply };
         self.ask(&self.parts.edges.read_status, message).await
+    }
+
+    /// Returns the kinds of write that this node knows to be in use.
+    pub async fn level(&self) -> Result<Level, ServiceError> {
+        Ok(self.node_status().await?.level)
+    }
+
+    /// Raises this node's level to at least `level`, and returns the level from before.
+    pub(in crate::service) async fn raise_level(
+        &self,
+        level: Level,
+    ) -> Result<Level, ServiceError> {
+        let message = |reply| RaiseLevel { level, reply };
+        let raised = self.ask(&self.parts.edges.raise_level, message).await?;
+        raised.map_err(ServiceError::LevelBlocked)
     }
 
     pub(in crate::service) async fn catch_up_status(&self) -> Result<CatchUpStatus, ServiceError> {

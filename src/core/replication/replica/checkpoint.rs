@@ -18,7 +18,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::replication::stability::StabilityTracker;
-use crate::core::wire::{ProgressReport, ServingStatus};
+use crate::core::wire::{Level, ProgressReport, ServingStatus};
 
 /// Everything that a replica needs to resume after a restart, apart from the keys and values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +40,8 @@ pub struct ReplicaCheckpoint {
     /// Records whether the replica still has to compare all its data with the other owners. It must
     /// do so after old data returns to the cluster.
     pub merge_marks: MergeMarks,
+    /// The kinds of write that the store may hold.
+    pub level: Level,
 }
 
 impl ReplicaCheckpoint {
@@ -83,6 +85,7 @@ impl Replica {
         replica.stable = checkpoint.stable.clone();
         replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
         replica.merge_marks = checkpoint.merge_marks;
+        replica.level = checkpoint.level;
         replica.persisted_report = Some(checkpoint.report.clone());
         replica.record_ended_run(checkpoint.generation);
         replica
@@ -115,6 +118,7 @@ impl Replica {
             stable: self.stable.clone(),
             cluster: self.cluster.clone(),
             merge_marks: self.merge_marks,
+            level: self.level,
         }
     }
 

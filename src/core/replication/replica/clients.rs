@@ -20,6 +20,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::store::OpenTotals;
 use crate::core::wire::forward::LossReport;
 
 /// The reason why a replica cannot serve a request now. Nothing was applied.
@@ -90,10 +91,7 @@ impl Admission {
         }
         if let Some(version) = seen {
             metadata.observe(version);
-            let absent_from = version
-                .absent_from()
-                .filter(|_| version.value_at(self.now).is_none());
-            metadata.timestamp = metadata.timestamp.max(absent_from.unwrap_or_default());
+            metadata.timestamp = metadata.timestamp.max(version.changed_at(self.now));
         }
         let is_lost = |writer: &Writer, timestamp| {
             let lost = self.lost.get(writer);
@@ -293,6 +291,14 @@ impl Replica {
         self.slot_counters.get(slot_of(key))
     }
 
+    /// Returns the totals that this replica's increments continue, or `None` if it owns no shard.
+    pub fn open_totals(&self) -> Option<OpenTotals> {
+        Some(OpenTotals {
+            writer: self.writer?,
+            ended_upto: self.totals_ended,
+        })
+    }
+
     /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
     /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
     pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
@@ -311,6 +317,17 @@ impl Replica {
         &mut self,
         key: Key,
         content: Content,
+        metadata: &Metadata,
+        wall_ms: u64,
+    ) -> Option<(Write, Timestamp)> {
+        self.write_with(key, |_| content, metadata, wall_ms)
+    }
+
+    /// Like [`Replica::write`], for a content that includes the new write ID.
+    pub fn write_with(
+        &mut self,
+        key: Key,
+        content: impl FnOnce(WriteId) -> Content,
         metadata: &Metadata,
         wall_ms: u64,
     ) -> Option<(Write, Timestamp)> {
@@ -340,7 +357,7 @@ impl Replica {
         let version = Version {
             id,
             deps: metadata.deps.clone(),
-            content,
+            content: content(id),
         };
         let version = Arc::new(version);
         Some((Write { key, version }, previous))

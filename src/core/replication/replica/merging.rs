@@ -18,10 +18,11 @@ use super::Replica;
 use super::repair::bootstrapped_slots;
 use super::requests::Purpose;
 use crate::core::Millis;
+use crate::core::causality::cell::CellChange;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Member, Writer};
+use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::replication::stability::PeerReports;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
@@ -73,7 +74,14 @@ impl Replica {
 
     fn is_late(&self, write: &Write) -> bool {
         let range_state = self.range_states.get(slot_of(&write.key));
-        range_state.is_some_and(|it| write.id().timestamp <= it.coverage.watermark.highest())
+        let watermark = range_state.map(|it| it.coverage.watermark.highest());
+        let is_late = |id: WriteId| Some(id.timestamp) <= watermark;
+        match write.version.content.cell_changes() {
+            None => is_late(write.id()),
+            // A version erases a total by its first increment, however recent its last one is.
+            Some(changes) => (changes.iter())
+                .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
+        }
     }
 
     /// True if the peer's watermark may have passed a write that only this replica has, and the
@@ -109,7 +117,7 @@ impl Replica {
     }
 
     /// True if the peer may have collected tombstones that this replica has never applied.
-    fn has_missed_deletes(&self, part: &RepairPart) -> bool {
+    pub(super) fn has_missed_deletes(&self, part: &RepairPart) -> bool {
         self.range_states
             .within(&part.range_state.slots)
             .any(|own| {

@@ -4,8 +4,8 @@ use super::Replica;
 use crate::core::causality::buffer::{CausalBuffer, PushedWrite};
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
-use crate::core::id::writer::WriteId;
-use crate::core::sharding::placement::slot_of;
+use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::wire::WriteBatch;
 
 /// The result of delivering a batch of pushed writes.
@@ -26,6 +26,7 @@ impl Replica {
     /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
     /// buffered writes that were waiting for this batch.
     pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
+        self.learn_level_from(&batch.writes);
         let mut delivery = Delivery::default();
         let mut previous_timestamp = batch.previous_timestamp;
         for write in batch.writes {
@@ -96,21 +97,31 @@ impl Replica {
     }
 }
 
-/// True if `range_state` is not waiting for any dependency of the write. Only dependencies in the
-/// write's own shard range count.
+/// True if `range_state` is not waiting for any dependency that the write must follow.
 fn has_causes(range_state: &RangeState, write: &Write) -> bool {
+    let has_base = || write.version.deps.base <= range_state.coverage.watermark.highest();
     awaited_causes(range_state, write).next().is_none()
+        && (patched_slot(range_state, write).is_none() || has_base())
 }
 
-/// Returns the dependencies in the write's own shard range for which `range_state` is waiting.
+/// Returns the slot of a patch, if `range_state` has it. One read shows a patch together with the
+/// key's other cells, so the patch must follow all its causes in that slot.
+fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
+    let slot = write.is_patch().then(|| slot_of(&write.key));
+    slot.filter(|slot| range_state.slots.contains(*slot))
+}
+
+/// Returns the dependencies for which `range_state` is waiting: those in the write's own shard
+/// range, and for a patch also those from before a reshard.
 pub(super) fn awaited_causes(
     range_state: &RangeState,
     write: &Write,
 ) -> impl Iterator<Item = WriteId> {
-    let range = write.id().writer.range;
+    let (range, slot) = (write.id().writer.range, patched_slot(range_state, write));
+    let counts = move |it: ShardRange| it == range || slot.is_some_and(|slot| it.contains(slot));
     let causes = write.version.deps.clock.iter();
     let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });
-    causes.filter(move |cause| cause.writer.range == range && range_state.coverage.awaits(cause))
+    causes.filter(move |cause| counts(cause.writer.range) && range_state.coverage.awaits(cause))
 }
 
 #[cfg(test)]

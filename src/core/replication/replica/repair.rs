@@ -250,15 +250,18 @@ impl Replica {
                 return RepairOutcome::ClockFetch;
             }
         }
-        let is_new = |write: &Write| {
-            let range_state = self.range_states.get(slot_of(&write.key));
-            range_state.is_some_and(|it| !it.coverage.clock.covers(&write.id()))
-        };
-        let covered = page.writes.extract_if(.., |write| !is_new(write));
-        page.retained.extend(covered.map(|write| write.id()));
+        page.adapt(|key, id| {
+            let range_state = self.range_states.get(slot_of(key));
+            range_state.is_none_or(|it| it.coverage.clock.covers(id))
+        });
+        self.learn_level_from(&page.writes);
         let timestamps = page.writes.iter().map(|write| write.id().timestamp);
         self.hlc = timestamps.fold(self.hlc, Timestamp::max);
         self.update_merge_mark(&page, now);
+        if page.parts.iter().any(|part| self.has_missed_deletes(part)) {
+            // A replica that still had one of those tombstones may have erased the open totals.
+            self.totals_ended = self.hlc;
+        }
         // The store resets its watches before it applies returning data.
         page.merge_mark = self.merge_marks.latest;
         let mut repaired = SlotSet::empty();

@@ -135,13 +135,14 @@ impl Store {
     /// Returns a function that estimates the size of a slot in the log. A version's weight counts
     /// its memory, which for a small value is several times its encoded size.
     fn size_estimator(&self) -> impl Fn(Slot) -> u64 + '_ {
-        let sample = self.writes().take(SAMPLE_SIZE);
+        let records = self.slots.iter().flat_map(|data| data.versions.records());
+        let sample = records.take(SAMPLE_SIZE).map(|it| self.write_of(it));
         let excess = sample.map(|it| it.weight().saturating_sub(encoded_size(&it)));
         let excess = excess.min().unwrap_or(0) as u64;
         move |slot| {
-            let summary = self.slots[usize::from(slot)].summary;
-            let versions = summary.keys + summary.tombstones;
-            summary.bytes.saturating_sub(excess * versions)
+            let data = &self.slots[usize::from(slot)];
+            let versions = data.versions.len() as u64;
+            data.summary.bytes.saturating_sub(excess * versions)
         }
     }
 }

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ListPage, LossReport, MetadataFields, Wait, WriteConcern};
 use crate::core::causality::clock::Clock;
-use crate::core::causality::metadata::Metadata;
+use crate::core::causality::metadata::{Metadata, read_token};
+use crate::core::causality::patch::{Patch, PatchError};
 use crate::core::causality::write::{Dependencies, Value};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -96,17 +97,19 @@ impl From<ListPage> for Part {
     }
 }
 
-/// A client's PUT or DELETE.
+/// A client's PUT, PATCH or DELETE.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientWrite {
     /// The key to write.
     pub key: Key,
-    /// The new value; `None` deletes the key.
+    /// The value of a PUT.
     pub value: Option<Value>,
+    /// The change of a PATCH. A write with neither a value nor a patch deletes the key.
+    pub patch: Option<Arc<Patch>>,
     /// The value's time to live in milliseconds; `None` if it never expires.
     pub ttl_ms: Option<u64>,
     /// Makes the write conditional: the key's current version must still have this hash, its
-    /// [`read_token`](crate::core::causality::metadata::read_token). `None` writes unconditionally.
+    /// [`read_token`]. `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
 }
 
@@ -116,6 +119,7 @@ impl ClientWrite {
         Self {
             key,
             value: None,
+            patch: None,
             ttl_ms: None,
             if_unchanged: None,
         }
@@ -126,6 +130,22 @@ impl ClientWrite {
         Self {
             value: Some(value),
             ..Self::delete(key)
+        }
+    }
+
+    /// Returns an unconditional PATCH. A key that it creates never expires.
+    pub fn patch(key: Key, patch: impl Into<Arc<Patch>>) -> Self {
+        Self {
+            patch: Some(patch.into()),
+            ..Self::delete(key)
+        }
+    }
+
+    /// Returns the bytes that the write adds, or `None` if it only removes.
+    pub fn added_bytes(&self) -> Option<usize> {
+        match &self.patch {
+            Some(patch) => (!patch.only_removes()).then(|| patch.bytes()),
+            None => self.value.as_ref().map(Value::size),
         }
     }
 }
@@ -161,30 +181,71 @@ pub enum WriteEffect {
     Deleted(WriteId),
     /// A DELETE found no key.
     Absent,
-    /// The condition failed, so nothing was written. Holds the key's version, if it exists.
-    Conflict(Option<WriteId>),
+    /// The condition failed, so nothing was written. Holds the key's state.
+    Conflict(VersionTag),
+    /// A patch was written.
+    Patched {
+        /// The patch's write.
+        id: WriteId,
+        /// The hash of the key's state afterwards.
+        token: u64,
+        /// True if the key did not exist before, and exists afterwards.
+        is_created: bool,
+        /// The counter after an increment.
+        counter: Option<i128>,
+    },
+    /// The key does not take the patch. Nothing was written.
+    Rejected(PatchError),
+}
+
+/// Identifies a state of a key, for `if-unchanged`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionTag {
+    /// The timestamp of the key's last write; zero if the key is absent.
+    pub timestamp: Timestamp,
+    /// The key's [`read_token`].
+    pub token: u64,
+}
+
+impl VersionTag {
+    /// Returns the tag of a key without cells. `id` is that of its value, if it has one.
+    pub fn of(key: &Key, id: Option<WriteId>) -> Self {
+        Self {
+            timestamp: id.map_or(Timestamp::ZERO, |id| id.timestamp),
+            token: read_token(key, id),
+        }
+    }
 }
 
 impl WriteEffect {
     /// Returns the write that was made, if any.
     pub fn written(self) -> Option<WriteId> {
         match self {
-            Self::Created(id) | Self::Replaced(id) | Self::Deleted(id) => Some(id),
-            Self::Absent | Self::Conflict(_) => None,
+            Self::Created(id)
+            | Self::Replaced(id)
+            | Self::Deleted(id)
+            | Self::Patched { id, .. } => Some(id),
+            Self::Absent | Self::Conflict(_) | Self::Rejected(_) => None,
         }
     }
 
-    /// Returns the version of the key afterwards, or `None` if the key is absent.
-    pub fn version(self) -> Option<WriteId> {
+    /// Returns the state of the key afterwards. A rejection does not tell it.
+    pub fn version(self, key: &Key) -> Option<VersionTag> {
         match self {
-            Self::Created(id) | Self::Replaced(id) | Self::Conflict(Some(id)) => Some(id),
-            Self::Deleted(_) | Self::Absent | Self::Conflict(None) => None,
+            Self::Created(id) | Self::Replaced(id) => Some(VersionTag::of(key, Some(id))),
+            Self::Deleted(_) | Self::Absent => Some(VersionTag::of(key, None)),
+            Self::Conflict(tag) => Some(tag),
+            Self::Patched { id, token, .. } => Some(VersionTag {
+                timestamp: id.timestamp,
+                token,
+            }),
+            Self::Rejected(_) => None,
         }
     }
 
-    /// True if the write's condition failed.
+    /// True if the key's state has kept the write from being made, which ends an ordered batch.
     pub fn is_conflict(self) -> bool {
-        matches!(self, Self::Conflict(_))
+        matches!(self, Self::Conflict(_) | Self::Rejected(_))
     }
 }
 

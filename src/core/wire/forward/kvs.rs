@@ -1,9 +1,12 @@
 //! A client's request for a single key, and its result.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{LossReport, MetadataFields, Wait};
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::patch::{Patch, PatchError};
 use crate::core::causality::write::{Value, Write};
 use crate::core::id::{Key, ShardId};
 
@@ -66,6 +69,7 @@ impl KvsRequest {
     pub fn weight(&self) -> usize {
         let content = match &self.operation {
             KvsOperation::Put { value, .. } => value.size(),
+            KvsOperation::Patch { patch, .. } => patch.bytes(),
             KvsOperation::Invalid { error, .. } => error.explanation().len(),
             KvsOperation::Get { .. } | KvsOperation::Delete { .. } => 0,
         };
@@ -111,22 +115,34 @@ pub enum KvsOperation {
         /// The request's first defect, in the order of checks that the API contract specifies.
         error: InvalidRequest,
     },
+    /// Changes a part of a key's value.
+    Patch {
+        /// The key to change.
+        key: Key,
+        /// The change.
+        patch: Arc<Patch>,
+        /// The time to live if the patch creates the key, in milliseconds.
+        ttl_ms: Option<u64>,
+    },
 }
 
 impl KvsOperation {
     /// Returns the key, or `None` if the client sent an invalid one.
     pub fn key(&self) -> Option<&Key> {
         match self {
-            Self::Get { key } | Self::Put { key, .. } | Self::Delete { key } => Some(key),
+            Self::Get { key }
+            | Self::Put { key, .. }
+            | Self::Delete { key }
+            | Self::Patch { key, .. } => Some(key),
             Self::Invalid { key, .. } => key.as_ref(),
         }
     }
 
-    /// True if the client asked for a PUT or DELETE.
+    /// True if the client asked for a PUT, PATCH or DELETE.
     pub fn is_write(&self) -> bool {
         match self {
             Self::Get { .. } => false,
-            Self::Put { .. } | Self::Delete { .. } => true,
+            Self::Put { .. } | Self::Delete { .. } | Self::Patch { .. } => true,
             Self::Invalid { method, .. } => *method != KvsMethod::Get,
         }
     }
@@ -254,12 +270,24 @@ pub enum KvsOutcome {
     /// The condition of a conditional write failed, so nothing was written. Holds the key's current
     /// value, or `None` if the key is absent.
     Conflict(Option<StoredValue>),
+    /// A patch was written.
+    Patched {
+        /// True if the key did not exist before, and exists afterwards.
+        is_created: bool,
+        /// The counter after an increment.
+        counter: Option<StoredValue>,
+    },
+    /// The key does not take the patch. Nothing was written.
+    Rejected(PatchError),
 }
 
 impl KvsOutcome {
     /// True if the request wrote or deleted the key.
     pub fn is_write(&self) -> bool {
-        matches!(self, Self::Created | Self::Replaced | Self::Deleted)
+        matches!(
+            self,
+            Self::Created | Self::Replaced | Self::Deleted | Self::Patched { .. }
+        )
     }
 }
 

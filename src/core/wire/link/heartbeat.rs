@@ -4,6 +4,8 @@
 //! pairs, they would make the traffic of an idle cluster grow with the cube of its size. A link
 //! therefore sends the cluster state only when it has changed. A watermark that has the same
 //! timestamp for all members of that state, as it normally does, is sent as that one timestamp.
+//!
+//! A level above the lowest follows the other fields. No node of protocol 7 has a link at that level.
 
 use std::sync::Arc;
 
@@ -19,7 +21,7 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::placement::SLOTS;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{
-    Digest, Heartbeat, ProgressReport, ServingStatus, WireError, decode_exactly,
+    Digest, Heartbeat, Level, ProgressReport, ServingStatus, WireError, decode_exactly,
 };
 
 /// A cluster state together with its encoding. Cheap to clone.
@@ -40,6 +42,8 @@ pub struct EncodedHeartbeat {
     pub table: ClusterTable,
     /// The rest of the heartbeat, encoded relative to `table`.
     pub progress: Bytes,
+    /// The sender's level, which is also part of `progress`.
+    pub level: Level,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -137,7 +141,11 @@ impl ClusterTable {
         EncodedHeartbeat {
             from: heartbeat.from,
             table: self.clone(),
-            progress: encode(&packed),
+            progress: match heartbeat.level {
+                Level::Plain => encode(&packed),
+                level @ Level::Mergeable => encode(&(packed, level)),
+            },
+            level: heartbeat.level,
         }
     }
 
@@ -146,7 +154,10 @@ impl ClusterTable {
     /// # Errors
     /// [`WireError`] if the bytes are not a valid heartbeat.
     pub fn decode_heartbeat(&self, progress: &[u8]) -> Result<Heartbeat, WireError> {
-        let packed: PackedHeartbeat = decode_exactly(progress)?;
+        let (packed, rest) = postcard::take_from_bytes::<PackedHeartbeat>(progress)
+            .map_err(|error| WireError::Malformed(error.to_string()))?;
+        let level = (!rest.is_empty()).then(|| decode_exactly(rest));
+        let level = level.transpose()?.unwrap_or_default();
         if packed.range_states.len() > usize::from(SLOTS) {
             return Err(WireError::Inconsistent("more range states than slots"));
         }
@@ -167,6 +178,7 @@ impl ClusterTable {
             raw_wall_ms: packed.raw_wall_ms,
             digest: packed.digest,
             merge_mark: packed.merge_mark,
+            level,
         })
     }
 

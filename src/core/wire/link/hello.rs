@@ -27,7 +27,7 @@ pub enum HelloError {
     #[error("it answers in HTTP")]
     Http,
     /// The two nodes have no protocol version in common.
-    #[error("it speaks protocol {0}, and this node {ours}", ours = VersionRange::SUPPORTED)]
+    #[error("it speaks protocol {0}, and {ours}", ours = own_versions(*.0))]
     Incompatible(VersionRange),
     /// The connection reached another node or cluster than it was meant for.
     #[error("{0}")]
@@ -35,6 +35,15 @@ pub enum HelloError {
     /// The bytes are not a hello.
     #[error(transparent)]
     Malformed(#[from] WireError),
+}
+
+/// Describes the versions of this node that lack a common one with `other`.
+fn own_versions(other: VersionRange) -> String {
+    if VersionRange::SUPPORTED.negotiate(other).is_some() {
+        "the cluster's level needs a later one; upgrade it".to_owned()
+    } else {
+        format!("this node {}", VersionRange::SUPPORTED)
+    }
 }
 
 /// Names the two ends of a link. The accepting node answers every well-formed hello with its own,

@@ -3,6 +3,8 @@
 //! Unlike the body of a single request, a batch may have no unknown member: a misspelt `ttl` or
 //! `if-unchanged` would change the effect of many writes.
 
+use std::sync::Arc;
+
 use serde_json::value::RawValue;
 
 use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
@@ -12,12 +14,24 @@ use crate::core::id::Key;
 use crate::core::wire::forward::{ClientWrite, InvalidRequest};
 use crate::http::error::ApiError;
 use crate::http::handlers::keys::parse_ttl_ms;
-use crate::http::json::{self, Members};
+use crate::http::handlers::patch;
+use crate::http::json;
 use crate::http::request::{METADATA_MEMBER, Request};
 use crate::security::tokens::Grants;
 use crate::service::Batch;
 
-const WRITE_MEMBERS: [&str; 5] = ["key", "value", "ttl", "if-unchanged", "delete"];
+const WRITE_MEMBERS: [&str; 10] = [
+    "key",
+    "value",
+    "ttl",
+    "if-unchanged",
+    "delete",
+    "increment",
+    "id",
+    "fields",
+    "add",
+    "remove",
+];
 
 pub(super) struct BatchParser<'a>(pub(super) &'a Request<'a>);
 
@@ -62,7 +76,9 @@ impl BatchParser<'_> {
     ) -> Result<([Option<&RawValue>; N], Metadata), ApiError> {
         let members = json::members(&self.0.body, names).map_err(InvalidRequest::UnreadableBody)?;
         let metadata = self.0.metadata(members.known[N - 1])?;
-        let known = only_known(&members, &names).map_err(ApiError::MalformedBatch)?;
+        let known = members
+            .only_known(&names)
+            .map_err(ApiError::MalformedBatch)?;
         Ok((known, metadata))
     }
 
@@ -80,16 +96,24 @@ impl BatchParser<'_> {
     fn write(&self, json: &RawValue, metadata: &mut Metadata) -> Result<ClientWrite, String> {
         let members = json::members(json.get().as_bytes(), WRITE_MEMBERS);
         let members = members.map_err(|_| "expected an object, with each member once")?;
-        let [key, value, ttl, condition, delete] = only_known(&members, &WRITE_MEMBERS)?;
+        let [key, value, ttl, condition, delete, patch @ ..] =
+            members.only_known(&WRITE_MEMBERS)?;
+        let patch = patch::parse(patch)?.map(Arc::new);
         let key = self.key(key.ok_or("there is no member \"key\"")?)?;
         let ttl = ttl.map(RawValue::get).filter(|it| *it != "null");
         let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
         let value = match (value, boolean("delete", delete)? == Some(true)) {
+            (None, false) if patch.is_some() => None,
+            _ if patch.is_some() => {
+                return Err("a patch has neither \"value\" nor \"delete\"".to_owned());
+            }
             (Some(json), false) => {
                 Some(Value::within(&self.0.body, json.get()).ok_or_else(too_deep)?)
             }
             (None, true) if ttl.is_none() => None,
-            (None, false) => return Err("expected \"value\", or \"delete\": true".to_owned()),
+            (None, false) => {
+                return Err("expected \"value\", or \"delete\": true, or a patch".to_owned());
+            }
             (_, true) => return Err("a delete has neither \"value\" nor \"ttl\"".to_owned()),
         };
         let ttl_ms = ttl.map(parse_ttl_ms).transpose();
@@ -105,6 +129,7 @@ impl BatchParser<'_> {
             if_unchanged: read.map(|read| read.expected_token(&key)),
             key,
             value,
+            patch,
             ttl_ms,
         })
     }
@@ -138,22 +163,6 @@ fn each<T>(
         parse(item).map_err(|defect| ApiError::MalformedBatch(format!("{name}[{index}]: {defect}")))
     };
     items.into_iter().enumerate().map(parse_at).collect()
-}
-
-fn only_known<'a, const N: usize>(
-    members: &Members<'a, N>,
-    names: &[&str; N],
-) -> Result<[Option<&'a RawValue>; N], String> {
-    match members.unknown.first() {
-        Some(name) => {
-            let name: String = name.chars().take(50).collect();
-            Err(format!(
-                "unknown member {name:?}; expected {}",
-                names.join(", ")
-            ))
-        }
-        None => Ok(members.known),
-    }
 }
 
 fn boolean(name: &str, json: Option<&RawValue>) -> Result<Option<bool>, String> {

@@ -1,0 +1,106 @@
+//! Parses the members that make up a patch, in the body of a PATCH or in an entry of a batch.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::value::RawValue;
+
+use crate::core::causality::patch::{Patch, object_fields};
+use crate::core::causality::write::Value;
+use crate::http::json;
+
+/// The most fields or members in one patch.
+const PARTS_MAX: usize = 10_000;
+/// The longest `id` of an increment.
+const ID_BYTES_MAX: usize = 256;
+
+/// The JSON text of `increment`, `id`, `fields`, `add` and `remove`, in that order.
+pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 5];
+
+/// Returns `None` if no member is present. The error is an explanation for the client.
+pub(super) fn parse(members: PatchMembers<'_>) -> Result<Option<Patch>, String> {
+    let present = members.map(|member| member.filter(|json| json.get() != "null"));
+    Ok(Some(match present {
+        [None, None, None, None, None] => return Ok(None),
+        [Some(amount), id, None, None, None] => increment(amount, id)?,
+        [None, Some(_), ..] => return Err("only an increment has an \"id\"".to_owned()),
+        [None, None, Some(json), None, None] => fields(json)?,
+        [None, None, None, add, remove] => set_members(add, remove)?,
+        _ => return Err(format!("expected only one of {KINDS}")),
+    }))
+}
+
+/// Names the kinds of patch in an error.
+pub(super) const KINDS: &str = r#""increment", "fields", or "add" and "remove""#;
+
+fn increment(amount: &RawValue, id: Option<&RawValue>) -> Result<Patch, String> {
+    let amount = amount.get().parse().map_err(
+        |_| "increment: expected an integer of 64 bits, without quotes, a fraction or an exponent",
+    )?;
+    let parse_id = |json| {
+        let text = json::string(json).filter(|it| (1..=ID_BYTES_MAX).contains(&it.len()));
+        text.ok_or_else(|| format!("id: expected a string of 1 to {ID_BYTES_MAX} bytes"))
+    };
+    let id = id.map(parse_id).transpose()?.map(Arc::from);
+    Ok(Patch::Increment { amount, id })
+}
+
+fn fields(json: &RawValue) -> Result<Patch, String> {
+    let pairs = object_fields(json.get());
+    let pairs = pairs.ok_or("fields: expected an object with names of valid Unicode")?;
+    if pairs.len() > PARTS_MAX {
+        return Err(format!("fields: there are more than {PARTS_MAX} entries"));
+    }
+    // The object as a whole must be a valid value.
+    Value::new(json.get()).ok_or_else(|| {
+        format!(
+            "fields: the object is nested deeper than {}",
+            Value::MAX_DEPTH
+        )
+    })?;
+    let mut names = BTreeSet::new();
+    if let Some((name, _)) = pairs.iter().find(|(name, _)| !names.insert(name)) {
+        return Err(format!("fields: the name {} repeats", json::quoted(name)));
+    }
+    let value = |json: &RawValue| {
+        Some(json.get())
+            .filter(|it| *it != "null")
+            .and_then(Value::new)
+    };
+    let fields = pairs
+        .iter()
+        .map(|(name, json)| (Arc::from(&**name), value(json)));
+    Ok(Patch::Fields(fields.collect()))
+}
+
+fn set_members(add: Option<&RawValue>, remove: Option<&RawValue>) -> Result<Patch, String> {
+    let (added, removed) = (strings("add", add)?, strings("remove", remove)?);
+    if let Some(member) = added.intersection(&removed).next() {
+        return Err(format!(
+            "{} is both in add and in remove",
+            json::quoted(member)
+        ));
+    }
+    if added.len() + removed.len() > PARTS_MAX {
+        return Err(format!("add and remove have more than {PARTS_MAX} entries"));
+    }
+    let added = added.into_iter().map(|it| (Arc::from(it), true));
+    let removed = removed.into_iter().map(|it| (Arc::from(it), false));
+    Ok(Patch::Members(added.chain(removed).collect()))
+}
+
+fn strings<'a>(name: &str, array: Option<&'a RawValue>) -> Result<BTreeSet<Cow<'a, str>>, String> {
+    let items = array.map(|array| json::items(array, PARTS_MAX)).transpose();
+    let items = items.map_err(|defect| format!("{name}: {defect}"))?;
+    let string = |(index, item)| {
+        json::string(item)
+            .ok_or_else(|| format!("{name}[{index}]: expected a string of valid Unicode"))
+    };
+    items
+        .into_iter()
+        .flatten()
+        .enumerate()
+        .map(string)
+        .collect()
+}
