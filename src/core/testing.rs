@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::core::causality::buffer::BufferLimits;
+use crate::core::causality::patch::{Patch, PatchError};
 use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::causality::write::{Content, Dependencies, Value, Version, Write};
 use crate::core::id::Key;
@@ -11,6 +12,7 @@ use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::replication::replica::{Replica, ReplicaConfig};
 use crate::core::sharding::map::ShardMap;
+use crate::core::store::{Detail, OpenTotals, PatchQuery, Store};
 use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
 
 /// A replica configuration with very short timeouts. It can buffer four writes that wait for their
@@ -132,4 +134,60 @@ pub(crate) fn batch(after_ms: u64, writes: Vec<Write>) -> WriteBatch {
         previous_timestamp: Timestamp::from_ms(after_ms),
         writes,
     }
+}
+
+/// Returns an increment without an ID.
+pub(crate) fn increment(amount: i64) -> Patch {
+    Patch::Increment { amount, id: None }
+}
+
+/// Returns a patch of a set. A name with a leading `-` is removed.
+pub(crate) fn members(names: &[&str]) -> Patch {
+    let change = |name: &&str| (name.trim_start_matches('-').into(), !name.starts_with('-'));
+    Patch::Members(names.iter().map(change).collect())
+}
+
+/// Returns a patch that sets fields to JSON texts. An empty text removes the field.
+pub(crate) fn fields(pairs: &[(&str, &str)]) -> Patch {
+    let value = |json: &str| Value::new(json).filter(|_| !json.is_empty());
+    Patch::Fields(
+        (pairs
+            .iter()
+            .map(|(name, json)| ((*name).into(), value(json))))
+        .collect(),
+    )
+}
+
+/// Returns the write that the replica with `store` makes for a patch, under the ID `id`.
+pub(crate) fn patch_write(
+    store: &Store,
+    (key, patch): (&Key, &Patch),
+    id: WriteId,
+    ttl_ms: Option<u64>,
+) -> Result<Write, PatchError> {
+    let totals = OpenTotals {
+        writer: id.writer,
+        ended_upto: Timestamp::ZERO,
+    };
+    let query = PatchQuery {
+        patch,
+        ttl_ms,
+        now: id.timestamp,
+        totals,
+    };
+    let version = Arc::new(Version {
+        id,
+        deps: Arc::default(),
+        content: Content::Patch(patch.changes(&store.plan_patch(key, query)?, id)),
+    });
+    let key = key.clone();
+    Ok(Write { key, version })
+}
+
+/// Returns the JSON text that a GET at `ms` finds, or an empty text.
+pub(crate) fn text_at(store: &Store, key: &Key, ms: u64) -> String {
+    let now = Timestamp::from_ms(ms);
+    let state = store.read(key, now, Detail::Value);
+    let value = state.as_ref().and_then(|it| it.value_at(now));
+    value.map_or("", Value::json).to_owned()
 }

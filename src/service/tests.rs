@@ -35,12 +35,14 @@ use crate::core::id::{Address, Key, ShardId};
 use crate::core::sharding::map::{MapOrigin, ShardMap};
 use crate::core::sharding::routing::Topology;
 use crate::core::testing::member;
+use crate::core::wire::Level;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::forward::{
     ForwardRequest, ForwardResponse, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, LossReport,
     OwnerError, Wait,
 };
 use crate::core::wire::{self, ServingStatus};
+use crate::messages::causality::RaiseLevel;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientOutcome, ClientRequest, ClusterCondition, NodeStatus,
     Operation, ReadStatus,
@@ -145,9 +147,11 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
                 let _ = reply.send(NodeStatus {
                     serving,
                     is_disk_hung: false,
+                    level: Level::Plain,
                 });
             }
         }),
+        raise_level: stub(actors, |_, RaiseLevel { reply, .. }| drop(reply)),
         await_condition: stub(actors, |actors, AwaitCondition { condition, reply }| {
             actors.conditions.push(condition);
             if let Some(held) = &mut actors.held_conditions {

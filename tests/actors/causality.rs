@@ -24,6 +24,7 @@ mod lifecycle;
 mod links;
 mod merging;
 mod parking;
+mod patches;
 mod persistence;
 mod pushes;
 mod repair;

@@ -11,6 +11,7 @@ use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::replication::session::Announcement;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::Heartbeat;
+use causet::core::wire::Level;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::link::{ClusterTable, Frame, FrameDecoder, HeartbeatFrame, Hello};
 use causet::transport::LinkStream;
@@ -119,6 +120,7 @@ pub(crate) fn heartbeat(from: NodeIdentity, wall_ms: u64) -> Heartbeat {
         raw_wall_ms: wall_ms,
         merge_mark: Timestamp::ZERO,
         digest: None,
+        level: Level::Plain,
     }
 }
 

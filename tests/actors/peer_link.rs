@@ -2,6 +2,7 @@
 
 mod connections;
 mod forwarding;
+mod level;
 mod link_state;
 mod pushes;
 mod repairs;

@@ -2,6 +2,7 @@
 //! `Causality`.
 
 mod garbage;
+mod patches;
 mod persistence;
 mod reads;
 mod repairs;

@@ -21,6 +21,7 @@ use causet::core::membership::view::{Membership, MembershipConfig, MembershipSna
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::Heartbeat;
+use causet::core::wire::Level;
 use causet::messages::causality::PeerReported;
 use causet::messages::peers::{AnnounceLiveness, LinkChanged, LinksChanged, ProbePeer};
 use causet::messages::view::{
@@ -253,6 +254,7 @@ fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {
         raw_wall_ms: WALL_MS,
         merge_mark: Timestamp::ZERO,
         digest: None,
+        level: Level::Plain,
     }
 }
 

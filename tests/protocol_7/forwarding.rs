@@ -30,7 +30,8 @@ fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
         method,
         error: InvalidRequest::KeyTooLong,
     }));
-    let plain = every_variant(operations).map(|it| KvsRequest::new(it, metadata()));
+    let plain =
+        every_variant_before(operations, &["Patch"]).map(|it| KvsRequest::new(it, metadata()));
     let waits = every_variant([Wait::Stated(15_000), Wait::Short(1_000)]);
     plain.chain(waits.map(move |wait| KvsRequest {
         operation: put(Some(60_000)),
@@ -97,15 +98,18 @@ fn kvs_responses() -> impl Iterator<Item = KvsResponse> {
         value: value(),
         ttl_ms,
     };
-    let outcomes = every_variant([
-        KvsOutcome::Created,
-        KvsOutcome::Replaced,
-        KvsOutcome::Deleted,
-        KvsOutcome::Found(stored(Some(59_000))),
-        KvsOutcome::Absent,
-        KvsOutcome::Conflict(Some(stored(None))),
-        KvsOutcome::Conflict(None),
-    ]);
+    let outcomes = every_variant_before(
+        [
+            KvsOutcome::Created,
+            KvsOutcome::Replaced,
+            KvsOutcome::Deleted,
+            KvsOutcome::Found(stored(Some(59_000))),
+            KvsOutcome::Absent,
+            KvsOutcome::Conflict(Some(stored(None))),
+            KvsOutcome::Conflict(None),
+        ],
+        &["Patched", "Rejected"],
+    );
     outcomes.map(|outcome| KvsResponse {
         metadata: metadata(),
         shard: Some(ShardId(1)),
@@ -137,7 +141,7 @@ fn owner_errors() -> impl Iterator<Item = OwnerError> {
         OwnerError::StoreFull,
         OwnerError::Overloaded,
     ]);
-    every_variant_before(errors, &["ValuesTooLarge"])
+    every_variant_before(errors, &["ValuesTooLarge", "LevelBlocked"])
 }
 
 #[test]

@@ -19,7 +19,7 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::watch::{ResetReason, SentWrites, Witnesses};
 use causet::core::wire::envelope::EnvelopeIdentity;
 
-use crate::fixture::every_variant;
+use crate::fixture::{every_variant, every_variant_before};
 
 pub(crate) const WALL_MS: u64 = 1_798_000_000_000;
 
@@ -113,12 +113,15 @@ pub(crate) fn metadata() -> Metadata {
 }
 
 pub(crate) fn writes() -> Vec<Write> {
-    let contents = every_variant([
-        Content::Value(value()),
-        Content::Tombstone,
-        Content::Expiring(value(), at(60_000)),
-        Content::Expired(at(20)),
-    ]);
+    let contents = every_variant_before(
+        [
+            Content::Value(value()),
+            Content::Tombstone,
+            Content::Expiring(value(), at(60_000)),
+            Content::Expired(at(20)),
+        ],
+        &["Patch"],
+    );
     let write = |(content, offset_ms)| Write {
         key: key(),
         version: Arc::new(Version {

@@ -1,5 +1,7 @@
 //! Snapshot reads of two shards, each with one owner. Key `a` is in the first, and `b` in the other.
 
+mod cells;
+
 use std::sync::Arc;
 
 use super::*;

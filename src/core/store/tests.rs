@@ -1,3 +1,5 @@
+mod cell_histories;
+mod cells;
 mod changes;
 mod limits;
 mod list;

@@ -26,6 +26,7 @@ use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{Store, StoreChanges};
 use crate::core::testing::{member, write_after, write_id};
+use crate::core::wire::Level;
 use crate::core::wire::{ProgressReport, ServingStatus};
 
 fn open(path: &Path, replay: impl FnMut(Record, &Arc<SlotSet>)) -> Result<Log, LogError> {
@@ -263,6 +264,7 @@ fn checkpoint(generation: Generation) -> ReplicaCheckpoint {
         stable: Arc::default(),
         cluster: Arc::new(cluster),
         merge_marks: MergeMarks::default(),
+        level: Level::Plain,
     }
 }
 
@@ -350,7 +352,10 @@ async fn a_failed_sync_is_reported_and_fails_all_later_batches() {
     );
     let (failed, failure) = oneshot::channel();
     let disk = DataDirectory::start(
-        log,
+        (
+            log,
+            format_file::FormatFile::open_or_create(directory.path(), None, 0).unwrap(),
+        ),
         (directory.path().to_owned(), Generation::UNKNOWN),
         vec![segment],
         failed,

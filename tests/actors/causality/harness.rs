@@ -22,7 +22,7 @@ use causet::core::replication::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
-    self, Heartbeat, ProgressReport, PushResponse, ServingStatus, WriteBatch,
+    self, Heartbeat, Level, ProgressReport, PushResponse, ServingStatus, WriteBatch,
 };
 use causet::messages::causality::{
     ClientRefusal, ClientReply, ClientRequest, ClientResponse, DeliverBatch, Operation,
@@ -33,8 +33,8 @@ use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
-    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
-    ReadSummary, ReleaseSlots,
+    CheckPatch, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart,
+    ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -47,7 +47,7 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 sum_of_messages! {
     /// The messages to `Store`.
     ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckCondition,
-    ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
+    CheckPatch, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
 sum_of_messages! {
@@ -85,6 +85,7 @@ pub(super) const CONFIG: CausalityConfig = CausalityConfig {
     wait_max_ms: 20_000,
     wait_default_ms: None,
     heartbeat_ms: 250,
+    level: Level::Plain,
 };
 
 /// A wall clock that runs with virtual time and can be set.
@@ -155,6 +156,7 @@ impl Setup {
             apply_page: store_mailbox.edge(),
             read_key: store_mailbox.edge(),
             check_condition: store_mailbox.edge(),
+            check_patch: store_mailbox.edge(),
             read_part: store_mailbox.edge(),
             open_feed: store_mailbox.edge(),
             advance_feeds: periodic_mailbox.edge(),
@@ -422,6 +424,7 @@ impl Harness {
             merge_mark: Timestamp::ZERO,
             report: Arc::new(report),
             digest: None,
+            level: Level::Plain,
         }
     }
 

@@ -12,6 +12,7 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{LogUsage, SegmentUsage, Store as VersionStore};
+use causet::core::wire::Level;
 use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::ClientReply;
@@ -87,6 +88,7 @@ fn checkpoint(number: u64) -> ReplicaCheckpoint {
         stable: Arc::default(),
         cluster: Arc::new(cluster),
         merge_marks: MergeMarks::default(),
+        level: Level::Plain,
     }
 }
 

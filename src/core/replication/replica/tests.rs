@@ -11,6 +11,7 @@ mod merging;
 mod missing;
 mod origins;
 mod outages;
+mod patches;
 mod time;
 mod watching;
 

@@ -21,7 +21,7 @@ fn a_crowded_slot_behaves_like_a_sorted_map_while_it_grows_and_shrinks() {
             expected.insert(key.clone(), version.clone());
             store.apply(Write { key, version });
         }
-        let stored = store.slot_writes(0).map(|it| (it.key, it.version));
+        let stored = store.writes().map(|it| (it.key, it.version));
         assert!(stored.eq(expected.clone()), "step {step}");
         for key in &keys {
             assert_eq!(store.get(key).as_ref(), expected.get(key));

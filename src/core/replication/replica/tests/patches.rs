@@ -1,0 +1,158 @@
+//! Tests of cells in pushes and repairs, and of the level. All patches are of the key `x`.
+
+use super::*;
+use crate::core::causality::patch::Patch;
+use crate::core::causality::write::Write;
+use crate::core::id::ShardId;
+use crate::core::store::PatchQuery;
+use crate::core::testing::{increment, members, patch_write, text_at};
+
+impl Node {
+    fn patch(&mut self, patch: &Patch, now: Millis) -> Write {
+        let query = PatchQuery {
+            patch,
+            ttl_ms: None,
+            now: Timestamp::from_ms(now),
+            totals: self.replica.open_totals().unwrap(),
+        };
+        let plan = self.store.plan_patch(&key("x"), query).unwrap();
+        let content = |id| Content::Patch(patch.changes(&plan, id));
+        let written = (self.replica).write_with(key("x"), content, &Metadata::default(), now);
+        let (write, _) = written.unwrap();
+        self.store.apply(write.clone());
+        write
+    }
+
+    fn text(&self) -> String {
+        text_at(&self.store, &key("x"), 0)
+    }
+
+    fn delete_and_collect(&mut self, text: &str, now: Millis) {
+        let id = self.write(text, Content::Tombstone, now);
+        self.store.collect_tombstones(id.timestamp);
+    }
+}
+
+fn pair() -> (Node, Node) {
+    (Node::empty(1, &[2]), Node::empty(2, &[1]))
+}
+
+#[test]
+fn a_repair_brings_only_the_missing_cells_and_the_level() {
+    let (mut one, mut two) = pair();
+    one.patch(&members(&["a", "b"]), 15);
+    two.repair_from(&mut one, 20);
+    assert_eq!(two.replica.level(), Level::Mergeable);
+    one.patch(&members(&["c"]), 25);
+    two.receive_heartbeat(&one, 30);
+    two.receive_heartbeat(&one, 30);
+    let (_, request) = two.replica.next_repair(30).unwrap();
+    let response = one.respond(&request, PageLimits { bytes: 1 << 20 }, 30);
+    let RepairResponse::Page(page) = &response else {
+        panic!("expected a page, got {response:?}");
+    };
+    assert_eq!(
+        page.writes[0].version.content.cell_changes().unwrap().len(),
+        1
+    );
+    two.finish_repair(request.number, response, 30);
+    assert_eq!(two.text(), r#"["a","b","c"]"#);
+}
+
+#[test]
+fn a_full_repair_tells_apart_the_cells_of_one_patch() {
+    let (mut one, mut two) = pair();
+    one.patch(&members(&["a", "b"]), 15);
+    two.repair_from(&mut one, 20);
+    let removal = one.patch(&members(&["-a"]), 25);
+    one.store.collect_tombstones(removal.id().timestamp);
+    two.repair_from(&mut one, 30);
+    assert_eq!(two.text(), r#"["b"]"#);
+}
+
+#[test]
+fn a_total_that_one_replica_has_erased_goes_at_both_despite_its_later_increments() {
+    for is_writer_first in [false, true] {
+        let (mut one, mut two) = pair();
+        two.patch(&increment(1), 15);
+        one.repair_from(&mut two, 20);
+        one.delete_and_collect("x", 25);
+        two.patch(&increment(1), 30);
+        if !is_writer_first {
+            one.repair_from(&mut two, 35);
+        }
+        two.repair_from(&mut one, 40);
+        assert_eq!([one.text(), two.text()], ["", ""]);
+    }
+}
+
+#[test]
+fn a_total_that_began_below_the_watermark_sets_the_merge_mark() {
+    let (mut one, mut two) = pair();
+    two.patch(&increment(1), 15);
+    two.patch(&increment(1), 50);
+    for range_state in one.replica.range_states.iter_mut() {
+        (range_state.coverage.watermark).raise(member(2), Timestamp::from_ms(30));
+    }
+    one.repair_from(&mut two, 60);
+    assert_eq!(one.text(), "2");
+    assert!(one.replica.pending_merge().is_some());
+}
+
+#[test]
+fn an_increment_after_a_merge_survives_the_erasure_of_the_writers_old_total() {
+    let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
+    let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));
+    three.patch(&increment(1), 15);
+    two.write("x", Content::Tombstone, 20);
+    one.repair_from(&mut two, 25);
+    one.store.collect_tombstones(Timestamp::from_ms(20));
+    two.repair_from(&mut three, 1_000);
+    three.repair_from(&mut one, 1_000);
+    three.patch(&increment(10), 1_010);
+    two.repair_from(&mut three, 1_020);
+    assert_eq!(two.text(), "10");
+}
+
+#[test]
+fn a_pushed_patch_waits_for_its_causes_from_before_a_reshard_and_for_its_base() {
+    let mut old = write_id(3, 5);
+    let mut ranges = (0..2).filter_map(|shard| ShardRange::new(ShardId(shard), 2));
+    old.writer.range = ranges.find(|it| it.contains(slot_of(&key("x")))).unwrap();
+    let mut with_base = write_after(2, 6, &[]).version.deps.clone();
+    Arc::make_mut(&mut with_base).base = Timestamp::from_ms(5);
+    for deps in [write_after(2, 6, &[old]).version.deps.clone(), with_base] {
+        let patch = (&key("x"), &members(&["a"]));
+        let mut write = patch_write(&Store::default(), patch, write_id(2, 6), None).unwrap();
+        Arc::make_mut(&mut write.version).deps = deps;
+        let delivery = replica(1, &[2, 3]).deliver(batch(0, vec![write]));
+        assert_eq!((delivery.ready.len(), delivery.waiting), (0, 1));
+    }
+}
+
+#[test]
+fn the_level_rises_only_while_every_member_has_a_link_in_a_new_version() {
+    let mut replica = bootstrapped(1, &[2, 3, 4]);
+    let mut cluster = ClusterState::clone(replica.cluster());
+    cluster.forget(member(4), forget_decision());
+    replica.set_cluster(Arc::new(cluster), BTreeSet::new(), 20);
+    let mut raise_with = |versions: [Option<u8>; 3]| {
+        for (n, version) in (2..).zip(versions) {
+            let status = LinkStatus {
+                version,
+                ..LinkStatus::default()
+            };
+            replica.set_link(member(n), Some(status));
+        }
+        replica.raise_level(Level::Mergeable)
+    };
+    assert_eq!(
+        raise_with([Some(8), Some(7), None]),
+        Err(vec![member(3), member(4)])
+    );
+    assert_eq!(raise_with([Some(8); 3]), Ok(()));
+    assert_eq!(raise_with([None; 3]), Ok(()));
+    let mut peer = bootstrapped(2, &[1, 3, 4]);
+    peer.receive_heartbeat(heartbeat(&replica, 30), 30);
+    assert_eq!(peer.level(), Level::Mergeable);
+}

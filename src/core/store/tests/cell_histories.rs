@@ -1,0 +1,118 @@
+//! Random histories of versions and patches: the store's sums, index and log must stay in step.
+
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::core::causality::patch::Patch;
+use crate::core::testing::{fields, increment, members, patch_write, text_at};
+
+const KEYS: u64 = 3;
+
+fn key(number: u64) -> Key {
+    Key::new(&format!("k{number}")).unwrap()
+}
+
+fn random_patch(rng: &mut ChaCha8Rng) -> Patch {
+    let id = Some("x".into());
+    match rng.random_range(0..8) {
+        0 | 1 => increment(rng.random_range(-3..9)),
+        2 => Patch::Increment { amount: 100, id },
+        3 => members(&["a", "-b"]),
+        4 => members(&["-a", "b", "-c"]),
+        5 => members(&["-a", "-b"]),
+        6 => fields(&[("a", "1"), ("b", "")]),
+        _ => fields(&[("a", ""), ("c", "2")]),
+    }
+}
+
+/// Makes one random change at `ms`. A version may be late, and erase only some of the cells.
+fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
+    let (number, n) = (rng.random_range(0..KEYS), rng.random_range(1..3));
+    let ttl_ms = rng.random_bool(0.4).then(|| rng.random_range(1..15));
+    let earlier = ms - rng.random_range(0..6);
+    let json = ["5", r#"["a","c"]"#, r#"{"a":0,"b":0}"#][rng.random_range(0..3)];
+    let value = Value::new(json).unwrap();
+    match rng.random_range(0..12) {
+        0 => drop(store.apply(delete(number, 9, earlier))),
+        1 => {
+            let deadline = ttl_ms.map(|ttl_ms| Timestamp::from_ms(ms + ttl_ms));
+            let content = deadline.map_or(Content::Value(value.clone()), |deadline| {
+                Content::Expiring(value, deadline)
+            });
+            store.apply(write(number, 8, earlier, content));
+        }
+        2 => store.expire(Timestamp::from_ms(earlier)),
+        3 => drop(store.collect_tombstones(Timestamp::from_ms(ms - 6))),
+        4 if ms % 5 == 0 => drop(store.release(&[slot_of(&key(number))].into_iter().collect())),
+        kind => {
+            let (patch, empty) = (random_patch(rng), Store::default());
+            let origin = if kind == 5 { &empty } else { &*store };
+            let write = patch_write(origin, (&key(number), &patch), write_id(n, ms), ttl_ms);
+            store.apply_all(write.into_iter().collect());
+        }
+    }
+}
+
+/// Returns all that clients and peers can tell of a store at `ms`.
+fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
+    let (all, now) = (SlotSet::all(), Timestamp::from_ms(ms));
+    let texts: Vec<_> = (0..KEYS).map(|it| text_at(store, &key(it), ms)).collect();
+    let keys = store.summary().keys - store.hidden_count(&all, now);
+    assert_eq!(
+        keys,
+        texts.iter().filter(|it| !it.is_empty()).count() as u64
+    );
+    (texts, keys, store.digest(&all, now.next()))
+}
+
+fn assert_consistent(store: &Store, ms: u64) {
+    let rebuilt = store_with(store.writes());
+    let sums = |it: &Store| StoreSummary {
+        bytes: 0,
+        ..it.summary()
+    };
+    assert_eq!(sums(store), sums(&rebuilt));
+    assert_eq!(store.tombstone_bytes(), rebuilt.tombstone_bytes());
+    assert_eq!(appearance(store, ms), appearance(&rebuilt, ms));
+    let queued = store.ledger.deleted.len() + store.ledger.expired.len();
+    assert_eq!(queued as u64, store.summary().tombstones);
+    let indexed: BTreeSet<_> = store.keys_after("", None).collect();
+    assert!(store.writes().all(|write| indexed.contains(&write.key)));
+    let exported = store.snapshot_of(&SlotSet::all(), Timestamp::from_ms(ms));
+    assert_eq!(
+        exported.keys(),
+        exported.lines(1 << 20).collect::<String>().lines().count() as u64
+    );
+}
+
+#[test]
+fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
+    for seed in 0..40 {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let (mut store, mut replayed) = (Store::default(), Store::default());
+        let (build, snapshot) = store.begin_index();
+        store.install_index(build, snapshot.build_index());
+        store.start_change_log(slot_of(&key(seed % KEYS)));
+        for ms in 10..200 {
+            step(&mut store, &mut rng, ms);
+            if ms % 10 == 0 {
+                assert_consistent(&store, ms);
+                replayed
+                    .replay(&store.take_changes().bytes, |_| true)
+                    .unwrap();
+                assert_eq!(
+                    appearance(&replayed, ms),
+                    appearance(&store, ms),
+                    "seed {seed}"
+                );
+            }
+        }
+        store.apply_all((0..KEYS).map(|number| delete(number, 9, 300)).collect());
+        store.collect_tombstones(Timestamp::MAX);
+        assert_eq!(
+            (store.summary(), store.tombstone_bytes()),
+            (StoreSummary::default(), 0)
+        );
+    }
+}

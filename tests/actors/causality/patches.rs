@@ -1,0 +1,181 @@
+//! Patches, their turns, and the level that they need.
+
+use std::sync::Arc;
+
+use causet::core::causality::patch::{Patch, PatchError, PatchPlan};
+use causet::core::causality::write::Content;
+use causet::core::membership::liveness::{Contact, LinkStatus};
+use causet::core::wire::Level;
+use causet::messages::causality::{
+    ClientOutcome, ClientRefusal, ClientWrite, Operation, RaiseLevel, StoreLimitCrossed,
+};
+use causet::messages::peers::LinkChanged;
+use causet::messages::store::{CheckPatch, PatchChecked};
+
+use super::fixtures::{address, id, key, only, write};
+use super::harness::{Harness, Setup, ToStore};
+use crate::support::{in_virtual_time, pass};
+
+fn patch(patch: Patch) -> ClientWrite {
+    ClientWrite::patch(key("k"), patch)
+}
+
+fn increment() -> Operation {
+    Operation::Write(patch(Patch::Increment {
+        amount: 1,
+        id: None,
+    }))
+}
+
+impl Harness {
+    async fn link_in(&self, n: u8, version: u8) {
+        let status = Some(LinkStatus {
+            contact: Contact::Steady,
+            version: Some(version),
+            ..LinkStatus::default()
+        });
+        let peer = address(n);
+        self.send(LinkChanged { peer, status }).await;
+    }
+
+    async fn upgraded() -> Self {
+        let node = Self::serving().await;
+        node.link_in(2, 8).await;
+        node.link_in(3, 8).await;
+        node
+    }
+
+    fn checks(&self) -> Vec<CheckPatch> {
+        take!(self.store, ToStore::CheckPatch)
+    }
+
+    /// Approves the one check that `Store` has got, and returns the number of resulting writes.
+    async fn approve(&self) -> usize {
+        let (check, verdict) = (only(self.checks()), Ok(PatchPlan::default()));
+        self.send(PatchChecked { check, verdict }).await;
+        take!(self.store, ToStore::ApplyLocalWrite).len()
+    }
+}
+
+#[test]
+fn patches_of_one_key_take_turns_from_check_to_write() {
+    in_virtual_time(async {
+        let node = Harness::upgraded().await;
+        let _first = node.submit(increment(), &[]).await;
+        let _second = node.submit(increment(), &[]).await;
+        assert_eq!(node.metrics.patches_waiting.get(), 1);
+        assert_eq!([node.approve().await, node.approve().await], [1, 1]);
+        assert!(node.checks().is_empty());
+        assert_eq!(node.metrics.patches_waiting.get(), 0);
+    });
+}
+
+#[test]
+fn a_rejected_or_abandoned_patch_passes_its_turn_on() {
+    in_virtual_time(async {
+        let node = Harness::upgraded().await;
+        let rejected = node.submit(increment(), &[]).await;
+        drop(node.submit(increment(), &[]).await);
+        let _last = node.submit(increment(), &[]).await;
+        let verdict = Err(ClientOutcome::Rejected(PatchError::WrongType, None));
+        let check = only(node.checks());
+        node.send(PatchChecked { check, verdict }).await;
+        let outcome = rejected.await.unwrap().outcome;
+        assert!(matches!(outcome, ClientOutcome::Rejected(..)));
+        assert_eq!([node.approve().await, node.approve().await], [0, 1]);
+    });
+}
+
+#[test]
+fn a_new_version_of_the_key_repeats_the_check() {
+    in_virtual_time(async {
+        let node = Harness::upgraded().await;
+        let _response = node.submit(increment(), &[]).await;
+        node.put(&[]).await;
+        assert_eq!(node.approve().await, 0);
+        let _acknowledgement = node.push(write(id(2, 500), &[])).await;
+        assert_eq!([node.approve().await, node.approve().await], [0, 1]);
+    });
+}
+
+#[test]
+fn a_peers_patch_repeats_only_the_check_of_a_conditional_patch() {
+    in_virtual_time(async {
+        for (if_unchanged, writes) in [(None, 1), (Some(7), 0)] {
+            let node = Harness::upgraded().await;
+            let patch = Patch::Increment {
+                amount: 1,
+                id: None,
+            };
+            let mut pushed = write(id(2, 500), &[]);
+            let changes = patch.changes(&PatchPlan::default(), pushed.id());
+            Arc::make_mut(&mut pushed.version).content = Content::Patch(changes);
+            let request = ClientWrite {
+                if_unchanged,
+                ..self::patch(patch)
+            };
+            let _response = node.submit(Operation::Write(request), &[]).await;
+            let _acknowledgement = node.push(pushed).await;
+            assert_eq!(node.approve().await, writes);
+        }
+    });
+}
+
+#[test]
+fn a_full_store_takes_only_patches_that_remove() {
+    in_virtual_time(async {
+        let node = Harness::upgraded().await;
+        node.send(StoreLimitCrossed { full: true }).await;
+        assert_eq!(
+            node.refused(increment(), &[]).await,
+            ClientRefusal::StoreFull
+        );
+        let removal = patch(Patch::Members(vec![("a".into(), false)]));
+        let _response = node.submit(Operation::Write(removal), &[]).await;
+        assert_eq!(node.approve().await, 1);
+    });
+}
+
+#[test]
+fn the_first_patch_names_the_members_that_block_the_level_or_raises_it() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.link_in(2, 7).await;
+        let blocked = ClientRefusal::LevelBlocked(vec![address(2), address(3)]);
+        assert_eq!(node.refused(increment(), &[]).await, blocked);
+        node.link_in(2, 8).await;
+        node.link_in(3, 8).await;
+        let _response = node.submit(increment(), &[]).await;
+        assert_eq!(node.last_heartbeat().level, Level::Mergeable);
+        assert_eq!(node.metrics.level.get(), 2);
+    });
+}
+
+#[test]
+fn an_operator_raises_the_level_once_all_members_allow_it() {
+    in_virtual_time(async {
+        let (node, level) = (Harness::serving().await, Level::Mergeable);
+        let raise = async || node.actor.ask(|reply| RaiseLevel { level, reply }).await;
+        node.link_in(2, 8).await;
+        assert_eq!(raise().await, Err(vec![address(3)]));
+        node.link_in(3, 8).await;
+        assert_eq!(
+            [raise().await, raise().await],
+            [Ok(Level::Plain), Ok(level)]
+        );
+    });
+}
+
+#[test]
+fn the_setting_raises_the_level_as_soon_as_all_members_allow_it() {
+    in_virtual_time(async {
+        let mut setup = Setup::of_size(2);
+        setup.config.level = Level::Mergeable;
+        let node = setup.serve().await;
+        pass(500).await;
+        assert_eq!(node.last_heartbeat().level, Level::Plain);
+        node.link_in(2, 8).await;
+        pass(500).await;
+        assert_eq!(node.last_heartbeat().level, Level::Mergeable);
+    });
+}
