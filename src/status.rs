@@ -11,6 +11,7 @@
 //! | `snapshot` | combines them into one description |
 //! | `finding`, `evidence`, `outages`, `security`, `zones` | problems and warnings, with advice |
 //! | `diagnosis` | the remaining checks, and the verdict |
+//! | `level` | the level, and when to suggest raising it |
 //! | `capacity` | whether the data fits into fewer shards |
 //! | `json` | the result as JSON |
 
@@ -21,6 +22,7 @@ mod evidence;
 pub(crate) mod finding;
 pub(crate) mod gauges;
 pub(crate) mod json;
+pub(crate) mod level;
 pub(crate) mod links;
 mod outages;
 pub(crate) mod poll;

@@ -53,11 +53,13 @@ function verdict(status) {
 }
 
 /** @param {Status} status */
-function findings({ problems, warnings }) {
-  return problems.length + warnings.length > 0 &&
-    h("ul.findings", { tabindex: 0, "aria-label": "Problems and warnings" },
+function findings({ problems, warnings, notes = [] }) {
+  // Behind a proxy, a node of an older release may respond. Its status has no notes.
+  return problems.length + warnings.length + notes.length > 0 &&
+    h("ul.findings", { tabindex: 0, "aria-label": "Problems, warnings and notes" },
       problems.map((it) => findingItem("bad", it)),
-      warnings.map((it) => findingItem("warn", it)));
+      warnings.map((it) => findingItem("warn", it)),
+      notes.map((it) => findingItem("idle", it)));
 }
 
 /** @param {import("./monitor.js").Reshard} reshard */
@@ -125,12 +127,13 @@ function stateName(replica) {
 
 /** @param {Replica} replica @param {Status} status */
 function nodeCard(replica, status) {
-  const { "socket-address": address, zone, version, links } = replica;
+  const { "socket-address": address, zone, version, level, links } = replica;
   const [tone, problem] = [replicaTone(replica), trouble(replica)];
   const [disk, free] = [replica["disk-bytes"], replica["disk-free-bytes"]];
   const notes = [
     zone,
     version && `version ${version}`,
+    level && `level ${level}`,
     disk !== null && `${bytes(disk)} on disk, ${bytes(free)} free`,
     address === status.asked && "serves this page",
     status.reshard && status.reshard.copying.includes(address) && "copying keys",

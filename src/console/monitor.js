@@ -18,11 +18,11 @@ import { onTabRank, tabRank } from "./tabs.js";
  *   "store-bytes": number | null, "memory-bytes": number | null, "disk-bytes": number | null,
  *   "disk-free-bytes": number | null, requests: number | null, links: Link[],
  *   away: boolean, version: string | null, slots: number | null, "slots-copied": number | null,
- *   clock: Clock | null}} Replica
+ *   level: number | null, clock: Clock | null}} Replica
  * @typedef {{description: string, nodes: number, ready: number, copying: string[],
  *   pending: boolean}} Reshard
  * @typedef {{well: boolean, summary: string | null, problems: Finding[], warnings: Finding[],
- *   asked: string, "time-ms": number, "shard-count": number,
+ *   notes: Finding[], level: number, asked: string, "time-ms": number, "shard-count": number,
  *   "stable-age-seconds": number | null, reshard: Reshard | null, replicas: Replica[]}} Status
  * @typedef {{id: string | null, replicas: Replica[]}} Shard
  */

@@ -26,6 +26,8 @@ const FREE_BYTES_MIN: u64 = 64 << 20;
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Gauges {
     pub(crate) version: Option<String>,
+    /// `None` for a release without levels.
+    pub(super) level: Option<u64>,
     pub(super) zone: Option<String>,
     /// The number of clients' requests for keys and lists since the node started.
     pub(super) key_requests: Option<u64>,
@@ -121,6 +123,7 @@ impl Gauges {
         let overruled_s = samples.integer("causet_clock_overruled_seconds");
         Self {
             version: info("causet_build_info", "version"),
+            level: count("causet_level"),
             zone: info("causet_zone", "zone"),
             key_requests: (!samples.is_empty()).then(|| key_requests(samples)),
             memory_bytes: count("process_resident_memory_bytes"),

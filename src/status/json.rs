@@ -6,6 +6,7 @@ use super::diagnosis::Diagnosis;
 use super::digest::Digest;
 use super::finding::Finding;
 use super::gauges::Gauges;
+use super::level;
 use super::links::Link;
 use super::report::CopyProgress;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
@@ -37,6 +38,8 @@ pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value
         "summary": diagnosis.is_well().then(|| cluster.summary()),
         "problems": listed(&diagnosis.problems),
         "warnings": listed(&diagnosis.warnings),
+        "notes": listed(level::note(cluster).as_slice()),
+        "level": cluster.level(),
         "asked": cluster.selected.to_string(),
         "time-ms": cluster.now_ms,
         "reshard": cluster.copy_progress.as_ref().map(reshard_json),
@@ -67,6 +70,7 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "reason": reason,
         "away": replica.is_away,
         "version": replica.gauges.version,
+        "level": replica.level(),
         "slots": slots,
         "slots-copied": slots_copied,
         "requests": replica.gauges.key_requests,

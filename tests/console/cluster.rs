@@ -12,6 +12,7 @@ fn the_views_follow_a_frozen_node_a_killed_node_and_a_reshard() {
     let mut cluster = six_nodes(&[]);
     browser.open(&cluster[0].url());
     shows_a_healthy_cluster(&browser, &cluster);
+    suggests_the_level_until_it_is_raised(&browser, &cluster);
     a_frozen_replica_falls_behind_and_catches_up(&browser, &cluster);
     a_killed_node_shows_as_down_and_returns(&browser, &mut cluster);
 
@@ -39,6 +40,16 @@ fn shows_a_healthy_cluster(browser: &Browser, cluster: &Cluster) {
         let rate = browser.texts("#rate").concat().replace(',', "");
         rate.parse::<u32>().is_ok_and(|rate| rate > 0)
     });
+}
+
+fn suggests_the_level_until_it_is_raised(browser: &Browser, cluster: &Cluster) {
+    let card = node(&cluster[1].name());
+    browser.await_text(&card, "level 1");
+    browser.await_text(".findings .idle", "causet level 2");
+    browser.await_texts("#health", &["Well"]);
+    cluster[0].cli(&["level", "2"]).expect_code(0);
+    browser.await_text(&card, "level 2");
+    browser.await_texts(".findings .idle", &[]);
 }
 
 fn a_frozen_replica_falls_behind_and_catches_up(browser: &Browser, cluster: &Cluster) {

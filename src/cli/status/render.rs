@@ -9,6 +9,7 @@ use crate::prose::{format_bytes, format_duration};
 use crate::status::diagnosis::Diagnosis;
 use crate::status::finding::Finding;
 use crate::status::json::FIGURES;
+use crate::status::level;
 use crate::status::security::has_encrypted_link;
 use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::terminal::escape;
@@ -21,7 +22,7 @@ pub(super) enum LinkDetail {
 }
 
 /// Returns the text output. The first line says whether the cluster is healthy. Any further
-/// problems, the warnings, a table of the replicas, and the links follow.
+/// problems, the warnings, a table of the replicas, the links, and a note on the level follow.
 pub(super) fn as_text(
     cluster: &ClusterSnapshot,
     diagnosis: &Diagnosis,
@@ -64,6 +65,9 @@ pub(super) fn as_text(
             cluster.selected
         );
     }
+    if let Some(note) = level::note(cluster) {
+        let _ = writeln!(text, "\nnote: {}", sentence(&note));
+    }
     text
 }
 
@@ -76,7 +80,7 @@ fn table(cluster: &ClusterSnapshot) -> Table {
     let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND", "COPIED"];
     names.extend(FIGURES.map(|(name, ..)| name));
     names.extend(links::WORST_COLUMNS);
-    names.extend(["ENCRYPTED", "ZONE", "VERSION"]);
+    names.extend(["ENCRYPTED", "ZONE", "VERSION", "LEVEL"]);
     let has_zones = cluster.replicas.iter().any(|it| it.zone.is_some());
     let shows_encryption = has_encrypted_link(cluster);
     let mut table = Table::new(&names);
@@ -120,6 +124,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             replica.gauges.version.clone().unwrap_or_default(),
             Tone::Plain,
         ));
+        let level = replica.level().map(|level| level.to_string());
+        row.push((level.unwrap_or_default(), Tone::Plain));
         table.row(row);
     }
     table

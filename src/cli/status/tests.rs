@@ -1,5 +1,6 @@
 //! Tests the problems that `causet status` finds and prints, using made-up cluster snapshots.
 
+mod level;
 mod links;
 mod security;
 mod zones;

@@ -1,0 +1,36 @@
+//! The level of a cluster, which tells the kinds of writes in use: 1 is PUT and DELETE, and 2 adds
+//! PATCH. A cluster at level 1 is complete and healthy, so the level never changes the verdict.
+
+use super::finding::Finding;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
+
+/// The level of a new cluster, and of a node whose release reports none.
+pub(crate) const LEVEL_MIN: u64 = 1;
+/// The highest level of this release.
+pub(crate) const LEVEL_MAX: u64 = 2;
+
+impl ReplicaSnapshot {
+    /// Returns the member's level, or `None` if it has not responded.
+    pub(crate) fn level(&self) -> Option<u64> {
+        (!self.gauges.is_empty()).then(|| self.gauges.level.unwrap_or(LEVEL_MIN))
+    }
+}
+
+impl ClusterSnapshot {
+    /// Returns the highest level of any member, which the others adopt.
+    pub(super) fn level(&self) -> u64 {
+        let levels = self.replicas.iter().filter_map(ReplicaSnapshot::level);
+        levels.max().unwrap_or(LEVEL_MIN)
+    }
+}
+
+/// Says how to raise the level, if all members are up and upgraded, so that it would work.
+pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let can_rise = |it: &ReplicaSnapshot| it.gauges.level == Some(LEVEL_MIN) && !it.is_down();
+    cluster.replicas.iter().all(can_rise).then(|| {
+        Finding::new(
+            format!("at level {LEVEL_MIN}, the cluster can still go back to the previous release"),
+            format!("to keep this release, run causet level {LEVEL_MAX}"),
+        )
+    })
+}
