@@ -19,13 +19,15 @@ use super::response::Response;
 /// The characters of a key that are percent-encoded in a path.
 const ENCODED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
-/// A GET, PUT or DELETE of one key. Fields that are `None` are left out of the request.
+/// A request for one key. Fields that are `None` are left out of the request.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyRequest<'a> {
     pub(crate) method: Method,
     pub(crate) key: &'a str,
     /// The value of a PUT, as JSON text.
     pub(crate) value: Option<&'a str>,
+    /// The change of a PATCH, as members of a JSON object without its braces.
+    pub(crate) patch: Option<&'a str>,
     /// The time to live of a PUT, in seconds.
     pub(crate) ttl_s: Option<f64>,
     /// The condition of a write, as JSON text.
@@ -45,6 +47,7 @@ impl<'a> KeyRequest<'a> {
             method,
             key,
             value: None,
+            patch: None,
             ttl_s: None,
             if_unchanged: None,
             metadata: Some("null"),
@@ -57,6 +60,7 @@ impl<'a> KeyRequest<'a> {
     pub(crate) fn body(&self) -> String {
         let members = [
             self.value.map(|json| format!(r#""value":{json}"#)),
+            self.patch.map(str::to_owned),
             self.ttl_s.map(|seconds| format!(r#""ttl":{seconds}"#)),
             self.if_unchanged
                 .map(|json| format!(r#""if-unchanged":{json}"#)),
@@ -104,7 +108,7 @@ impl From<Response> for KeyResponse {
 }
 
 impl AdminClient {
-    /// Sends one GET, PUT or DELETE. The time limit is the client's timeout plus the request's
+    /// Sends one request for a key. The time limit is the client's timeout plus the request's
     /// `wait_s`.
     pub(crate) async fn send_key_request(
         &self,

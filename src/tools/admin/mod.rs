@@ -7,8 +7,8 @@
 //! The client presents its [`Credentials`] on every request. A response with status 401 or 403
 //! never reaches a caller as a response: like a refused certificate, it becomes a `Denial`.
 //!
-//! The key commands (`get`, `put`, `delete` and `list`) use the library's sessions instead, because
-//! they need its failover.
+//! The key commands, such as `get` and `put`, use the library's sessions instead, because they need
+//! its failover.
 
 mod cluster;
 mod credentials;
@@ -17,6 +17,7 @@ mod endpoint;
 mod error;
 mod export;
 mod keys;
+mod level;
 mod node;
 mod response;
 mod target;
@@ -42,6 +43,7 @@ pub use self::endpoint::{Endpoint, ParseEndpointError};
 pub(crate) use self::error::{AdminError, RequestError, STALL_TIMEOUT};
 pub(crate) use self::export::ExportStream;
 pub(crate) use self::keys::{KeyRequest, KeyResponse};
+pub(crate) use self::level::LevelOutcome;
 pub(crate) use self::node::NodeConnections;
 pub(crate) use self::response::Response;
 pub(crate) use self::target::{NODE_HINT, Target, with_hint};
