@@ -1,11 +1,12 @@
-//! `causet get`, `put`, `delete`, `list`, `batch` and `watch`: read and write keys through the
-//! `causet-client` library.
+//! `causet get`, `put`, `delete`, `list`, `batch`, `watch` and the patches: read and write keys
+//! through the `causet-client` library.
 
 pub(super) mod batch;
 mod invocation;
 pub(super) mod list;
 mod many;
 mod notices;
+pub(super) mod patch;
 mod session_file;
 mod value;
 pub(super) mod watch;
@@ -35,6 +36,8 @@ use crate::tools::admin::{Denial, Endpoint, exposure_warning};
 const ABSENT: u8 = 3;
 /// The exit code if the key's version is not the one given to `--if-unchanged`.
 const CHANGED: u8 = 4;
+/// The exit code if the key has another type than a patch needs, would overflow, or is full.
+const REJECTED: u8 = 5;
 
 const UNSATISFIED_HINT: &str = "the session depends on a write that these replicas lack; to do \
     without it, use --prefer-available, or --fresh for a watch or a conditional write";
@@ -303,9 +306,11 @@ impl CommonArgs {
                 exit_after(print(&line.text()), fail(CHANGED, error))
             }
             Error::Changed(_) => fail(CHANGED, error),
-            Error::Incomplete(results) if results.iter().all(|it| it.status < 500) => {
-                fail(CHANGED, error)
-            }
+            Error::Rejected {
+                write: Fate::DidNotHappen,
+                ..
+            } => fail(REJECTED, error),
+            Error::Incomplete(results) => fail(batch::exit_code(results), error),
             Error::Input(_) => fail(USAGE_ERROR, error),
             _ if error.is_unsatisfied() => {
                 fail(FAILED, &format_args!("{error}; {UNSATISFIED_HINT}"))

@@ -2,7 +2,8 @@
 //!
 //! Every setting has a flag and an environment variable, and the flag takes precedence. The exit
 //! code is 0 for success, 1 for failure, and 2 for a usage error. A usage error starts nothing.
-//! Commands on keys also use 3 for an absent key, and 4 for a failed `--if-unchanged` check.
+//! Commands on keys also use 3 for an absent key, 4 for a failed `--if-unchanged` check, and 5 for a
+//! patch that does not fit its key.
 
 mod bench;
 mod cluster;
@@ -15,6 +16,7 @@ mod forget;
 mod health;
 mod import;
 mod keys;
+mod level;
 mod local_replica;
 mod logging;
 mod manual;
@@ -86,6 +88,7 @@ enum Command {
     Reshard(reshard::ReshardArgs),
     AddMember(reshard::AddMemberArgs),
     Forget(forget::ForgetArgs),
+    Level(level::LevelArgs),
     Token(token::TokenArgs),
     Export(export::ExportArgs),
     Import(import::ImportArgs),
@@ -95,6 +98,10 @@ enum Command {
     Get(keys::GetArgs),
     Put(keys::PutArgs),
     Delete(keys::DeleteArgs),
+    Increment(keys::patch::IncrementArgs),
+    Update(keys::patch::UpdateArgs),
+    Add(keys::patch::AddArgs),
+    Remove(keys::patch::RemoveArgs),
     List(keys::list::ListArgs),
     Batch(keys::batch::BatchArgs),
     Watch(keys::watch::WatchArgs),
@@ -117,6 +124,10 @@ pub fn run() -> ExitCode {
         Command::Get(args) => keys::get(&args, &variables),
         Command::Put(args) => keys::put(&args, &variables),
         Command::Delete(args) => keys::delete(&args, &variables),
+        Command::Increment(args) => keys::patch::increment(&args, &variables),
+        Command::Update(args) => keys::patch::update(&args, &variables),
+        Command::Add(args) => keys::patch::add(&args, &variables),
+        Command::Remove(args) => keys::patch::remove(&args, &variables),
         Command::List(args) => keys::list::run(&args, &variables),
         Command::Batch(args) => keys::batch::run(&args, &variables),
         Command::Watch(args) => keys::watch::run(&args, &variables),
@@ -129,6 +140,7 @@ pub fn run() -> ExitCode {
         Command::Completions(args) => manual::complete(&args),
         Command::Man(args) => manual::man(&args),
         Command::Forget(args) => forget::run(&args, &variables),
+        Command::Level(args) => level::run(&args, &variables),
         Command::Token(args) => token::run(&args, &variables),
         Command::Export(args) => export::run(&args, &variables),
         Command::Import(args) => import::run(&args, &variables),

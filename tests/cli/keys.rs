@@ -3,6 +3,7 @@
 mod escaping;
 mod many;
 mod notices;
+mod patches;
 mod session;
 mod values;
 

@@ -15,6 +15,7 @@ mod health;
 mod help;
 mod import;
 mod keys;
+mod level;
 mod logging;
 mod outages;
 mod output;

@@ -9,17 +9,18 @@ use causet_client::{Batch, Error, WriteResult};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use super::{CommonArgs, json_line, version_json};
+use super::{CHANGED, CommonArgs, REJECTED, json_line, version_json};
 use crate::cli::variables::Variables;
-use crate::cli::{USAGE_ERROR, fail};
+use crate::cli::{FAILED, USAGE_ERROR, fail};
 use crate::encoding;
 use crate::terminal::{escape, stdin_with_hint};
 
 /// Write and delete several keys in order. A batch is not atomic.
 ///
-/// Standard input has one JSON object for each write, with "key" and either "value" or "delete":
-/// true, and optionally "ttl" and "if-unchanged". A reader that sees one write also sees those before
-/// it. The batch stops at its first failure. The output has the status of each write.
+/// Standard input has one JSON object for each write. It has "key" and one of "value", "delete":
+/// true, "increment" (optionally with "id"), "fields", "add" and "remove", and optionally "ttl" and
+/// "if-unchanged". A reader that sees one write also sees those before it. The batch stops at its
+/// first failure. The output has the status of each write, and the counter after an increment.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(in crate::cli) struct BatchArgs {
@@ -40,7 +41,10 @@ Example:
 
 A token needs the grant write on every key.
 
-Exit codes: 0 all written, 1 failure, 2 bad arguments or input, 4 a key has changed (if-unchanged).";
+Exit codes: 0 all written, 1 failure, 2 bad arguments or input, 4 a key has changed (if-unchanged), \
+5 a patch does not fit its key.";
+
+const ONE_CHANGE: &str = r#"needs either "value", or "delete": true, or one of "increment", "fields", "add" and "remove""#;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -50,6 +54,11 @@ struct InputWrite {
     value: Option<Box<RawValue>>,
     #[serde(default)]
     delete: bool,
+    increment: Option<i64>,
+    id: Option<String>,
+    fields: Option<Box<RawValue>>,
+    add: Option<Vec<String>>,
+    remove: Option<Vec<String>>,
     ttl: Option<f64>,
     #[serde(default, deserialize_with = "present_even_if_null")]
     if_unchanged: Option<Box<RawValue>>,
@@ -107,11 +116,12 @@ fn read_writes() -> Result<Vec<InputWrite>, Box<dyn std::error::Error>> {
 
 fn add<'a>(batch: Batch<'a>, write: &InputWrite) -> Result<Batch<'a>, Error> {
     let mistake = |text: &str| Error::Input(format!("the write of {:?} {text}", write.key));
-    let mut batch = match (&write.value, write.delete) {
-        (Some(value), false) => batch.put(&write.key, value),
-        (None, true) => batch.delete(&write.key),
-        _ => return Err(mistake("needs either \"value\" or \"delete\": true")),
-    };
+    let mut batch = add_change(batch, write).ok_or_else(|| mistake(ONE_CHANGE))?;
+    match (&write.id, write.increment) {
+        (Some(id), Some(_)) => batch = batch.id(id),
+        (Some(_), None) => return Err(mistake("has an id, but is no increment")),
+        (None, _) => {}
+    }
     if let Some(seconds) = write.ttl {
         let ttl = Duration::try_from_secs_f64(seconds);
         batch = batch.ttl(ttl.map_err(|_| mistake("has a ttl that is no number of seconds"))?);
@@ -122,11 +132,51 @@ fn add<'a>(batch: Batch<'a>, write: &InputWrite) -> Result<Batch<'a>, Error> {
     Ok(batch)
 }
 
+/// Returns `None` unless the write has exactly one kind of change.
+fn add_change<'a>(batch: Batch<'a>, write: &InputWrite) -> Option<Batch<'a>> {
+    let (key, set) = (&write.key, (&write.add, &write.remove));
+    Some(
+        match (
+            &write.value,
+            write.delete,
+            write.increment,
+            &write.fields,
+            set,
+        ) {
+            (Some(value), false, None, None, (None, None)) => batch.put(key, value),
+            (None, true, None, None, (None, None)) => batch.delete(key),
+            (None, false, Some(amount), None, (None, None)) => batch.increment(key, amount),
+            (None, false, None, Some(fields), (None, None)) => batch.update_fields(key, fields),
+            (None, false, None, None, (Some(members), None)) => batch.add(key, members),
+            (None, false, None, None, (None, Some(members))) => batch.remove(key, members),
+            _ => return None,
+        },
+    )
+}
+
+/// Returns the exit code of a batch that is incomplete. A failure of a node takes precedence over a
+/// rejected patch, and that over a failed condition.
+pub(super) fn exit_code(results: &[WriteResult]) -> u8 {
+    let is_rejected = |it: &WriteResult| it.rejection.is_some();
+    if results
+        .iter()
+        .any(|it| it.status >= 500 && !is_rejected(it))
+    {
+        FAILED
+    } else if results.iter().any(is_rejected) {
+        REJECTED
+    } else {
+        CHANGED
+    }
+}
+
 fn result_line(result: &WriteResult, as_json: bool) -> String {
     #[derive(Serialize)]
     struct Line<'a> {
         key: &'a str,
         status: u16,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<i128>,
         #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<Box<RawValue>>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,14 +194,16 @@ fn result_line(result: &WriteResult, as_json: bool) -> String {
         return json_line(&Line {
             key,
             status,
+            value: result.value,
             version,
             error,
         });
     }
-    let error = error.map(|text| format!(" {}", escape::line(&text)));
+    let remark = error.or_else(|| result.value.map(|counter| counter.to_string()));
+    let remark = remark.map(|text| format!(" {}", escape::line(&text)));
     format!(
         "{}\t{status}{}\n",
         escape::key(key),
-        error.unwrap_or_default()
+        remark.unwrap_or_default()
     )
 }

@@ -1,4 +1,4 @@
-//! Turns the input of `causet put` into a JSON value.
+//! Turns the input of `causet put` and `causet update` into a JSON value.
 //!
 //! Valid JSON is stored as it is, and any other text as a string. Nothing is repaired, because a
 //! text with a comment or a title may be just what the user wants to store. A warning names the
@@ -36,11 +36,33 @@ pub(super) fn read(argument: Option<&str>, as_text: bool) -> io::Result<Box<RawV
     Ok(to_raw_value(text).expect("a string always serializes"))
 }
 
-/// Reads all of standard input as text, without a final line break.
-fn read_stdin() -> io::Result<String> {
+/// Returns the JSON object in `argument`, or in standard input if the argument is absent or `-`.
+pub(super) fn read_object(argument: Option<&str>) -> Result<Box<RawValue>, String> {
+    const EXPECTED: &str = r#"expected a JSON object, such as {"city": "Oslo"}"#;
+    let text = match argument {
+        None | Some("-") => &decode_stdin().map_err(|error| error.to_string())?,
+        Some(argument) => argument,
+    };
+    let json = text.trim_start_matches(BYTE_ORDER_MARK);
+    match serde_json::from_str::<Box<RawValue>>(json) {
+        Ok(object) if object.get().starts_with('{') => Ok(object),
+        Err(error) if json.contains('{') => {
+            let hint = hint(json, &error).map(|hint| format!(" ({hint})"));
+            Err(format!("{EXPECTED}: {error}{}", hint.unwrap_or_default()))
+        }
+        _ => Err(EXPECTED.to_owned()),
+    }
+}
+
+fn decode_stdin() -> io::Result<String> {
     let mut bytes = Vec::new();
     stdin_with_hint().read_to_end(&mut bytes)?;
-    let text = encoding::decode(&bytes)?;
+    Ok(encoding::decode(&bytes)?)
+}
+
+/// Reads all of standard input as text, without a final line break.
+fn read_stdin() -> io::Result<String> {
+    let text = decode_stdin()?;
     let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
     let text = line.unwrap_or(&text);
     // The usual cause is a failure of the command before the pipe.
