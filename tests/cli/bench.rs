@@ -139,6 +139,9 @@ fn mistakes_are_explained_and_write_nothing() {
         ("--duration -1", 2, "expected a number of seconds"),
         ("--duration=NaN", 2, "expected a number of seconds"),
         ("--prefix=", 2, "a prefix of their own"),
+        ("--members=5", 2, "needs --writes update or --writes add"),
+        ("--writes=add --members=0", 2, "--members"),
+        ("--writes=add --api=etcd", 2, "need --api causet"),
         (&long_prefix, 1, "a key has 51 characters"),
         ("--api=etcd", 1, "No such route; check --node and --api"),
         (
@@ -173,4 +176,38 @@ fn a_run_with_batches_reads_and_writes_that_many_keys_in_each_request() {
     assert!(batched >= f64::from(least), "{batched} keys in {result}");
     assert_eq!(keys(&replica), [""; 0]);
     bench(&replica.url(), "--keys=5 --batch=6").expect_code(2);
+}
+
+#[test]
+fn a_hot_counter_has_its_fill_and_every_increment_that_succeeded() {
+    let replica = Replica::start();
+    for (prefix, more) in [("a", ""), ("b", " --no-metadata"), ("c", " --batch=1")] {
+        let flags = format!(
+            "--writes=increment --keys=1 --reads=0 --connections=4 --duration=0.3 --keep --json \
+             --prefix={prefix}{more}"
+        );
+        let result = result(&bench(&replica.url(), &flags).expect_code(0));
+        assert_eq!(result["settings"]["writes"], "increment");
+        assert_eq!(count(&result, "/succeeded"), count(&result, "/requests"));
+        let counter = replica.fetch(&format!("/kvs/{prefix}{:016}", 0)).json();
+        assert_eq!(counter["value"], 1 + count(&result, "/succeeded"));
+    }
+}
+
+#[test]
+fn objects_and_sets_keep_their_size_during_a_run_and_are_cleaned_up() {
+    let replica = Replica::start();
+    for kind in ["update", "add"] {
+        let flags = format!(
+            "--writes={kind} --members=250 --keys=1 --connections=2 --duration=0.3 --prefix={kind}"
+        );
+        let kept = result(&bench(&replica.url(), &format!("{flags} --keep --json")).expect_code(0));
+        assert_eq!(count(&kept, "/succeeded"), count(&kept, "/requests"));
+        let value = &replica.fetch(&format!("/kvs/{kind}{:016}", 0)).json()["value"];
+        let fields = value.as_object().map(serde_json::Map::len);
+        let sizes = [fields, value.as_array().map(Vec::len)];
+        assert_eq!(sizes[usize::from(kind == "add")], Some(250));
+        bench(&replica.url(), &format!("{flags} --no-fill --reads=0")).expect_code(0);
+        assert_eq!(keys(&replica), [""; 0]);
+    }
 }

@@ -8,9 +8,10 @@ use crate::cli::node_args::NodeArgs;
 use crate::cli::variables::Variables;
 use crate::core::batch::BATCH_MAX;
 use crate::tools::admin::Credentials;
-use crate::tools::bench::{Api, Distribution, Settings, fresh_prefix};
+use crate::tools::bench::{Api, Distribution, Settings, WriteKind, fresh_prefix};
 
 const SECONDS_MAX: f64 = 1_000_000.0;
+const DEFAULT_MEMBERS: usize = 10;
 
 /// Measure the throughput and latency of a running cluster.
 ///
@@ -43,6 +44,12 @@ pub(in crate::cli) struct BenchArgs {
     /// The share of reads; the other requests are writes
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100))]
     reads: u32,
+    /// What a write does: put a value, increment a counter, update one field, or add one member to a set
+    #[arg(long, value_name = "KIND", value_enum, default_value_t = WriteKind::Put)]
+    writes: WriteKind,
+    /// The number of fields of each object, or members of each set; writes repeat them in turn [default: 10]
+    #[arg(long, value_name = "N", value_parser = count(1, 1_000_000))]
+    members: Option<usize>,
     /// The number of keys
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = count(1, 1_000_000_000))]
     keys: usize,
@@ -52,7 +59,7 @@ pub(in crate::cli) struct BenchArgs {
     /// How keys are chosen; with zipf, a few keys get most requests
     #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
     distribution: Distribution,
-    /// The length of each value
+    /// The length of each value, or of each field
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = count(0, 64 << 20))]
     value_bytes: usize,
     /// Send no causal metadata
@@ -83,6 +90,11 @@ Examples:
 
   causet bench --node 127.0.0.1:8090,127.0.0.1:8091,127.0.0.1:8092
   causet bench --rate 5000 --reads 90 --distribution zipf --duration 60 --json
+  causet bench --writes increment --keys 1 --reads 0
+  causet bench --writes add --members 50000 --keys 1 --reads 0
+
+Writes other than put raise the cluster to level 2, from which it cannot go back to the previous \
+release; see causet level --help.
 
 A token needs the grants read and write on bench-. With a token for another prefix, such as app/, add \
 --prefix app/bench/.
@@ -93,12 +105,7 @@ no request succeeded, or the clean-up failed; 2 bad arguments.";
 impl BenchArgs {
     /// Combines the flags with the variables. An error is a usage error.
     pub(super) fn resolve(&self, variables: &Variables) -> Result<(Settings, Credentials), String> {
-        if self
-            .batch
-            .is_some_and(|keys| keys > self.keys || self.api != Api::Causet)
-        {
-            return Err("--batch needs --api causet, and at least as many --keys".to_owned());
-        }
+        self.check_combination()?;
         let candidates = self.node.candidates(variables)?;
         let mut nodes = candidates.nodes;
         nodes.truncate(self.connections);
@@ -110,6 +117,8 @@ impl BenchArgs {
             duration: self.duration,
             rate: self.rate,
             read_percent: self.reads,
+            write_kind: self.writes,
+            members: self.members.unwrap_or(DEFAULT_MEMBERS),
             keys: self.keys,
             batch: self.batch,
             distribution: self.distribution,
@@ -125,6 +134,20 @@ impl BenchArgs {
             Api::Webdis | Api::Etcd => candidates.credentials.without_token(),
         };
         Ok((settings, credentials))
+    }
+
+    fn check_combination(&self) -> Result<(), &'static str> {
+        let is_foreign = self.api != Api::Causet;
+        if (self.batch).is_some_and(|keys| keys > self.keys || is_foreign) {
+            return Err("--batch needs --api causet, and at least as many --keys");
+        }
+        if self.writes.is_patch() && is_foreign {
+            return Err("--writes other than put need --api causet");
+        }
+        if self.members.is_some() && !self.writes.has_members() {
+            return Err("--members needs --writes update or --writes add");
+        }
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use crate::cli::output::{Colours, Table, Tone};
 use crate::prose::pluralize;
 use crate::terminal::escape;
 use crate::tools::admin::Endpoint;
-use crate::tools::bench::{Distribution, Latencies, Settings, Statistics};
+use crate::tools::bench::{Distribution, Latencies, Settings, Statistics, WriteKind};
 
 /// The name in JSON and the share of each quantile.
 const QUANTILES: [(&str, f64); 5] = [
@@ -67,6 +67,8 @@ fn settings_json(settings: &Settings) -> Value {
         "warmup": settings.warmup.as_secs_f64(),
         "rate": settings.rate,
         "reads": settings.read_percent,
+        "writes": settings.write_kind,
+        "members": settings.write_kind.has_members().then_some(settings.members),
         "keys": settings.keys,
         "batch": settings.batch,
         "distribution": settings.distribution,
@@ -115,7 +117,7 @@ fn describe(settings: &Settings) -> String {
     });
     format!(
         "{} to {}, {pace}, {} causal metadata\n\
-         {} % reads, {} ({distribution}), values of {}{batch}",
+         {} % reads, {} ({distribution}), {}{batch}",
         pluralize(settings.connections as u64, "connection"),
         pluralize(settings.nodes.len() as u64, "node"),
         if settings.carries_metadata {
@@ -125,8 +127,19 @@ fn describe(settings: &Settings) -> String {
         },
         settings.read_percent,
         pluralize(settings.keys as u64, "key"),
-        pluralize(settings.value_bytes as u64, "byte"),
+        describe_writes(settings),
     )
+}
+
+fn describe_writes(settings: &Settings) -> String {
+    let bytes = pluralize(settings.value_bytes as u64, "byte");
+    let members = |noun| pluralize(settings.members as u64, noun);
+    match settings.write_kind {
+        WriteKind::Put => format!("values of {bytes}"),
+        WriteKind::Increment => "increments".to_owned(),
+        WriteKind::Update => format!("updates of objects with {} of {bytes}", members("field")),
+        WriteKind::Add => format!("adds to sets of {}", members("member")),
+    }
 }
 
 fn table(statistics: &Statistics) -> Table {

@@ -2,7 +2,7 @@
 //!
 //! | | read | write | delete |
 //! |---|---|---|---|
-//! | causet | `GET /kvs/KEY` | `PUT /kvs/KEY` | `DELETE /kvs/KEY` |
+//! | causet | `GET /kvs/KEY` | `PUT /kvs/KEY` or `PATCH /kvs/KEY` | `DELETE /kvs/KEY` |
 //! | webdis | `GET /GET/KEY` | `PUT /SET/KEY` | `GET /DEL/KEY` |
 //! | etcd | `POST /v3/kv/range` | `POST /v3/kv/put` | `POST /v3/kv/deleterange` |
 //!
@@ -15,8 +15,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::changes::Changes;
 use super::keys::{Operation, digits};
-use super::settings::Api;
+use super::settings::{Api, WriteKind};
 
 const ENCODED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
@@ -48,10 +49,12 @@ pub(super) struct Requests {
     prefix_in_json: String,
     /// In Base64 for etcd.
     value: String,
+    /// The writes of causet.
+    pub(super) changes: Changes,
 }
 
 impl Requests {
-    /// `value` must need no escapes in a JSON string.
+    /// Returns requests whose writes put `value`, which must need no escapes in a JSON string.
     pub(super) fn new(api: Api, prefix: &str, value: String) -> Self {
         Self {
             api,
@@ -62,10 +65,34 @@ impl Requests {
                 text.pop();
                 text
             },
+            changes: Changes::new(WriteKind::Put, 1, &value),
             value: match api {
                 Api::Etcd => BASE64.encode(value),
                 Api::Causet | Api::Webdis => value,
             },
+        }
+    }
+
+    /// Changes the kind of causet's writes, and the number of fields or members of each key.
+    pub(super) fn writing(self, kind: WriteKind, members: usize) -> Self {
+        let changes = Changes::new(kind, members, &self.value);
+        Self { changes, ..self }
+    }
+
+    /// Returns the method of a request for one key, and its target up to the key.
+    fn start(&self, operation: Operation) -> &'static str {
+        use Operation::{Delete, Read};
+        match (self.api, operation) {
+            (Api::Causet, Read) => "GET /kvs/",
+            (Api::Causet, Delete) => "DELETE /kvs/",
+            (Api::Causet, _) if self.changes.is_patch() => "PATCH /kvs/",
+            (Api::Causet, _) => "PUT /kvs/",
+            (Api::Webdis, Read) => "GET /GET/",
+            (Api::Webdis, Delete) => "GET /DEL/",
+            (Api::Webdis, _) => "PUT /SET/",
+            (Api::Etcd, Read) => "POST /v3/kv/range",
+            (Api::Etcd, Delete) => "POST /v3/kv/deleterange",
+            (Api::Etcd, _) => "POST /v3/kv/put",
         }
     }
 
@@ -77,21 +104,10 @@ impl Requests {
         key: usize,
         sender: Sender<'_>,
     ) {
-        use Operation::{Delete, Read, Write};
+        use Operation::{Delete, Fill, Read, Write};
         let (digits, value) = (digits(key), self.value.as_str());
-        let start = match (self.api, operation) {
-            (Api::Causet, Read) => "GET /kvs/",
-            (Api::Causet, Write) => "PUT /kvs/",
-            (Api::Causet, Delete) => "DELETE /kvs/",
-            (Api::Webdis, Read) => "GET /GET/",
-            (Api::Webdis, Write) => "PUT /SET/",
-            (Api::Webdis, Delete) => "GET /DEL/",
-            (Api::Etcd, Read) => "POST /v3/kv/range",
-            (Api::Etcd, Write) => "POST /v3/kv/put",
-            (Api::Etcd, Delete) => "POST /v3/kv/deleterange",
-        };
         out.clear();
-        out.extend_from_slice(start.as_bytes());
+        out.extend_from_slice(self.start(operation).as_bytes());
         let mut name = String::new();
         if self.api == Api::Etcd {
             name = BASE64.encode([self.prefix.as_bytes(), &digits].concat());
@@ -99,20 +115,20 @@ impl Requests {
             out.extend_from_slice(self.prefix_in_path.as_bytes());
             out.extend_from_slice(&digits);
         }
+        let change;
         let body: &[&str] = match (self.api, operation, sender.metadata) {
-            (Api::Causet, Write, Some(metadata)) => &[
-                r#"{"value":""#,
-                value,
-                r#"","causal-metadata":"#,
-                metadata,
-                "}",
-            ],
-            (Api::Causet, Write, None) => &[r#"{"value":""#, value, r#""}"#],
+            (Api::Causet, Write | Fill { .. }, metadata) => {
+                change = self.changes.of(operation);
+                let name = metadata.map_or("", |_| r#","causal-metadata":"#);
+                &["{", &change, name, metadata.unwrap_or_default(), "}"]
+            }
             (Api::Causet, _, Some(metadata)) => &[r#"{"causal-metadata":"#, metadata, "}"],
-            (Api::Webdis, Write, _) => &[value],
+            (Api::Webdis, Write | Fill { .. }, _) => &[value],
             (Api::Causet | Api::Webdis, ..) => &[],
             (Api::Etcd, Read, _) => &[r#"{"key":""#, &name, r#"","serializable":true}"#],
-            (Api::Etcd, Write, _) => &[r#"{"key":""#, &name, r#"","value":""#, value, r#""}"#],
+            (Api::Etcd, Write | Fill { .. }, _) => {
+                &[r#"{"key":""#, &name, r#"","value":""#, value, r#""}"#]
+            }
             (Api::Etcd, Delete, _) => &[r#"{"key":""#, &name, r#""}"#],
         };
         self.finish(out, sender.headers, body);
@@ -126,19 +142,22 @@ impl Requests {
         keys: impl Iterator<Item = usize>,
         sender: Sender<'_>,
     ) {
-        let (start, head, [before, middle, value, after]) = match operation {
-            Operation::Read => ("POST /batch/get", r#"{"keys":["#, ["", "", "", "\","]),
+        let (start, head, before) = match operation {
+            Operation::Read => ("POST /batch/get", r#"{"keys":["#, ""),
             _ => (
                 "POST /batch/write",
                 r#"{"ordered":false,"writes":["#,
-                [r#"{"key":"#, r#"","value":""#, self.value.as_str(), "\"},"],
+                r#"{"key":"#,
             ),
         };
         let mut items = String::new();
         for key in keys {
             items.extend([before, &self.prefix_in_json]);
             items.extend(digits(key).map(char::from));
-            items.extend([middle, value, after]);
+            items.push_str("\",");
+            if operation.is_write() {
+                items.extend([&*self.changes.of(operation), "},"]);
+            }
         }
         items.pop();
         out.clear();

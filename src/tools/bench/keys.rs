@@ -16,7 +16,17 @@ const ZIPF_EXPONENT: f64 = 0.99;
 pub(super) enum Operation {
     Read,
     Write,
+    /// A write of the fill. For an object or a set, it has the fields or members from `first` on.
+    Fill {
+        first: usize,
+    },
     Delete,
+}
+
+impl Operation {
+    pub(super) fn is_write(self) -> bool {
+        matches!(self, Self::Write | Self::Fill { .. })
+    }
 }
 
 /// Returns a prefix that no other run is likely to use, such as `bench-3fa91c/`.

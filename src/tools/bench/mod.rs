@@ -9,12 +9,13 @@
 //! | module | job |
 //! |---|---|
 //! | [`settings`], [`keys`], [`schedule`] | which request is sent, and when |
-//! | [`api`], [`framing`] | the bytes of requests and responses |
+//! | [`api`], [`changes`], [`framing`] | the bytes of requests and responses |
 //! | [`statistics`] | counts and latencies |
 //! | [`connection`], [`session`] | one client |
 //! | [`checks`], [`load`], [`run`] | the phases, for all clients |
 
 mod api;
+mod changes;
 mod checks;
 mod connection;
 mod error;
@@ -30,5 +31,5 @@ mod statistics;
 pub(crate) use self::error::BenchError;
 pub(crate) use self::keys::fresh_prefix;
 pub(crate) use self::run::{Bench, Outcome, Phase};
-pub(crate) use self::settings::{Api, Distribution, Settings};
+pub(crate) use self::settings::{Api, Distribution, Settings, WriteKind};
 pub(crate) use self::statistics::{Latencies, Statistics};

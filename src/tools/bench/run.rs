@@ -104,7 +104,8 @@ impl Bench {
     fn sessions(&self) -> Vec<Session> {
         let settings = &self.settings;
         let value = Alphanumeric.sample_string(&mut rand::rng(), settings.value_bytes);
-        let requests = Rc::new(Requests::new(settings.api, &settings.prefix, value));
+        let requests = Requests::new(settings.api, &settings.prefix, value);
+        let requests = Rc::new(requests.writing(settings.write_kind, settings.members));
         let nodes = self.nodes.iter().cycle().take(settings.connections);
         nodes
             .map(|node| Session::new(node, &requests, settings))
@@ -134,7 +135,7 @@ impl Bench {
         let bench = Rc::clone(self);
         in_each(sessions, async move |session| {
             while bench.keys_started.get() < bench.settings.keys && !bench.is_stopped.get() {
-                let written = session.insist(Operation::Write, bench.start_key()).await;
+                let written = session.fill(bench.start_key()).await;
                 written.inspect_err(|_| bench.stop())?;
             }
             Ok(())

@@ -135,7 +135,7 @@ impl Session {
         {
             newer.clone_into(metadata);
         }
-        if operation == Operation::Write && self.may_have_written(&result) {
+        if operation.is_write() && self.may_have_written(&result) {
             self.node.written.borrow_mut().extend(keys);
         } else if operation == Operation::Delete && is_served {
             self.node.written.borrow_mut().remove(key);
@@ -156,6 +156,14 @@ impl Session {
                 return Ok(());
             }
         }
+    }
+
+    /// Gives a key its initial value.
+    pub(super) async fn fill(&mut self, key: usize) -> Result<(), BenchError> {
+        for operation in self.requests.changes.fill() {
+            self.insist(operation, key).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether any key starts with the prefix.

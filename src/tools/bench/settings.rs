@@ -17,6 +17,9 @@ pub(crate) struct Settings {
     /// Requests per second of an open loop. `None` is a closed loop.
     pub(crate) rate: Option<u64>,
     pub(crate) read_percent: u32,
+    pub(crate) write_kind: WriteKind,
+    /// The number of fields of each object, or members of each set. At least 1.
+    pub(crate) members: usize,
     /// At least 1.
     pub(crate) keys: usize,
     /// The number of keys in each request of the load, if it uses batches. At most `keys`.
@@ -37,6 +40,27 @@ pub(crate) enum Api {
     Causet,
     Webdis,
     Etcd,
+}
+
+/// The kind of a run's writes. Only causet has other kinds than `Put`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum WriteKind {
+    Put,
+    Increment,
+    Update,
+    Add,
+}
+
+impl WriteKind {
+    pub(crate) fn is_patch(self) -> bool {
+        self != Self::Put
+    }
+
+    /// True if the keys are objects or sets.
+    pub(crate) fn has_members(self) -> bool {
+        matches!(self, Self::Update | Self::Add)
+    }
 }
 
 /// How often each key is chosen.

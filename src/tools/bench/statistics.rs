@@ -36,7 +36,9 @@ impl Statistics {
     pub(super) fn record_success(&mut self, operation: Operation, latency: Duration) {
         match operation {
             Operation::Read => self.reads.record(latency),
-            Operation::Write | Operation::Delete => self.writes.record(latency),
+            Operation::Write | Operation::Fill { .. } | Operation::Delete => {
+                self.writes.record(latency)
+            }
         }
     }
 
