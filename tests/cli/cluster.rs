@@ -92,6 +92,24 @@ fn the_cluster_has_the_requested_number_of_shards() {
 }
 
 #[test]
+fn the_replicas_rise_to_level_2_unless_the_variable_chooses_a_level() {
+    for (variable, level) in [(None, 2), (Some("1"), 1)] {
+        let ports = ports::take_range(2);
+        let mut command = cluster(&ports);
+        command.envs(variable.map(|level| ("CAUSET_LEVEL", level)));
+        let mut cluster = LocalCluster::start_with(&ports, command);
+        let node = format!("--node=127.0.0.1:{}", ports.start);
+        until(TIMEOUT, "the cluster is well at that level", || {
+            let status = run(causet(&["status", "--json", &node]));
+            let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
+            status["well"] == true && status["level"] == level
+        });
+        cluster.process.kill();
+        await_nothing_left(&cluster.pids, &ports);
+    }
+}
+
+#[test]
 fn killing_the_command_stops_its_replicas() {
     let ports = ports::take_range(3);
     let mut cluster = LocalCluster::start(&ports);

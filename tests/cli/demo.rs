@@ -35,6 +35,13 @@ fn a_client_that_has_read_the_reply_never_gets_404_for_the_question() {
         "404 ",
         r#"/kvs/question  Prefer: wait=10  {"causal-metadata":V4}"#,
         r#"200 {"result":"found","value":"Where do we eat?""#,
+        r#"/kvs/likes  {"increment":3,"causal-metadata":null}"#,
+        r#"201 {"result":"created","value":3,"#,
+        r#"/kvs/likes  {"increment":2,"causal-metadata":null}"#,
+        r#"201 {"result":"created","value":2,"#,
+        r#"200 {"result":"found","value":5,"#,
+        "GET http://",
+        r#"200 {"result":"found","value":5,"#,
         "All three agree again",
     ] {
         let at = rest.find(expected);

@@ -18,8 +18,8 @@ use crate::cli::{FAILED, block_on, fail};
 ///
 /// A question is written at one replica and a reply at another, while a third replica is paused. A
 /// client that has read the reply then asks the third replica for the question, and is not told
-/// that it does not exist. All requests and responses are real. The demo leaves no processes or
-/// files behind.
+/// that it does not exist. Two separated replicas then count likes, and agree on the sum once they
+/// meet. All requests and responses are real. The demo leaves no processes or files behind.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Exit codes: 0 the demo finished or was ended by Ctrl-C, 1 it failed.")]
 pub(in crate::cli) struct DemoArgs {

@@ -1,5 +1,7 @@
 //! The script of the demo. Clients write a question and a reply while one replica is paused, and
-//! then read from that replica.
+//! then read from that replica. [`counting`] has the second part.
+
+mod counting;
 
 use std::time::Duration;
 
@@ -53,23 +55,18 @@ pub(super) async fn run(replicas: &[ReplicaProcess], is_paced: bool) -> Result<(
         a.address, b.address, c.address
     );
     story.narrate(&introduction).await?;
-    let pause = format!(
+    let announcement = format!(
         "C is paused (kill -STOP {}). A and B notice, and continue without it.",
         c.pid
     );
-    story.narrate(&pause).await?;
-    c.pause()
-        .map_err(|error| format!("cannot pause C: {error}"))?;
-    let others = [a.address, b.address];
-    wait_until("A and B consider C down", async || {
-        Prober::plain(&others).see_only_each_other().await
-    })
-    .await?;
+    story.narrate(&announcement).await?;
+    pause(c, &[a.address, b.address]).await?;
     let cleo = story.question_and_reply(a.address, b.address).await?;
     story.read_at_stale_replica(c, cleo.as_ref()).await?;
     story
         .read_after_catching_up(c.address, cleo.as_ref())
         .await?;
+    story.count_apart([a, b, c]).await?;
     story
         .show_agreement([a.address, b.address, c.address])
         .await?;
@@ -159,9 +156,9 @@ impl Story {
         let (to_cleo, to_newcomer, resumed) =
             tokio::join!(self.send(&by_cleo), self.send(&by_newcomer), async {
                 sleep(DELIVERY_TIME).await;
-                c.resume()
+                resume(c)
             });
-        resumed.map_err(|error| format!("cannot resume C: {error}"))?;
+        resumed?;
         self.show(&by_cleo, &to_cleo?, 503)?;
         self.narrate(
             "C does not have the question, but V4 tells it that it has missed something. So it \
@@ -230,6 +227,22 @@ fn put<'a>(
     let mut request = KeyRequest::new(Method::PUT, key);
     request.value = Some(value_json);
     Step { to, request, seen }
+}
+
+/// Pauses `replica`, and waits until the `witnesses` consider it down.
+async fn pause(replica: &ReplicaProcess, witnesses: &[Address]) -> Result<(), String> {
+    let (address, witnesses) = (replica.address, Prober::plain(witnesses));
+    let paused = replica.pause();
+    paused.map_err(|error| format!("cannot pause {address}: {error}"))?;
+    wait_until(&format!("{address} is considered down"), async || {
+        witnesses.see_only_each_other().await
+    })
+    .await
+}
+
+fn resume(replica: &ReplicaProcess) -> Result<(), String> {
+    let resumed = replica.resume();
+    resumed.map_err(|error| format!("cannot resume {}: {error}", replica.address))
 }
 
 async fn wait_until(description: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), String> {
