@@ -4,13 +4,15 @@ import json
 import sys
 
 from generated import Client
-from generated.api.keys import delete_key, get_key, put_key
-from generated.models import DeleteRequest, PutRequest
+from generated.api.keys import delete_key, get_key, patch_key, put_key
+from generated.models import DeleteRequest, PatchRequest, PutRequest
 
 client = Client(base_url=sys.argv[1])
 created = put_key.sync("k", client=client, body=PutRequest(value=1))
 replaced = put_key.sync("k", client=client, body=PutRequest(value=2, causal_metadata=created.causal_metadata))
-found = get_key.sync("k", client=client, causal_metadata=json.dumps(replaced.causal_metadata.to_dict()))
+patched = patch_key.sync("k", client=client, body=PatchRequest(increment=3, causal_metadata=replaced.causal_metadata))
+assert patched.value == 5
+found = get_key.sync("k", client=client, causal_metadata=json.dumps(patched.causal_metadata.to_dict()))
 unchanged = DeleteRequest(causal_metadata=found.causal_metadata, if_unchanged=found.causal_metadata)
 deleted = delete_key.sync("k", client=client, body=unchanged)
-print(*(response.result for response in (created, replaced, found, deleted)))
+print(*(response.result for response in (created, replaced, patched, found, deleted)))

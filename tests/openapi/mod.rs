@@ -81,7 +81,7 @@ fn a_generated_client_sends_the_metadata_of_each_response_back() {
     let output = Process::spawn(program).finish_within(DEADLINE);
     assert_eq!(
         output.expect_code(0).stdout,
-        "created replaced found deleted\n"
+        "created replaced updated found deleted\n"
     );
 }
 

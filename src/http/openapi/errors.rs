@@ -20,11 +20,14 @@ use crate::service::{ServiceError, Shortfall};
 /// The response to a method that has no operation, so that no operation can refer to it.
 pub(super) const METHOD_NOT_ALLOWED: &str = "#/components/responses/MethodNotAllowed";
 
-/// The errors that are no [`ApiError`]: two outcomes of a request for a key, and the response that
+/// The errors that are no [`ApiError`]: the outcomes of a request for a key, and the response that
 /// the connection itself writes.
-const OTHER_ERRORS: [(u16, &str); 3] = [
+const OTHER_ERRORS: [(u16, &str); 6] = [
     (404, "Key does not exist"),
     (409, "Key has changed"),
+    (409, "Key has another type"),
+    (409, "Counter would overflow"),
+    (507, "Key is full"),
     (408, "Request head did not arrive in time"),
 ];
 
@@ -58,7 +61,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
         Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull,
         DiskHung, ShardDown(ShardId(0)), DataDoesNotFit(Box::new(shortfall)),
-        ValuesTooLarge(1), NoSnapshot, OutdatedOwners(Vec::new()),
+        ValuesTooLarge(1), NoSnapshot, OutdatedOwners(Vec::new()), LevelBlocked(Vec::new()),
         Overloaded, TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
     ]
@@ -81,6 +84,7 @@ fn public_errors() -> Vec<ApiError> {
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),
+        MalformedPatch(String::new()), MalformedLevel, LevelNotLowered,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
         CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Starting),
