@@ -2,6 +2,9 @@
 # 8084. Each stores its data in a volume, which survives `docker compose down`. `down --volumes`
 # deletes the data.
 #
+# Once all replicas are up, `docker compose exec alice causet level 2` ends the installation or
+# upgrade. Until then, or until the first PATCH, the replicas can go back to the previous release.
+#
 # The ports are published on loopback only, because these replicas accept every client.
 # compose.secure.yaml adds encryption and tokens.
 
