@@ -90,3 +90,23 @@ impl<T> Turns<T> {
         self.waiting
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_patches_of_one_key_get_their_turns_in_order_and_other_keys_do_not_wait() {
+        let ([one, other], mut turns) =
+            (["a", "b"].map(|it| Key::new(it).unwrap()), Turns::default());
+        let joined =
+            [(&one, 1), (&one, 2), (&other, 3), (&one, 4)].map(|(key, n)| turns.join(key, n));
+        assert_eq!(
+            (joined, turns.waiting()),
+            ([Some(1), None, Some(3), None], 2)
+        );
+        let passed = [&one, &other, &one, &one].map(|key| turns.pass(key));
+        assert_eq!(passed, [Some(2), None, Some(4), None]);
+        assert!(turns.is_empty());
+    }
+}
