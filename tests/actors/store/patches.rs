@@ -17,7 +17,7 @@ const INCREMENT: Patch = Patch::Increment {
 };
 
 impl Fixture {
-    async fn check(
+    async fn check_patch(
         &self,
         patch: Patch,
         if_unchanged: Option<u64>,
@@ -43,7 +43,7 @@ impl Fixture {
 
     /// Increments the key `k` at `ms`. Returns the counter, and whether the key was created.
     async fn increment(&self, ms: u64) -> (String, bool) {
-        let plan = self.check(INCREMENT, None).await.unwrap();
+        let plan = self.check_patch(INCREMENT, None).await.unwrap();
         let content = Content::Patch(INCREMENT.changes(&plan, put("k", ms).id()));
         let response = self.begin_write(write_by(1, "k", ms, content)).await;
         match response.unwrap().outcome {
@@ -76,13 +76,13 @@ fn a_check_reports_a_wrong_type_and_a_failed_condition() {
         let store = Fixture::new();
         store.apply([put("k", 1)]);
         assert!(matches!(
-            store.check(Patch::Members(Vec::new()), None).await,
+            store.check_patch(Patch::Members(Vec::new()), None).await,
             Err(ClientOutcome::Rejected(PatchError::WrongType, Some(_)))
         ));
         let token = put("k", 1).version.read_token(&key("k"), at(0));
-        assert!(store.check(INCREMENT, Some(token)).await.is_ok());
+        assert!(store.check_patch(INCREMENT, Some(token)).await.is_ok());
         store.increment(2).await;
-        let verdict = store.check(INCREMENT, Some(token)).await;
+        let verdict = store.check_patch(INCREMENT, Some(token)).await;
         assert!(matches!(verdict, Err(ClientOutcome::Conflict(Some(_)))));
     });
 }

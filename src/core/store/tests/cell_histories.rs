@@ -31,16 +31,18 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
     let (number, n) = (rng.random_range(0..KEYS), rng.random_range(1..3));
     let ttl_ms = rng.random_bool(0.4).then(|| rng.random_range(1..15));
     let earlier = ms - rng.random_range(0..6);
+    // No two writes may have the same ID.
+    let author = 10 + u16::try_from(number).unwrap();
     let json = ["5", r#"["a","c"]"#, r#"{"a":0,"b":0}"#][rng.random_range(0..3)];
     let value = Value::new(json).unwrap();
     match rng.random_range(0..12) {
-        0 => drop(store.apply(delete(number, 9, earlier))),
+        0 => drop(store.apply(delete(number, author, earlier))),
         1 => {
             let deadline = ttl_ms.map(|ttl_ms| Timestamp::from_ms(ms + ttl_ms));
             let content = deadline.map_or(Content::Value(value.clone()), |deadline| {
                 Content::Expiring(value, deadline)
             });
-            store.apply(write(number, 8, earlier, content));
+            store.apply(write(number, author + 10, earlier, content));
         }
         2 => store.expire(Timestamp::from_ms(earlier)),
         3 => drop(store.collect_tombstones(Timestamp::from_ms(ms - 6))),
@@ -108,7 +110,11 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
                 );
             }
         }
-        store.apply_all((0..KEYS).map(|number| delete(number, 9, 300)).collect());
+        store.apply_all(
+            (0..KEYS)
+                .map(|number| delete(number, 9, 300 + number))
+                .collect(),
+        );
         store.collect_tombstones(Timestamp::MAX);
         assert_eq!(
             (store.summary(), store.tombstone_bytes()),
