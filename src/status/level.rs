@@ -34,3 +34,15 @@ pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::wire::Level;
+
+    #[test]
+    fn the_bounds_are_those_of_the_protocol() {
+        let levels = (0..10).filter(|number| Level::from_number(*number).is_some());
+        assert!(levels.eq(LEVEL_MIN..=LEVEL_MAX));
+    }
+}
