@@ -45,11 +45,11 @@ fn shows_a_healthy_cluster(browser: &Browser, cluster: &Cluster) {
 fn suggests_the_level_until_it_is_raised(browser: &Browser, cluster: &Cluster) {
     let card = node(&cluster[1].name());
     browser.await_text(&card, "level 1");
-    browser.await_text(".findings .idle", "causet level 2");
+    browser.await_text(".findings .idle span", "causet level 2");
     browser.await_texts("#health", &["Well"]);
     cluster[0].cli(&["level", "2"]).expect_code(0);
     browser.await_text(&card, "level 2");
-    browser.await_texts(".findings .idle", &[]);
+    browser.await_texts(".findings .idle span", &[]);
 }
 
 fn a_frozen_replica_falls_behind_and_catches_up(browser: &Browser, cluster: &Cluster) {
