@@ -92,11 +92,17 @@ fn the_cluster_has_the_requested_number_of_shards() {
 }
 
 #[test]
-fn the_replicas_rise_to_level_2_unless_the_variable_chooses_a_level() {
-    for (variable, level) in [(None, 2), (Some("1"), 1)] {
+fn the_replicas_rise_to_level_2_unless_they_have_directories_or_a_chosen_level() {
+    let directory = tempfile::TempDir::new().unwrap();
+    let on_disk = ("CAUSET_DATA_DIR", directory.path().to_str().unwrap());
+    for (variable, level) in [
+        (None, 2),
+        (Some(("CAUSET_LEVEL", "1")), 1),
+        (Some(on_disk), 1),
+    ] {
         let ports = ports::take_range(2);
         let mut command = cluster(&ports);
-        command.envs(variable.map(|level| ("CAUSET_LEVEL", level)));
+        command.envs(variable);
         let mut cluster = LocalCluster::start_with(&ports, command);
         let node = format!("--node=127.0.0.1:{}", ports.start);
         until(TIMEOUT, "the cluster is well at that level", || {

@@ -35,7 +35,7 @@ const PORTS_TRIED: u16 = 300;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. The default of CAUSET_LEVEL is 2. For TLS and tokens, use --secure instead of their variables."
+    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. Without --data-dir, the default of CAUSET_LEVEL is 2. For TLS and tokens, use --secure instead of their variables."
 )]
 pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
@@ -138,8 +138,8 @@ pub(super) struct ClusterPlan {
     pub(super) map: ShardMap,
     /// True for `causet demo`, whose replicas inherit no settings from the environment.
     pub(super) is_demo: bool,
-    /// True if the user has chosen the replicas' level. Otherwise they start at the highest, so that
-    /// a patch works while a replica is paused.
+    /// True if the user has chosen the replicas' level. Otherwise those without data directories
+    /// start at the highest, so that a patch works while a replica is paused.
     pub(super) inherits_level: bool,
     /// The files for `--secure`. `None` without that flag, and until the caller has created them.
     pub(super) credentials: Option<secure::Credentials>,

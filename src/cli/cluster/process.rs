@@ -127,7 +127,8 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
             command.env_remove(variable);
         }
     }
-    if !plan.inherits_level {
+    // A directory must stay readable by the previous release until its user decides otherwise.
+    if !plan.inherits_level && plan.data_dir.is_none() {
         command.args(["--level", &LEVEL_MAX.to_string()]);
     }
     if plan.map.is_sharded() {
