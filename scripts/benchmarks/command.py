@@ -2,6 +2,7 @@
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
+  patches     CPU time for an increment of one key and for an add to a set, beside a PUT
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
@@ -34,6 +35,7 @@ from . import (
     instructions,
     machine,
     page,
+    patches,
     results,
     scale_out,
     visibility,
@@ -44,6 +46,7 @@ from .results import SECTIONS, Results, Section
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "batches": batches.measure,
+    "patches": patches.measure,
     "scale-out": scale_out.measure,
     "visibility": visibility.measure,
     "footprint": footprint.measure,

@@ -23,11 +23,16 @@ class Load:
     connections: int = 64
     keys: int = KEYS
     batch: int | None = None
+    prefix: str = "key-"
+    # The kind of patch, as `causet bench --writes` names it, and the size of a set.
+    writes: str | None = None
+    members: int | None = None
 
     def flags(self) -> list[str]:
         flags = [f"--duration={self.seconds}", f"--reads={100 * self.is_read}", f"--connections={self.connections}"]
-        flags += [f"--batch={self.batch}"] if self.batch else []
-        return [*flags, f"--keys={self.keys}", f"--value-bytes={len(VALUE)}"]
+        optional = {"batch": self.batch, "writes": self.writes, "members": self.members}
+        flags += [f"--{name}={value}" for name, value in optional.items() if value]
+        return [*flags, f"--prefix={self.prefix}", f"--keys={self.keys}", f"--value-bytes={len(VALUE)}"]
 
 
 @dataclass(frozen=True)
@@ -77,7 +82,7 @@ class Generator:
         return Outcome(report["requests"], report["requests-per-second"])
 
     def _bench(self, *flags: str) -> str:
-        command = [str(self.program), "bench", f"--node={self.url}", f"--api={self.api}", "--prefix=key-", "--keep", "--warmup=0", "--json"]
+        command = [str(self.program), "bench", f"--node={self.url}", f"--api={self.api}", "--keep", "--warmup=0", "--json"]
         environment = os.environ | (self.credentials or {})
         done = subprocess.run([*command, *flags], env=environment, text=True, capture_output=True, check=False)
         if done.returncode:

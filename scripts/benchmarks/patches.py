@@ -1,0 +1,29 @@
+"""Measures the CPU time for a patch of one hot key, beside that for a PUT of one."""
+
+from . import subjects
+from .costs import ROUNDS, SECONDS, cpu_us
+from .load import Generator, Load
+from .plan import Plan, turns
+from .results import Run, Section, record
+
+COLUMN = "a write, 64 connections"
+SET_SIZES = 10, 50_000
+
+
+def loads(seconds: float) -> list[tuple[str, Load]]:
+    adds = [(f"add to a set of {it:,}", Load(seconds, keys=1, prefix=f"set-{it}-", writes="add", members=it)) for it in SET_SIZES]
+    return [("PUT", Load(seconds, keys=1)), ("increment", Load(seconds, keys=1, prefix="sum-", writes="increment")), *adds]
+
+
+def measure(plan: Plan) -> Section:
+    def measure_pass() -> Run:
+        run: Run = {}
+        with subjects.causet(plan.causet).start() as servers:
+            generator, rows = Generator.filled(plan.causet, servers, "causet"), loads(SECONDS * plan.scale)
+            for _, load in rows:
+                generator.fill(load)
+            for name, load in turns(rows, ROUNDS):
+                record(run, name, COLUMN, cpu_us(servers, generator, load))
+        return run
+
+    return plan.until_agreed({COLUMN: "µs"}, measure_pass)
