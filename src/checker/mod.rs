@@ -11,6 +11,8 @@
 //! unique identity. The causal order is the transitive closure of the metadata edges and the
 //! reads-from edges. With bitsets, checking 1,000 operations takes about a millisecond.
 //!
+//! Counters and sets have a checker of their own, in [`merges`].
+//!
 //! `docs/internals/checkers.md` shows each check with an example. Deliberately not checked:
 //! liveness, time bounds, the size of metadata, and whether a PUT returned `created` or `replaced`.
 
@@ -18,6 +20,7 @@ mod conflicts;
 mod final_values;
 mod graph;
 mod history;
+pub mod merges;
 mod order;
 mod reads;
 mod render;

@@ -4,6 +4,7 @@
 mod brute_force;
 mod finals;
 mod good;
+mod merges;
 mod model;
 mod patterns;
 mod random;

@@ -1,0 +1,47 @@
+//! What a session has seen of the counters and sets.
+
+use fixedbitset::FixedBitSet;
+
+/// The writes that every later read of a session must reflect. The default is a new session.
+#[derive(Debug, Clone, Default)]
+pub struct Past {
+    /// The least value of each counter, by its slot.
+    counts: Vec<u64>,
+    /// The changes of each set, by its slot.
+    sets: Vec<SetPast>,
+}
+
+/// The members of one set, by their numbers, whose changes a session has seen.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SetPast {
+    pub(super) added: FixedBitSet,
+    pub(super) removed: FixedBitSet,
+}
+
+impl Past {
+    /// Adds all that another session has seen, as a request does that carries the metadata of both.
+    pub fn join(&mut self, other: &Self) {
+        for (slot, &count) in other.counts.iter().enumerate() {
+            let own = self.count(slot);
+            *own = count.max(*own);
+        }
+        for (slot, set) in other.sets.iter().enumerate() {
+            let own = self.set(slot);
+            own.added.union_with(&set.added);
+            own.removed.union_with(&set.removed);
+        }
+    }
+
+    pub(super) fn count(&mut self, slot: usize) -> &mut u64 {
+        grown_to(&mut self.counts, slot)
+    }
+
+    pub(super) fn set(&mut self, slot: usize) -> &mut SetPast {
+        grown_to(&mut self.sets, slot)
+    }
+}
+
+fn grown_to<T: Default>(items: &mut Vec<T>, index: usize) -> &mut T {
+    items.resize_with(items.len().max(index + 1), T::default);
+    &mut items[index]
+}
