@@ -11,6 +11,16 @@ pub(crate) fn put(key: &str, value: &str, metadata: &Metadata) -> Request {
     Request::new("PUT", &format!("/kvs/{key}")).body(body)
 }
 
+/// `members` is JSON text without the braces, such as `"increment":1`.
+pub(crate) fn patch(key: &str, members: &str, metadata: &Metadata) -> Request {
+    let body = format!(r#"{{{members},"causal-metadata":{}}}"#, metadata.text());
+    Request::new("PATCH", &format!("/kvs/{key}")).body(body)
+}
+
+pub(crate) fn raise_level() -> Request {
+    Request::new("PUT", "/level").json(&json!({"level": 2}))
+}
+
 pub(crate) fn get(key: &str, metadata: &Metadata) -> Request {
     with_metadata("GET", key, metadata)
 }
