@@ -15,7 +15,7 @@ use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
 use crate::checker::text;
 use crate::terminal::{eprint_line, escape};
 use crate::tools::admin::Endpoint;
-use crate::tools::verify::{OPERATIONS_MAX, StartError, Verdict, VerifyPlan, verify};
+use crate::tools::verify::{OPERATIONS_MAX, PatchMode, StartError, Verdict, VerifyPlan, verify};
 
 /// Test a running cluster for causal consistency.
 ///
@@ -24,6 +24,10 @@ use crate::tools::verify::{OPERATIONS_MAX, StartError, Verdict, VerifyPlan, veri
 /// convergence, the four session guarantees, resurrected values and thin-air reads. At the end, all
 /// nodes must hold the same values and no write may be lost. You can kill, pause or partition
 /// replicas during the run: a refusal (503) is never a violation, but a wrong response is.
+///
+/// In a cluster at level 2, the clients also increment counters and change sets. No increment or
+/// member may be lost, doubled or restored. At level 1 these checks are skipped, because a PATCH
+/// would raise the level for good; see --patches.
 ///
 /// A write that gets no response may or may not have taken effect. A killed replica can lose writes
 /// that it acknowledged but had not replicated yet. These are reported separately as lost writes,
@@ -61,6 +65,9 @@ pub(super) struct VerifyArgs {
     /// Do not fail if acknowledged writes are missing at the end
     #[arg(long)]
     allow_lost: bool,
+    /// Whether to check counters and sets, which takes PATCH requests
+    #[arg(long, value_enum, default_value_t, value_name = "WHEN")]
+    patches: PatchMode,
     /// Write the history to this file for other checkers (Plume, AWDIT); further histories go to
     /// FILE.2 and so on
     #[arg(long, value_name = "FILE")]
@@ -78,7 +85,8 @@ All keys start with a prefix that is unique to the run (verify-…) and are dele
 you can test a cluster that is in use. A run of more than 20,000 requests is split into several \
 concurrent histories with separate keys and sessions. Each history is checked on its own.
 
-A token needs the grants read and write on the prefix verify-.
+A token needs the grants read and write on the prefix verify-. To find out whether counters and \
+sets can be checked, it also needs monitor.
 
 Exit codes: 0 all checks passed, 1 a check failed or the run was inconclusive, 2 bad arguments.";
 
@@ -94,6 +102,7 @@ impl VerifyArgs {
             rate: self.rate,
             seed: self.seed.unwrap_or_else(rand::random),
             settle: Duration::from_secs(self.settle),
+            patches: self.patches,
         };
         if self.rate * self.seconds > OPERATIONS_MAX {
             return Err(format!(
@@ -147,6 +156,9 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
         fail(FAILED, &"verification failed")
     } else if let Some(denial) = &verdict.denial {
         fail(FAILED, &format_args!("inconclusive: {denial}"))
+    } else if verdict.is_conclusive() && verdict.lacks_patches() {
+        let reason = "inconclusive: no PATCH was acknowledged; all nodes must be up and upgraded";
+        fail(FAILED, &reason)
     } else {
         fail(
             FAILED,

@@ -6,7 +6,7 @@ use super::{RUN_TIMEOUT, spawn_verify, verdict, verify};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::{Cluster, Metadata, Replica, Signal, TIMEOUT, slots};
 
-fn nodes(cluster: &Cluster) -> String {
+pub(super) fn nodes(cluster: &Cluster) -> String {
     let urls: Vec<String> = cluster.iter().map(Replica::url).collect();
     urls.join(",")
 }
@@ -40,6 +40,12 @@ fn a_cluster_passes_and_the_history_file_can_be_checked_again() {
     .expect_code(0);
     for claim in CLAIMS {
         assert_eq!(verdict(&output, claim), "held", "{claim}");
+    }
+    let skipped = verdict(&output, "counters and sets");
+    assert!(skipped.starts_with("skipped: the cluster is at level 1"));
+    assert!(skipped.contains("--patches always"), "{skipped}");
+    for replica in cluster.iter() {
+        assert_eq!(replica.level(), 1);
     }
     assert!(output.stderr.ends_with("checking\n"), "{}", output.stderr);
     let history = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();

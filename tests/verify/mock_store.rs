@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
+use super::mock_patches::{PatchFault, PatchedKeys};
+
 /// The way in which a mock store misbehaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -20,6 +22,9 @@ pub(crate) enum Fault {
     RefusesMetadata,
     /// Every second request gets status 503 if it carries metadata.
     RefusesAtTimes,
+    /// The store is at level 2, and has this fault in its counters and sets. With any other fault,
+    /// it is a release without levels.
+    Patches(PatchFault),
 }
 
 #[derive(Debug)]
@@ -28,6 +33,7 @@ struct State {
     /// Increases each time the store loses its data. The store returns this number as its metadata.
     generation: u64,
     values: HashMap<String, Vec<Value>>,
+    patched: PatchedKeys,
 }
 
 /// Starts a mock store, which runs until the test process exits.
@@ -41,6 +47,7 @@ pub(crate) fn start_all<const COUNT: usize>(faults: [Fault; COUNT]) -> [SocketAd
         requests: 0,
         generation: 1,
         values: HashMap::new(),
+        patched: PatchedKeys::default(),
     };
     let state = Arc::new(Mutex::new(state));
     faults.map(|fault| listen(fault, Arc::clone(&state)))
@@ -81,11 +88,8 @@ fn serve(stream: TcpStream, fault: Fault, state: &Mutex<State>) -> io::Result<()
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body)?;
-        let (status, response) =
-            state
-                .lock()
-                .unwrap()
-                .respond(fault, &line, &serde_json::from_slice(&body)?, &header);
+        let body = serde_json::from_slice(&body).unwrap_or_default();
+        let (status, response) = state.lock().unwrap().route(fault, &line, &body, &header);
         let response = response.to_string();
         write!(
             stream.get_mut(),
@@ -96,6 +100,19 @@ fn serve(stream: TcpStream, fault: Fault, state: &Mutex<State>) -> io::Result<()
 }
 
 impl State {
+    fn route(&mut self, fault: Fault, line: &str, body: &Value, header: &Value) -> (u16, Value) {
+        let mut words = line.split(' ');
+        let (method, path) = (words.next().unwrap(), words.next().unwrap());
+        let is_patched = path.contains("-counter") || path.contains("-set");
+        match fault {
+            Fault::Patches(_) if path == "/level" => (200, json!({"level": 2})),
+            Fault::Patches(fault) if is_patched => self.patched.respond(fault, method, path, body),
+            _ if path == "/level" => (404, json!({"error": "No such route"})),
+            _ if method == "PATCH" => (405, json!({"error": "Method not allowed"})),
+            _ => self.respond(fault, line, body, header),
+        }
+    }
+
     fn respond(&mut self, fault: Fault, line: &str, body: &Value, header: &Value) -> (u16, Value) {
         self.requests += 1;
         if fault == Fault::LosesDataAt(self.requests) {
@@ -121,10 +138,8 @@ impl State {
         let versions = self.values.entry(key.to_owned()).or_default();
         let current = match fault {
             Fault::StaleReads => versions.first(),
-            Fault::LosesDataAt(_) | Fault::RefusesMetadata | Fault::RefusesAtTimes => {
-                versions.last()
-            }
             Fault::AlwaysFails => return (500, json!({})),
+            _ => versions.last(),
         };
         let current = current.filter(|value| !value.is_null()).cloned();
         match (method, current) {

@@ -4,7 +4,9 @@
 mod clusters;
 mod errors;
 mod faulty_stores;
+mod mock_patches;
 mod mock_store;
+mod patches;
 
 use std::time::Duration;
 

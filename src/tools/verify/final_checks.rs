@@ -8,7 +8,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
 
 use super::Run;
+use super::patches::value_of;
 use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
+use crate::checker::merges::MergedValue;
 use crate::checker::{Absence, FinalState, Held};
 use crate::tools::admin::{Endpoint, KeyRequest, RequestError};
 
@@ -69,6 +71,22 @@ impl FinalReads {
     }
 }
 
+/// The values of the run's keys at one node.
+#[derive(Debug, Clone)]
+struct NodeState {
+    /// One state for each history.
+    histories: Vec<FinalState>,
+    /// The values of [`Run::patched_keys`].
+    merged: Vec<MergedValue>,
+}
+
+impl NodeState {
+    fn has_same_values(&self, other: &Self) -> bool {
+        let mut pairs = self.histories.iter().zip(&other.histories);
+        pairs.all(|(own, other)| own.held == other.held) && self.merged == other.merged
+    }
+}
+
 /// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the plan's
 /// `settle` time is over. Records the last states read, and returns the indexes of the nodes that
 /// could not be read. After a denial it records no state, because the nodes had no time to agree.
@@ -83,9 +101,10 @@ pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
         if run.is_denied() {
             return record_states(run, vec![None; read.len()]);
         }
-        let agree = read
-            .iter()
-            .all(|states| states.is_some() && same_values(states.as_ref(), read[0].as_ref()));
+        let agree = read.iter().all(|state| {
+            let pair = state.as_ref().zip(read[0].as_ref());
+            pair.is_some_and(|(state, first)| state.has_same_values(first))
+        });
         if agree || u128::from(run.uptime.now() - start) >= run.plan.settle.as_millis() {
             return record_states(run, read);
         }
@@ -93,30 +112,39 @@ pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
     }
 }
 
-fn same_values(one: Option<&Vec<FinalState>>, other: Option<&Vec<FinalState>>) -> bool {
-    let held = |states: Option<&Vec<FinalState>>| -> Option<Vec<_>> {
-        Some(states?.iter().map(|state| state.held.clone()).collect())
-    };
-    held(one) == held(other)
-}
-
-fn record_states(run: &Run<'_>, read: Vec<Option<Vec<FinalState>>>) -> Vec<usize> {
-    let mut unread = Vec::new();
+fn record_states(run: &Run<'_>, read: Vec<Option<NodeState>>) -> Vec<usize> {
+    let (mut unread, mut merged) = (Vec::new(), Vec::new());
     for (node, states) in read.into_iter().enumerate() {
         let Some(states) = states else {
             unread.push(node);
             continue;
         };
-        for (recorder, state) in run.recorders.iter().zip(states) {
+        for (recorder, state) in run.recorders.iter().zip(states.histories) {
             recorder.borrow_mut().history.final_states.push(state);
         }
+        merged.push((run.plan.nodes[node].to_string(), states.merged));
+    }
+    if run.skipped_patches.is_none() {
+        run.patches.borrow_mut().check_final(&merged);
     }
     unread
 }
 
-/// Reads every key at `node`, and returns one final state for each history. Returns `None` if any
-/// read fails.
-async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
+/// Reads every key at `node`. Returns `None` if any read fails.
+async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<NodeState> {
+    let histories = read_histories(run, node).await?;
+    let read = async |key: &String| {
+        let response = run.send(node, &KeyRequest::new(Method::GET, key)).await;
+        let response = response.ok()?.http;
+        matches!(response.status, 200 | 404).then(|| value_of(&response))
+    };
+    let merged = join_all(run.patched_keys().iter().map(&read)).await;
+    let merged = merged.into_iter().collect::<Option<_>>()?;
+    Some(NodeState { histories, merged })
+}
+
+/// Returns one final state for each history, or `None` if any read at `node` fails.
+async fn read_histories(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
     let mut states = Vec::new();
     for recorder in &run.recorders {
         let keys = recorder.borrow().key_names();
@@ -208,6 +236,7 @@ pub(super) async fn delete_keys(run: &Run<'_>, unread: &[usize]) {
 async fn delete_keys_at(run: &Run<'_>, node: &Endpoint) -> Result<(), RequestError> {
     let recorders = run.recorders.iter();
     let keys = recorders.flat_map(|recorder| recorder.borrow().key_names());
+    let keys = keys.chain(run.patched_keys());
     let delete = |key: String| async move {
         let request = KeyRequest::new(Method::DELETE, &key);
         run.client.send_key_request(node, &request).await.map(drop)

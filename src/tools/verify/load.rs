@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::join_all;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -17,6 +18,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Clients avoid a node for this long after it fails to respond. Then one client tries it again.
 const RETRY_NODE_AFTER_MS: u64 = 1_000;
+
+/// The share of the requests that go to counters and sets, if the run checks those.
+const PATCH_SHARE: f64 = 0.25;
 
 /// Counts the clients' requests by their result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -119,14 +123,21 @@ impl Workload<'_, '_> {
             if self.run.uptime.now() >= self.end_ms.get() || self.run.is_denied() {
                 break;
             }
+            if self.run.skipped_patches.is_none() && rng.random_bool(PATCH_SHARE) {
+                let node = self.choose_node(&mut rng);
+                let request = self.run.send_and_check(number, &plan.nodes[node], &mut rng);
+                self.track(node, request).await;
+                continue;
+            }
             let (history, planned) = retry
                 .take()
                 .unwrap_or_else(|| self.plan_request(&mut rng, number, last));
             last = Some((history, planned.key));
             let node = self.choose_node(&mut rng);
-            let result = self
-                .request(history, planned, node, rng.random_range(0..usize::MAX))
-                .await;
+            let random = rng.random_range(0..usize::MAX);
+            let request = self.run.send_and_record(history, planned, node, random);
+            let request = request.map(|result| (result, planned.wait_s.is_some()));
+            let result = self.track(node, request).await;
             // Half of the failed requests are retried, most likely at another node.
             if result != RequestResult::Succeeded && rng.random_bool(0.5) {
                 retry = Some((history, planned));
@@ -209,19 +220,16 @@ impl Workload<'_, '_> {
         node
     }
 
-    async fn request(
+    /// Awaits a request to `node`, counts it and updates the node's health. `request` also returns
+    /// whether it allowed waiting.
+    async fn track(
         &self,
-        history: usize,
-        planned: PlannedRequest,
         node: usize,
-        random: usize,
+        request: impl Future<Output = (RequestResult, bool)>,
     ) -> RequestResult {
         let start = self.run.uptime.now();
         self.nodes.borrow_mut()[node].in_flight += 1;
-        let result = self
-            .run
-            .send_and_record(history, planned, node, random)
-            .await;
+        let (result, may_wait) = request.await;
         let now = self.run.uptime.now();
         let is_unresponsive = matches!(result, RequestResult::NotSent | RequestResult::NoResponse);
         let health = &mut self.nodes.borrow_mut()[node];
@@ -229,8 +237,7 @@ impl Workload<'_, '_> {
         health.in_flight -= 1;
         let mut counts = self.counts.borrow_mut();
         counts.count(result);
-        let parked =
-            result == RequestResult::Succeeded && planned.wait_s.is_some() && now > start + 100;
+        let parked = result == RequestResult::Succeeded && may_wait && now > start + 100;
         counts.waited += u64::from(parked);
         result
     }

@@ -10,12 +10,17 @@
 //! sessions. Every key starts with the name of the run, so a history holds all operations on its
 //! keys, even on a cluster that has other users or was verified before.
 //!
+//! If the cluster's level allows it, some requests increment counters and change sets instead.
+//! [`checker::merges`] checks their responses as they arrive.
+//!
 //! This module injects no faults. The operator may kill, pause or partition replicas during a run;
 //! a refused request is never a violation. A denial, such as for a token that was removed, is none
 //! either: it ends the run, and only the history up to then is checked.
 
 mod final_checks;
+mod level;
 mod load;
+mod patches;
 mod recorder;
 mod refusals;
 mod verdict;
@@ -27,7 +32,9 @@ use futures::future::join_all;
 use hyper::Method;
 
 pub use self::final_checks::FinalReads;
+pub use self::level::{PatchMode, SkipReason};
 pub use self::load::RequestCounts;
+use self::patches::PatchLoad;
 use self::recorder::{PlannedRequest, Recorder, RequestResult, Verb};
 pub use self::verdict::Verdict;
 use crate::checker;
@@ -74,6 +81,8 @@ pub struct VerifyPlan {
     pub seed: u64,
     /// How long to wait, after the clients have finished, for all nodes to respond and agree.
     pub settle: Duration,
+    /// Whether the run checks counters and sets.
+    pub patches: PatchMode,
 }
 
 impl VerifyPlan {
@@ -105,6 +114,9 @@ struct Run<'a> {
     uptime: Uptime,
     /// One recorder for each history.
     recorders: Vec<RefCell<Recorder>>,
+    patches: RefCell<PatchLoad>,
+    /// The reason why the run leaves `patches` unused, or `None` if it sends patches.
+    skipped_patches: Option<SkipReason>,
     /// The message for the first denial. Once it is set, every phase ends.
     denial: OnceCell<String>,
 }
@@ -130,16 +142,19 @@ pub async fn verify(
     );
     let recorders = (0..plan.histories())
         .map(|number| Recorder::new(&format!("{name}-{number}"), plan.clients, plan.keys));
-    let run = Run {
+    let mut run = Run {
         plan,
         client: AdminClient::pooled(CONNECT_TIMEOUT, &plan.credentials),
         uptime: Uptime::starting(),
         recorders: recorders.map(RefCell::new).collect(),
+        patches: RefCell::new(PatchLoad::new(&name, plan.clients)),
+        skipped_patches: None,
         denial: OnceCell::new(),
     };
     for unresponsive in run.wait_for_any_node().await? {
         progress(&format!("continuing without {unresponsive}"));
     }
+    run.skipped_patches = level::reason_to_skip(&run).await;
     progress(&format!("the clients are at work; keys {name}-…"));
     let requests = load::run(&run, stop, progress).await;
     progress("the clients have finished; waiting for all nodes to agree");
@@ -153,6 +168,7 @@ pub async fn verify(
     let recorded = histories.iter().zip(&snapshots);
     let reports = recorded.map(|(history, its)| checker::check_with_snapshots(history, its));
     let reports = reports.collect();
+    let merges = (run.skipped_patches).map_or_else(|| Ok(run.patches.borrow().report()), Err);
     Ok(Verdict {
         name,
         seed: plan.seed,
@@ -160,6 +176,7 @@ pub async fn verify(
         histories,
         snapshots,
         reports,
+        merges,
         requests,
         final_reads,
         denial: run.denial.into_inner(),
@@ -227,6 +244,14 @@ impl Run<'_> {
                 ),
                 _ => AdminError::at(node, denial.clone()).to_string(),
             });
+        }
+    }
+
+    /// Returns the keys of the run's counters and sets, or none if it sends no patches.
+    fn patched_keys(&self) -> Vec<String> {
+        match self.skipped_patches {
+            Some(_) => Vec::new(),
+            None => self.patches.borrow().key_names(),
         }
     }
 

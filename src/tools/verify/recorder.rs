@@ -15,7 +15,7 @@ const SAMPLE_MAX: usize = 64;
 
 /// The longest metadata that fits in a request header. A request that merges two metadata values
 /// sends one of them in a header, so clients never merge longer metadata.
-const HEADER_MAX_BYTES: usize = 8 << 10;
+pub(super) const HEADER_MAX_BYTES: usize = 8 << 10;
 
 /// Selects the metadata that a request carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -271,7 +271,7 @@ impl Recorder {
     }
 }
 
-fn classify_error(error: &RequestError) -> (Outcome, RequestResult) {
+pub(super) fn classify_error(error: &RequestError) -> (Outcome, RequestResult) {
     match error {
         _ if error.may_have_taken_effect() => (Outcome::Unknown, RequestResult::NoResponse),
         RequestError::Denied(_) => (Outcome::Refused, RequestResult::Denied),

@@ -3,8 +3,10 @@
 use std::fmt;
 
 use super::final_checks::FinalReads;
+use super::level::SkipReason;
 use super::load::RequestCounts;
 use super::refusals;
+use crate::checker::merges::{MergeKind, MergeReport};
 use crate::checker::{Guarantee, History, Kind, Report, Snapshot, Violation};
 use crate::tools::admin::Endpoint;
 
@@ -25,6 +27,8 @@ pub struct Verdict {
     pub snapshots: Vec<Vec<Snapshot>>,
     /// The checker's report for each history, in the same order.
     pub reports: Vec<Report>,
+    /// The report on the counters and sets, or the reason why the run had none.
+    pub merges: Result<MergeReport, SkipReason>,
     /// The results of the clients' requests.
     pub requests: RequestCounts,
     /// The results of the final reads, which test that every node serves every client.
@@ -62,6 +66,36 @@ const CLAIMS: &[Claim] = &[
     }),
 ];
 
+const MERGES: &str = "counters and sets";
+
+/// The lines below [`MERGES`]: a property, its violations, and whether only final values show them.
+const MERGE_CLAIMS: [(&str, MergeKind, bool); 7] = [
+    ("  no stale reads", MergeKind::StaleRead, false),
+    ("  no increment doubled", MergeKind::DoubledIncrement, false),
+    ("  no invented values", MergeKind::ThinAir, false),
+    ("  replicas agree", MergeKind::Divergence, true),
+    ("  no increment lost", MergeKind::LostIncrement, true),
+    ("  no member lost", MergeKind::LostMember, true),
+    ("  no member returned", MergeKind::ReturnedMember, true),
+];
+
+fn has_patches(report: &MergeReport) -> bool {
+    report.counts.increments + report.counts.additions > 0
+}
+
+fn write_claim(
+    f: &mut fmt::Formatter<'_>,
+    name: &str,
+    broken: u64,
+    is_tested: bool,
+) -> fmt::Result {
+    match broken {
+        0 if is_tested => writeln!(f, "{name:24} held"),
+        0 => writeln!(f, "{name:24} not tested"),
+        broken => writeln!(f, "{name:24} BROKEN, {broken} times"),
+    }
+}
+
 fn is_causal(violation: &Violation) -> bool {
     use Kind::{
         CyclicCf, CyclicCo, ForeignRead, Resurrection, ThinAirRead, WriteCoInitRead, WriteCoRead,
@@ -81,18 +115,26 @@ fn is_causal(violation: &Violation) -> bool {
 impl Verdict {
     /// True if the run was complete and conclusive, and [found no fault](Self::has_faults).
     pub fn holds(&self, allow_lost: bool) -> bool {
-        !self.has_faults(allow_lost) && self.is_conclusive() && self.denial.is_none()
+        let is_complete = self.denial.is_none() && !self.lacks_patches();
+        !self.has_faults(allow_lost) && self.is_conclusive() && is_complete
     }
 
     /// True if the run found a fault. With `allow_lost`, it tolerates lost writes. It then also
     /// tolerates clients that depend on lost writes and are refused at every node.
     pub fn has_faults(&self, allow_lost: bool) -> bool {
         let lost = self.lost() > 0 || self.final_reads.stranded > 0;
+        let mut merge_faults = self.merges.iter().flat_map(|it| it.violations.keys());
         !self.requests.unexpected.is_empty()
             || self.final_reads.unexpected > 0
             || self.final_reads.behind > 0
             || self.broken() > 0
             || (lost && !allow_lost)
+            || merge_faults.any(|kind| !(allow_lost && kind.is_loss()))
+    }
+
+    /// True if the run was to check counters and sets, but no patch was acknowledged.
+    pub fn lacks_patches(&self) -> bool {
+        self.merges.as_ref().is_ok_and(|it| !has_patches(it))
     }
 
     /// True if at least one write was acknowledged and one value was read. Otherwise the run proves
@@ -133,14 +175,26 @@ impl Verdict {
         for (name, is_violated_by) in CLAIMS {
             let broken = self.violations().filter(|v| is_violated_by(v)).count();
             let is_tested = self.is_conclusive() && (*name != AGREEMENT || self.final_states() > 0);
-            match broken {
-                0 if is_tested => writeln!(f, "{name:24} held")?,
-                0 => writeln!(f, "{name:24} not tested")?,
-                broken => writeln!(f, "{name:24} BROKEN, {broken} times")?,
-            }
+            write_claim(f, name, broken as u64, is_tested)?;
         }
         self.write_catch_up_claim(f)?;
-        self.write_loss_claim(f)
+        self.write_loss_claim(f)?;
+        self.write_merge_claims(f)
+    }
+
+    fn write_merge_claims(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let report = match &self.merges {
+            Ok(report) => report,
+            Err(reason) => return writeln!(f, "{MERGES:24} skipped: {reason}"),
+        };
+        let is_tested = has_patches(report);
+        write_claim(f, MERGES, report.violations.values().sum(), is_tested)?;
+        for (name, kind, needs_final_values) in MERGE_CLAIMS {
+            let broken = report.violations.get(&kind).copied().unwrap_or_default();
+            let has_values = !needs_final_values || report.counts.final_values > 0;
+            write_claim(f, name, broken, is_tested && has_values)?;
+        }
+        Ok(())
     }
 
     fn write_catch_up_claim(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -196,6 +250,9 @@ impl fmt::Display for Verdict {
                 continue;
             }
             writeln!(f, "history {number} of {of}: {report}")?;
+        }
+        if let Ok(report) = &self.merges {
+            writeln!(f, "patches: {report}")?;
         }
         let end = &self.final_reads;
         let refused = end.reads - end.served - end.no_response - end.unexpected;

@@ -1,0 +1,245 @@
+//! The part of the load that increments counters and changes sets.
+//!
+//! These requests have keys and sessions of their own, so the recorded histories hold only GETs,
+//! PUTs and DELETEs. The requests keep the rules of [`crate::checker::merges`].
+
+use std::rc::Rc;
+
+use hyper::Method;
+use rand::RngExt;
+use rand::rngs::ChaCha8Rng;
+use serde_json::{Value, json};
+
+use super::Run;
+use super::recorder::{HEADER_MAX_BYTES, RequestResult, classify_error};
+use crate::checker::merges::{
+    MergeAction, MergeChecker, MergeOutcome, MergeReport, MergedValue, Past,
+};
+use crate::tools::admin::{Endpoint, KeyRequest, KeyResponse, Response};
+
+const COUNTERS: usize = 4;
+const SETS: usize = 4;
+
+/// A client that has read a set with this many members always removes one. With fewer members it
+/// does so less often, so the sets stay small and are rarely empty.
+const SET_SIZE: usize = 16;
+
+#[derive(Debug, Clone, Default)]
+struct Session {
+    /// JSON text, or `None` for a new session.
+    metadata: Option<Rc<str>>,
+    past: Past,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Client {
+    session: Session,
+    /// The key and the request with which the client must continue its session.
+    next: Option<(String, MergeAction)>,
+}
+
+/// A request that a client has decided to send.
+#[derive(Debug)]
+struct PlannedPatch {
+    key: String,
+    action: MergeAction,
+    session: Session,
+    /// The metadata of a second session, which goes in a header.
+    merged: Option<Rc<str>>,
+    wait_s: Option<u64>,
+}
+
+/// The counters and sets of a run, and the sessions that use them.
+#[derive(Debug)]
+pub(super) struct PatchLoad {
+    counters: Vec<String>,
+    sets: Vec<String>,
+    clients: Vec<Client>,
+    /// The number of IDs and members so far, which makes each one unique.
+    names: u64,
+    checker: MergeChecker,
+}
+
+impl PatchLoad {
+    pub(super) fn new(prefix: &str, clients: usize) -> Self {
+        let keys = |kind: &str, count: usize| -> Vec<String> {
+            (0..count).map(|n| format!("{prefix}-{kind}{n}")).collect()
+        };
+        let (counters, sets) = (keys("counter", COUNTERS), keys("set", SETS));
+        Self {
+            checker: MergeChecker::new(&counters, &sets),
+            counters,
+            sets,
+            clients: vec![Client::default(); clients],
+            names: 0,
+        }
+    }
+
+    pub(super) fn key_names(&self) -> Vec<String> {
+        [&self.counters[..], &self.sets].concat()
+    }
+
+    /// Checks the final values of each replica, which are in the order of [`Self::key_names`].
+    pub(super) fn check_final(&mut self, replicas: &[(String, Vec<MergedValue>)]) {
+        for (index, key) in self.key_names().iter().enumerate() {
+            let held = replicas.iter();
+            let held = held.map(|(replica, values)| (replica.clone(), values[index].clone()));
+            self.checker.check_final(key, &held.collect::<Vec<_>>());
+        }
+    }
+
+    pub(super) fn report(&self) -> MergeReport {
+        self.checker.report().clone()
+    }
+
+    fn plan(&mut self, client: usize, rng: &mut ChaCha8Rng) -> PlannedPatch {
+        let next = self.clients[client].next.take();
+        let own = || self.clients[client].session.clone();
+        let other = &self.clients[rng.random_range(0..self.clients.len())].session;
+        let fits = |it: &Rc<str>| it.len() <= HEADER_MAX_BYTES && it.is_ascii();
+        let (session, merged) = match rng.random_range(0..100) {
+            _ if next.is_some() => (own(), None),
+            70..80 => (other.clone(), None),
+            80..90 if other.metadata.as_ref().is_some_and(fits) => {
+                let mut both = own();
+                both.past.join(&other.past);
+                (both, other.metadata.clone())
+            }
+            90.. => (Session::default(), None),
+            _ => (own(), None),
+        };
+        let (key, action) = next.unwrap_or_else(|| self.random_request(rng));
+        PlannedPatch {
+            key,
+            action,
+            session,
+            merged,
+            wait_s: rng.random_bool(0.2).then(|| rng.random_range(1..=3)),
+        }
+    }
+
+    fn random_request(&mut self, rng: &mut ChaCha8Rng) -> (String, MergeAction) {
+        self.names += 1;
+        let name = format!("n{}", self.names);
+        let (counter, set) = (rng.random_range(0..COUNTERS), rng.random_range(0..SETS));
+        // Even counters get no ID, so they consist of the replicas' running totals alone.
+        let has_id = counter % 2 == 1 && rng.random_bool(0.5);
+        let (counter, set) = (self.counters[counter].clone(), self.sets[set].clone());
+        match rng.random_range(0..100) {
+            0..35 => {
+                let id = has_id.then_some(name);
+                (counter, MergeAction::Increment { id })
+            }
+            35..50 => (counter, MergeAction::Get),
+            50..65 => (set, MergeAction::Add(name)),
+            _ => (set, MergeAction::Get),
+        }
+    }
+}
+
+/// Returns the request that follows `action` on the same key and in the same session, if any.
+fn follow_up(
+    action: MergeAction,
+    outcome: &MergeOutcome,
+    rng: &mut ChaCha8Rng,
+) -> Option<MergeAction> {
+    match (&action, outcome) {
+        // The repetition most likely goes to another node, and must not count again.
+        (MergeAction::Increment { id: Some(_) }, _) => rng.random_bool(0.5).then_some(action),
+        (MergeAction::Get, MergeOutcome::Served(Some(MergedValue::Members(members)))) => {
+            let choice = rng.random_range(0..SET_SIZE.max(members.len()));
+            members.get(choice).cloned().map(MergeAction::Remove)
+        }
+        (MergeAction::Add(_) | MergeAction::Remove(_), _) => {
+            rng.random_bool(0.5).then_some(MergeAction::Get)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the members of a PATCH body, or `None` for a GET.
+fn patch_of(action: &MergeAction) -> Option<String> {
+    match action {
+        MergeAction::Increment { id: None } => Some(r#""increment":1"#.to_owned()),
+        MergeAction::Increment { id: Some(id) } => {
+            Some(format!(r#""increment":1,"id":{}"#, json!(id)))
+        }
+        MergeAction::Add(member) => Some(format!(r#""add":{}"#, json!([member]))),
+        MergeAction::Remove(member) => Some(format!(r#""remove":{}"#, json!([member]))),
+        MergeAction::Get => None,
+    }
+}
+
+impl Run<'_> {
+    /// Sends a client's next request for a counter or a set to `node`, and checks the response.
+    /// Returns the result, and true if the request allowed waiting.
+    pub(super) async fn send_and_check(
+        &self,
+        client: usize,
+        node: &Endpoint,
+        rng: &mut ChaCha8Rng,
+    ) -> (RequestResult, bool) {
+        let planned = self.patches.borrow_mut().plan(client, rng);
+        let (key, action) = (planned.key, planned.action);
+        let started =
+            (self.patches.borrow_mut().checker).start(&key, action.clone(), planned.session.past);
+        let patch = patch_of(&action);
+        let method = patch.as_ref().map_or(Method::GET, |_| Method::PATCH);
+        let request = KeyRequest {
+            patch: patch.as_deref(),
+            metadata: Some(planned.session.metadata.as_deref().unwrap_or("null")),
+            header_metadata: planned.merged.as_deref(),
+            wait_s: planned.wait_s,
+            ..KeyRequest::new(method, &key)
+        };
+        let response = self.send(node, &request).await;
+        let (outcome, result) = match &response {
+            Ok(response) => classify(&action, response),
+            Err(error) if error.may_have_taken_effect() => {
+                (MergeOutcome::Unknown, RequestResult::NoResponse)
+            }
+            Err(error) => (MergeOutcome::Refused, classify_error(error).1),
+        };
+        let mut load = self.patches.borrow_mut();
+        let past = load.checker.finish(started, &node.to_string(), &outcome);
+        let client = &mut load.clients[client];
+        if let Some(past) = past {
+            let metadata = response.ok().and_then(|it| it.metadata).map(Rc::from);
+            client.session = Session { metadata, past };
+        }
+        client.next = follow_up(action, &outcome, rng).map(|action| (key, action));
+        (result, planned.wait_s.is_some())
+    }
+}
+
+fn classify(action: &MergeAction, response: &KeyResponse) -> (MergeOutcome, RequestResult) {
+    let status = response.http.status;
+    let value = match (status, action) {
+        (200 | 404, MergeAction::Get) | (200 | 201, MergeAction::Increment { .. }) => {
+            Some(value_of(&response.http))
+        }
+        (200 | 201, MergeAction::Add(_) | MergeAction::Remove(_)) => None,
+        (503, _) if response.is_outcome_unknown => {
+            return (MergeOutcome::Unknown, RequestResult::NoResponse);
+        }
+        // A release without PATCH responds with 405.
+        (405 | 503 | 507, _) => return (MergeOutcome::Refused, RequestResult::Refused),
+        (400..=499, _) => return (MergeOutcome::Refused, RequestResult::Unexpected(status)),
+        _ => return (MergeOutcome::Unknown, RequestResult::Unexpected(status)),
+    };
+    (MergeOutcome::Served(value), RequestResult::Succeeded)
+}
+
+/// Returns the value in a response to a GET or an increment that was served.
+pub(super) fn value_of(response: &Response) -> MergedValue {
+    if response.status == 404 {
+        return MergedValue::Absent;
+    }
+    let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    let value = &body["value"];
+    match (value.as_u64(), serde_json::from_value(value.clone())) {
+        (Some(count), _) => MergedValue::Count(count),
+        (_, Ok(members)) => MergedValue::Members(members),
+        _ => MergedValue::Other(value.to_string()),
+    }
+}

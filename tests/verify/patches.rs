@@ -1,0 +1,136 @@
+//! `causet verify` checks counters and sets, and raises no cluster's level unless it is told to.
+
+use causet::checker::{check, text};
+
+use super::clusters::nodes;
+use super::mock_patches::PatchFault;
+use super::mock_store::{Fault, start, start_all};
+use super::{verdict, verify};
+use crate::support::files::{path_in, temp_dir};
+use crate::support::{Cluster, Credentials, Finished, Replica, TIMEOUT, run, slots};
+
+const ALL: &str = "counters and sets";
+const CLAIMS: [&str; 7] = [
+    "no stale reads",
+    "no increment doubled",
+    "no invented values",
+    "replicas agree",
+    "no increment lost",
+    "no member lost",
+    "no member returned",
+];
+
+/// Runs about 2,000 requests. They come from many clients, so that a slow machine still sends enough
+/// of each kind.
+fn run_at(nodes: &str, extra_arguments: &[&str]) -> Finished {
+    let arguments = [
+        "--nodes",
+        nodes,
+        "--seconds=2",
+        "--clients=100",
+        "--settle=1",
+    ];
+    verify(&[&arguments, extra_arguments].concat())
+}
+
+fn run_with(fault: PatchFault, extra_arguments: &[&str]) -> Finished {
+    run_at(&start(Fault::Patches(fault)).to_string(), extra_arguments)
+}
+
+/// Asserts that exactly the claims in `broken` are broken, and that the others have held.
+#[track_caller]
+fn assert_broken(output: &Finished, broken: &[&str]) {
+    let verdict_if = |is_broken| if is_broken { "BROKEN" } else { "held" };
+    let claims = CLAIMS.map(|claim| (claim, verdict_if(broken.contains(&claim))));
+    for (claim, expected) in claims.into_iter().chain([
+        (ALL, verdict_if(!broken.is_empty())),
+        ("causal convergence", "held"),
+    ]) {
+        let found = verdict(output, claim);
+        assert!(found.starts_with(expected), "{claim}\n{}", output.stdout);
+    }
+}
+
+#[test]
+fn patches_with_open_outcomes_may_take_effect_or_not() {
+    let output = run_with(PatchFault::OpenOutcomes, &[]).expect_code(0);
+    assert_broken(&output, &[]);
+    assert!(output.number_before("without an answer") > 0, "{output:?}");
+}
+
+#[test]
+fn dropped_patches_lose_increments_and_members_and_their_stale_reads_are_never_allowed() {
+    let output = run_with(PatchFault::DropsPatches, &["--allow-lost"]).expect_code(1);
+    let lost = ["no increment lost", "no member lost", "no member returned"];
+    assert_broken(&output, &[&lost[..], &["no stale reads"]].concat());
+    let explanation = "VIOLATION lost increment: verify-";
+    assert!(output.stdout.contains(explanation), "{}", output.stdout);
+}
+
+#[test]
+fn an_id_that_counts_twice_is_a_doubled_increment() {
+    let output = run_with(PatchFault::IgnoresIds, &[]).expect_code(1);
+    assert_broken(&output, &["no increment doubled"]);
+    assert_eq!(output.last_stderr_line(), "causet: verification failed");
+}
+
+#[test]
+fn a_replica_with_other_counts_disagrees() {
+    let faults = [PatchFault::OpenOutcomes, PatchFault::HidesCounts];
+    let [one, other] = start_all(faults.map(Fault::Patches));
+    let output = run_at(&format!("{one},{other}"), &[]).expect_code(1);
+    let broken = ["replicas agree", "no stale reads", "no increment lost"];
+    assert_broken(&output, &broken);
+}
+
+#[test]
+fn no_patch_is_sent_beside_a_release_without_levels_or_on_request() {
+    let faulty = Fault::Patches(PatchFault::DropsPatches);
+    let [new, old] = start_all([faulty, Fault::LosesDataAt(u64::MAX)]);
+    for (nodes, mode, reason) in [
+        (format!("{new},{old}"), "auto", "the cluster is at level 1"),
+        (new.to_string(), "never", "--patches is never"),
+    ] {
+        let output = run_at(&nodes, &["--patches", mode]).expect_code(0);
+        let skipped = format!("skipped: {reason}");
+        assert!(verdict(&output, ALL).starts_with(&skipped), "{output:?}");
+    }
+    let output = run_at(&old.to_string(), &["--patches=always"]).expect_code(1);
+    assert_eq!(verdict(&output, ALL), "not tested");
+    let inconclusive = "causet: inconclusive: no PATCH was acknowledged";
+    assert!(output.last_stderr_line().starts_with(inconclusive));
+}
+
+#[test]
+fn a_sharded_cluster_passes_once_its_level_is_raised_and_keeps_no_key() {
+    slots::HEAVY.take_slot();
+    let dir = temp_dir();
+    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
+    let (nodes, path) = (nodes(&cluster), path_in(&dir, "history"));
+    for mode in ["always", "auto"] {
+        let arguments = ["--nodes", &nodes, "--seconds=2", "--rate=300"];
+        let extra = ["--patches", mode, "--history", &path];
+        let output = verify(&[&arguments[..], &extra].concat()).expect_code(0);
+        assert_broken(&output, &[]);
+        assert!(output.number_before("increments") > 0, "{}", output.stdout);
+    }
+    let history = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();
+    assert!(check(&history).holds());
+    cluster.await_convergence(TIMEOUT);
+    for replica in cluster.iter() {
+        replica.await_gauge("causet_keys", 0);
+        replica.await_gauge("causet_cells", 0);
+    }
+}
+
+#[test]
+fn a_token_that_may_not_read_the_level_sends_no_patch_and_the_report_says_so() {
+    let credentials = Credentials::new();
+    let token = credentials.add_token("verify", &["--read", "verify-", "--write", "verify-"]);
+    let replica = Replica::builder().settings(&credentials.settings()).start();
+    let mut command = replica.cli_command(&["verify", "--seconds=1", "--keys=2"]);
+    command.env("CAUSET_TOKEN", token);
+    let output = run(command).expect_code(0);
+    assert!(verdict(&output, ALL).contains("--monitor"), "{output:?}");
+    assert_eq!(replica.level(), 1);
+}
