@@ -20,7 +20,7 @@ fn puts(keys: &[String]) -> Value {
 
 /// Returns one member of each result.
 #[track_caller]
-fn column(response: &Response, member: &str) -> Value {
+pub(super) fn column(response: &Response, member: &str) -> Value {
     assert_eq!(response.status, 200, "{response:?}");
     let results = response.json()["results"].take();
     results

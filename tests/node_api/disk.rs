@@ -26,12 +26,18 @@ pub(super) fn persistent(directory: &str) -> ReplicaBuilder {
 }
 
 /// Starts a cluster. Each replica's data directory is named after its index.
-fn cluster_in(dir: &TempDir, count: usize, settings: &[(&str, &str)]) -> Cluster {
+pub(super) fn cluster_in(dir: &TempDir, count: usize, settings: &[(&str, &str)]) -> Cluster {
     let builder = |n: usize| persistent(&path_in(dir, &n.to_string())).settings(settings);
     let cluster = Cluster::spawn((0..count).map(builder).collect());
     cluster.await_ready();
     cluster.await_links(TIMEOUT);
     cluster
+}
+
+/// Returns the storage format of a data directory.
+pub(super) fn format_of(directory: &str) -> u32 {
+    let text = fs::read_to_string(Path::new(directory).join("causet-format")).unwrap();
+    text.lines().next().unwrap().parse().unwrap()
 }
 
 /// Kills all replicas. It freezes them first, so that no replica notices the failure of another.

@@ -86,9 +86,12 @@ fn paths_that_are_not_keys_have_no_route() {
 #[test]
 fn other_methods_are_refused_with_an_allow_header() {
     let replica = Replica::start();
-    for method in ["POST", "PATCH", "OPTIONS", "BREW"] {
+    for method in ["POST", "OPTIONS", "BREW"] {
         let response = replica.request(&Request::new(method, "/kvs/k").body(r#"{"value":1}"#));
-        assert_methods(&response.expect_status(405), &["DELETE", "GET", "PUT"]);
+        assert_methods(
+            &response.expect_status(405),
+            &["DELETE", "GET", "PATCH", "PUT"],
+        );
     }
     replica.get("k", &Metadata::none()).expect_status(404);
 }

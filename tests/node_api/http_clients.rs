@@ -240,6 +240,7 @@ fn scripts_from_allowed_origins_can_write_and_read_the_metadata_header() {
         assert!(allows_page(&response), "{response:?}");
         let methods = response.header("access-control-allow-methods").unwrap();
         assert!(methods.contains("PUT"), "{methods}");
+        assert!(methods.contains("PATCH"), "{methods}");
         let put = put("k", "1", &Metadata::none())
             .header("Origin", page)
             .header("Causal-Metadata", "null");

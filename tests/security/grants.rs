@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::support::requests::{batch_get, batch_write, delete, get, put};
+use crate::support::requests::{batch_get, batch_write, delete, get, patch, put};
 use crate::support::{Cluster, Credentials, Endpoint, Metadata, Request, TIMEOUT};
 
 const NOT_GRANTED: &str = "Token does not grant this request";
@@ -49,6 +49,7 @@ fn a_token_reaches_nothing_outside_its_grants_at_any_node() {
         check_lists(&reader, &writer_at(node));
         check_conflicts(&writer_at(node));
         check_batches(&reader, &writer_at(node));
+        check_patches(&reader, &writer_at(node));
     }
     for key in NEIGHBOURS {
         let response = cluster[0].get(key, &Metadata::none()).expect_status(200);
@@ -83,6 +84,36 @@ fn check_batches(reader: &Endpoint, writer: &Endpoint) {
         .expect_status(200);
     assert_eq!(conflict.json()["results"][0]["status"], 409);
     assert!(!conflict.text().contains("own"), "{conflict:?}");
+}
+
+/// `writer` may read the keys that start with `app/0`. The counters are deleted at the end.
+fn check_patches(reader: &Endpoint, writer: &Endpoint) {
+    let (increment, none) = (r#""increment":7"#, Metadata::none());
+    for (caller, key) in [(reader, "app%2Fn"), (writer, "app")] {
+        let response = caller.request(&patch(key, increment, &none));
+        response.expect_error(403, NOT_GRANTED);
+    }
+    for (key, is_readable) in [("app/0n", true), ("app/n", false)] {
+        let send =
+            |request: Request| writer.request(&request.header("Prefer", "wait=15, replicas=2"));
+        let shown = |value: u32| is_readable.then(|| json!(value));
+        let created = send(patch(&encoded(key), r#""increment":7,"ttl":600"#, &none));
+        let created = created.expect_status(201);
+        assert_eq!(created.json().get("value").cloned(), shown(7), "{key}");
+        assert_eq!(created.member("ttl").is_some(), is_readable, "{key}");
+
+        let create = r#""increment":1,"if-unchanged":null"#;
+        let conflict = send(patch(&encoded(key), create, &created.metadata()));
+        let conflict = conflict.expect_error(409, "Key has changed");
+        assert_eq!(conflict.json().get("value").cloned(), shown(7), "{key}");
+
+        let writes = json!([{"key": key, "increment": 1}]);
+        let batch = send(batch_write(&writes, &created.metadata())).expect_status(200);
+        let result = batch.json()["results"][0].take();
+        assert_eq!(result["status"], 200, "{result}");
+        assert_eq!(result.get("value").cloned(), shown(8), "{key}");
+        send(delete(&encoded(key), &batch.metadata())).expect_status(200);
+    }
 }
 
 fn check_keys(reader: &Endpoint, writer: &Endpoint) {
