@@ -1,7 +1,7 @@
 //! A replica opens a data directory of any on-disk format and serves all its keys (protocol §14).
 //!
 //! `tests/fixtures/directory-1` has the directories of three replicas in format 1, and a client's
-//! metadata. `directory-1-resharded` and `directory-2` have longer histories; see their READMEs.
+//! metadata. The other directories have longer histories; see their READMEs.
 
 use std::fs;
 use std::path::Path;
@@ -13,6 +13,8 @@ use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, ports}
 const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
 
 const FORMAT_2: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-2");
+
+const FORMAT_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-3");
 
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -28,6 +30,23 @@ const KEYS: [(&str, &str); 4] = [
     ("text", r#""two\nlines, \"quotes\" and ümlauts""#),
     ("nested", r#"{"a":[1,2.50,{"b":null}],"c":"d"}"#),
     ("%C3%BC%2F%20key", "true"),
+];
+
+/// The keys of [`FORMAT_3`] that have patches, with their merged values.
+const PATCHED_KEYS: [(&str, &str); 10] = [
+    ("counter", "1350"),
+    ("orders", "12"),
+    ("based", "99"),
+    (
+        "profile",
+        r#"{"kept":1.50,"changed":2,"added":{"x":[2.50]}}"#,
+    ),
+    ("tags", r#"["added","kept","ü"]"#),
+    ("cart", r#"{"apples":1}"#),
+    ("members", r#"["ann"]"#),
+    ("ttl-counter", "3"),
+    ("ttl-object", r#"{"a":1}"#),
+    ("ttl-set", r#"["a"]"#),
 ];
 
 fn copy(from: &Path, to: &Path) {
@@ -50,11 +69,16 @@ fn start(fixture: &str, dir: &TempDir, count: usize) -> Cluster {
     cluster
 }
 
+/// Returns the last metadata of the client that wrote a fixture.
+fn metadata_of(fixture: &str) -> Metadata {
+    let text = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
+    Metadata::raw(text.trim())
+}
+
 /// Asserts that every replica serves [`KEYS`] to the client that wrote the fixture, and does not
 /// serve the key that this client deleted.
 fn assert_has_keys(fixture: &str, cluster: &Cluster) {
-    let metadata = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
-    let metadata = Metadata::raw(metadata.trim().to_owned());
+    let metadata = metadata_of(fixture);
     for replica in cluster.iter() {
         for (key, value) in KEYS {
             let found = replica
@@ -82,6 +106,34 @@ fn format_2_opens_with_its_keys_and_a_returning_replica_restores_no_deleted_key(
         let cluster = start(FORMAT_2, &dir, count);
         cluster.await_convergence(TIMEOUT);
         assert_has_keys(FORMAT_2, &cluster);
+    }
+}
+
+#[test]
+fn format_3_opens_with_its_merged_values_and_a_returning_replica_restores_nothing() {
+    for count in [3, 4] {
+        let dir = temp_dir();
+        let (cluster, metadata) = (start(FORMAT_3, &dir, count), metadata_of(FORMAT_3));
+        cluster.await_convergence(TIMEOUT);
+        assert_has_keys(FORMAT_3, &cluster);
+        for replica in cluster.iter() {
+            assert_eq!(replica.level(), 2);
+            for (key, value) in PATCHED_KEYS {
+                let found = replica.get_waiting(key, &metadata).expect_status(200);
+                assert_eq!(found.member("value").unwrap(), value, "{key}");
+                let expires = found.member("ttl").is_some();
+                assert_eq!(expires, key.starts_with("ttl-"), "{key}");
+            }
+        }
+        for (key, members, sum) in [
+            ("orders", r#""increment":5,"id":"order-1""#, 12),
+            ("counter", r#""increment":1"#, 1351),
+        ] {
+            assert_eq!(
+                cluster[0].patch(key, members, &metadata).json()["value"],
+                sum
+            );
+        }
     }
 }
 
