@@ -9,7 +9,8 @@ use crate::support::{Process, Replica, TIMEOUT, secured_mode, slots};
 /// The modules of `tests/node_api/` that every `cargo test` repeats with security. The others take
 /// minutes; `docs/internals/testing.md` has the command for all of them.
 const CORE_MODULES: &str = "bodies causality conditional_writes connections errors keys lists \
-                            membership patches::values results shards values watch::events write_concern";
+                            membership patches::values results shards values watch::events \
+                            write_concern";
 
 const GUARD: &str = "replicas_demand_tls_and_a_token_exactly_in_secured_mode";
 

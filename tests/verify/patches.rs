@@ -20,8 +20,8 @@ const CLAIMS: [&str; 7] = [
     "no member returned",
 ];
 
-/// Runs about 2,000 requests. They come from many clients, so that a slow machine still sends enough
-/// of each kind.
+/// Runs about 2,000 requests. They come from many clients, so that a slow machine still sends
+/// enough of each kind.
 fn run_at(nodes: &str, extra_arguments: &[&str]) -> Finished {
     let arguments = [
         "--nodes",

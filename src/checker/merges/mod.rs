@@ -124,8 +124,8 @@ impl MergeChecker {
         Started { key, action, past }
     }
 
-    /// Checks the response of `replica`. If the request was served, returns the past that belongs to
-    /// the response's metadata.
+    /// Checks the response of `replica`. If the request was served, returns the past that belongs
+    /// to the response's metadata.
     pub fn finish(
         &mut self,
         started: Started,

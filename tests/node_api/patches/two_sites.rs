@@ -22,7 +22,7 @@ const SITES: [&str; 4] = ["east", "east", "west", "west"];
 const ALL: [usize; 4] = [0, 1, 2, 3];
 /// The number of keys of each type. They spread over both shards.
 const KEYS: u64 = 4;
-/// The acknowledgements that each writer needs in each phase, which is about one round for each key.
+/// The acknowledgements that each writer needs in each phase: about one round for each key.
 const PATCHES_PER_PHASE: u64 = 5 * KEYS;
 /// The deadline for a step that takes a sequence of the cluster's own delays.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
