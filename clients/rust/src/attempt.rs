@@ -4,7 +4,7 @@
 //! therefore counts only if each channel that the request relied on is proven:
 //!
 //! - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-//! - A PUT or a batch cannot succeed without its body.
+//! - A PUT, a PATCH or a batch cannot succeed without its body.
 //! - In all other cases, a probe goes first. It has malformed content in the channel, which the node
 //!   rejects with a known error only if the content arrives.
 //!
@@ -28,7 +28,7 @@ use crate::lock::lock;
 use crate::patience::Limits;
 use crate::report::Report;
 use crate::request::{IfMissing, Operation, OperationKind, Probe, address};
-use crate::response::{Reply, Setback, classify};
+use crate::response::{Reply, Setback, classify, needed_upgrade};
 use crate::route::{Envelope, Route, always_has_body};
 
 /// A node waits this long for other replicas, which adds to its silence.
@@ -69,8 +69,9 @@ impl Job for Operation {
         let mut result = attempt.run(self).await;
         if let Err(Setback::Refused(refusal)) = &mut result
             && refusal.reason == "Key is too long"
-            && let Some(chars) = self.key_chars()
+            && let Some(key) = self.decoded_key()
         {
+            let chars = key.chars().count();
             refusal.reason = format!(
                 "Key is too long: it has {chars} characters; raise --key-max-chars on the replicas"
             );
@@ -82,7 +83,15 @@ impl Job for Operation {
                 refusal.reason += ": its release has no batches; upgrade it";
                 Err(Setback::Full(refusal))
             }
-            result => result,
+            Ok(reply) => match reply.body.rejection().zip(self.decoded_key()) {
+                Some((cause, key)) => Err(Setback::Rejected {
+                    key,
+                    cause,
+                    detail: reply.body.detail.unwrap_or_default(),
+                }),
+                None => Ok(reply),
+            },
+            failure => failure,
         }
     }
 }
@@ -167,7 +176,7 @@ impl Attempt<'_> {
             request.headers_mut().insert(ACCEPT, events);
             request
         });
-        let mut response = self.transmit(request, true).await?;
+        let mut response = self.transmit(request, Duration::ZERO).await?;
         if let Some(stream) = response.stream.take() {
             return Ok(stream);
         }
@@ -181,9 +190,10 @@ impl Attempt<'_> {
     /// Replaces several tokens by one, with a dry run of the operation: the metadata of a response
     /// covers every token of its request.
     async fn merge(&mut self, operation: &Operation) -> Result<(), Setback> {
-        // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+        // A PUT is safe even if a proxy drops its body, but a full store takes only removals.
+        let may_remove = matches!(operation.method, Method::DELETE | Method::PATCH);
         match self.merge_by(&operation.dry_run(Method::PUT)).await {
-            Err(Setback::Full(_)) if operation.method == Method::DELETE => {
+            Err(Setback::Full(_)) if may_remove => {
                 self.merge_by(&operation.dry_run(Method::DELETE)).await
             }
             result => result,
@@ -239,7 +249,7 @@ impl Attempt<'_> {
             return Ok(None);
         }
         let request = operation.request(envelope);
-        let reply = self.send(request, operation.kind).await?;
+        let reply = self.send(request, operation).await?;
         if !envelope.header.is_empty() {
             self.cluster.set_echoes(self.node, reply.has_echo);
         }
@@ -265,7 +275,7 @@ impl Attempt<'_> {
 
     /// True if the malformed content of the probe reaches the node.
     async fn arrives(&mut self, operation: &Operation, probe: Probe<'_>) -> Result<bool, Setback> {
-        let response = self.transmit(operation.probe(probe), false).await;
+        let response = self.transmit(operation.probe(probe), Duration::MAX).await;
         let served = response.and_then(|response| match response.stream {
             Some(_) => Ok(()),
             None => classify(&response).map(drop),
@@ -284,18 +294,19 @@ impl Attempt<'_> {
     async fn send(
         &mut self,
         request: hyper::http::Result<Request>,
-        kind: OperationKind,
+        operation: &Operation,
     ) -> Result<Reply, Setback> {
-        // The node may be closing an idle connection right now, which would leave the outcome
-        // unknown. A conditional write cannot be retried after that.
-        let new_connection = kind == OperationKind::ConditionalWrite;
-        classify(&self.transmit(request, new_connection).await?)
+        let response = self.transmit(request, operation.kind.idle_limit()).await?;
+        match needed_upgrade(&response, &operation.method) {
+            Some(upgrade) => Err(Setback::Outdated(upgrade)),
+            None => classify(&response),
+        }
     }
 
     async fn transmit(
         &mut self,
         request: hyper::http::Result<Request>,
-        new_connection: bool,
+        idle_limit: Duration,
     ) -> Result<RawResponse, Setback> {
         let mut request = request.map_err(|error| Setback::Unsendable(error.to_string()))?;
         let time_left = self.limits.deadline - Instant::now();
@@ -304,7 +315,7 @@ impl Attempt<'_> {
         let is_cacheable = request.method() == Method::GET;
         let sent = self
             .cluster
-            .send(self.node, request, new_connection, self.limits);
+            .send(self.node, request, idle_limit, self.limits);
         let response = sent.await;
         self.cluster.set_silent(self.node, response.is_err());
         let response = response.map_err(|failure| {

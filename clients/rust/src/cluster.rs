@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
@@ -18,7 +19,7 @@ use crate::patience::Limits;
 use crate::request_failure::{Failure, FailureKind};
 use crate::tls::TlsConnector;
 
-/// The most idle connections kept per node; further ones are closed.
+/// The most idle connections kept per node; beyond it, the oldest is closed.
 const IDLE_MAX: usize = 32;
 
 #[derive(Debug)]
@@ -32,7 +33,8 @@ pub(crate) struct Cluster {
 struct Node {
     address: Address,
     endpoint: Endpoint,
-    idle: Mutex<Vec<Connection>>,
+    /// The idle connections, each with the time of its last response, oldest first.
+    idle: Mutex<Vec<(Connection, Instant)>>,
     echoes: Mutex<Option<bool>>,
     /// True if the latest request got no response.
     is_silent: AtomicBool,
@@ -117,27 +119,25 @@ impl Cluster {
         lock(&self.selector).failed(node, Instant::now());
     }
 
-    /// Sends a request to a node and waits for the response within `limits`. Reuses an idle
-    /// connection unless `new_connection` is set. After a 401, which has no effect, sends the
+    /// Sends a request to a node and waits for the response within `limits`. Reuses a connection
+    /// that has been idle for less than `idle_limit`. After a 401, which has no effect, sends the
     /// request again if there is another access token to try.
     pub(crate) async fn send(
         &self,
         node: usize,
         request: Request,
-        new_connection: bool,
+        idle_limit: Duration,
         limits: Limits,
     ) -> Result<RawResponse, Failure> {
         let Some(source) = &self.access_token else {
-            return self.send_once(node, request, new_connection, limits).await;
+            return self.send_once(node, request, idle_limit, limits).await;
         };
         let (mut bearer, mut rejected) = (source.current(), Vec::new());
         loop {
             let mut request = request.clone();
             let headers = request.headers_mut();
             headers.insert(AUTHORIZATION, bearer.header_value());
-            let response = self
-                .send_once(node, request, new_connection, limits)
-                .await?;
+            let response = self.send_once(node, request, idle_limit, limits).await?;
             if response.status != StatusCode::UNAUTHORIZED {
                 // Other statuses may come from a proxy, or precede the node's check of the token.
                 if matches!(response.status.as_u16(), 200 | 201 | 404 | 409) {
@@ -157,18 +157,14 @@ impl Cluster {
         &self,
         node: usize,
         request: Request,
-        new_connection: bool,
+        idle_limit: Duration,
         limits: Limits,
     ) -> Result<RawResponse, Failure> {
         let Node { endpoint, idle, .. } = &self.nodes[node];
-        let pooled = if new_connection {
-            None
-        } else {
-            lock(idle).pop()
-        };
+        let pooled = lock(idle).pop_if(|(_, since)| since.elapsed() < idle_limit);
         let was_pooled = pooled.is_some();
         let mut connection = match pooled {
-            Some(pooled) => pooled,
+            Some((pooled, _)) => pooled,
             None => Connection::over(endpoint.connect(limits).await?).await?,
         };
         let result = connection.send(request, limits).await;
@@ -180,7 +176,12 @@ impl Cluster {
         match result {
             Ok(RawResponse {
                 will_close: false, ..
-            }) if idle.len() < IDLE_MAX => idle.push(connection),
+            }) => {
+                if idle.len() == IDLE_MAX {
+                    idle.remove(0);
+                }
+                idle.push((connection, Instant::now()));
+            }
             Ok(_) => {}
             Err(_) => idle.clear(),
         }

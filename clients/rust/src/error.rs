@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use crate::rejection::Rejection;
 use crate::version::Version;
 use crate::write_result::WriteResult;
 
@@ -52,6 +53,37 @@ pub enum Error {
     /// The key no longer has the version passed to `if_unchanged`. Nothing was written.
     #[error("{:?} has changed", .0.key)]
     Changed(Changed),
+
+    /// The key cannot take the patch. This attempt wrote nothing, and the client made no further
+    /// one. The session depends on the key's state, as after a read.
+    #[error("{key:?} cannot take the patch{}: {cause}: {detail}", fate_suffix(Some(*write)))]
+    Rejected {
+        /// The key.
+        key: String,
+        /// The kind of the rejection.
+        cause: Rejection,
+        /// The node's explanation.
+        detail: String,
+        /// Whether an earlier attempt applied the patch.
+        write: Fate,
+    },
+
+    /// No node has served a patch, because some nodes run a release without patches, or were down
+    /// when the cluster was to allow its first one.
+    #[error(
+        "patches need these nodes to be up and upgraded{}: {}",
+        fate_suffix(Some(*write)),
+        nodes.join(" ")
+    )]
+    NeedsUpgrade {
+        /// After 503, the nodes that the cluster names, as `IP:PORT`. After 405, the session's nodes
+        /// that do not know patches, as URLs.
+        nodes: Vec<String>,
+        /// The HTTP status.
+        status: u16,
+        /// Whether another attempt applied the patch.
+        write: Fate,
+    },
 
     /// Some writes of a batch have failed. Others may have been applied.
     #[error("the batch is incomplete: {}", first_failure(.0))]
@@ -102,8 +134,9 @@ pub enum Error {
         write: Option<Fate>,
     },
 
-    /// No node completed the request before the deadline. A conditional write also fails with this
-    /// error if its response is lost, because the client cannot safely retry it.
+    /// No node completed the request before the deadline. A conditional write or an increment
+    /// without an `id` also fails with this error if its response is lost, because the client
+    /// cannot safely retry it.
     #[error("{}{}: {}", summary(said), fate_suffix(*write), said.join("; "))]
     NoAnswer {
         /// Whether the write took effect; `None` for a read.
@@ -169,12 +202,15 @@ fn first_status(said: &[String]) -> Option<u16> {
 }
 
 impl Error {
-    /// Returns the HTTP status behind an [`Error::Refused`], [`Error::Denied`] or
-    /// [`Error::NoAnswer`]. For the last, it is from the last response of the first node that
-    /// responded, and `None` if no node did.
+    /// Returns the HTTP status behind an [`Error::Refused`], [`Error::Denied`],
+    /// [`Error::Rejected`], [`Error::NeedsUpgrade`] or [`Error::NoAnswer`]. For the last, it is
+    /// from the last response of the first node that responded, and `None` if no node did.
     pub fn status(&self) -> Option<u16> {
         match self {
-            Self::Refused { status, .. } | Self::Denied { status, .. } => Some(*status),
+            Self::Refused { status, .. }
+            | Self::Denied { status, .. }
+            | Self::NeedsUpgrade { status, .. } => Some(*status),
+            Self::Rejected { cause, .. } => Some(cause.status()),
             Self::NoAnswer { said, .. } => first_status(said),
             _ => None,
         }
@@ -207,6 +243,7 @@ impl Error {
             | Self::Tls { write, .. }
             | Self::NoAnswer { write, .. }
             | Self::Undeliverable { write, .. } => write.unwrap_or(Fate::DidNotHappen),
+            Self::Rejected { write, .. } | Self::NeedsUpgrade { write, .. } => *write,
             Self::Incomplete(results)
                 if results.iter().any(|it| it.status < 300 || it.is_in_doubt) =>
             {

@@ -3,8 +3,8 @@
 use crate::cluster::Cluster;
 use crate::error::{Error, Fate, is_unsatisfied};
 use crate::request::{IfMissing, OperationKind};
-use crate::request_failure::FailureKind;
-use crate::response::{Refusal, Setback};
+use crate::request_failure::{Failure, FailureKind};
+use crate::response::{Refusal, Setback, Upgrade};
 
 #[derive(Debug)]
 pub(crate) struct Failures<'a> {
@@ -24,6 +24,8 @@ struct NodeFailures {
     response: Option<String>,
     /// The latest response, if it is not that of a node.
     foreign: Option<Refusal>,
+    /// The latest response, if it asks for an upgrade.
+    upgrade: Option<Upgrade>,
     /// The reason why the latest attempt got no response; `None` if it got one.
     silence: Option<String>,
     /// True if an attempt got no response, other than on a connection that had been idle.
@@ -38,6 +40,7 @@ enum Exclusion {
     Undeliverable(String),
     Denied(Refusal),
     Tls(String),
+    Outdated,
 }
 
 impl Exclusion {
@@ -48,6 +51,7 @@ impl Exclusion {
             Self::Denied(_) => 1,
             Self::Tls(_) => 2,
             Self::Undeliverable(_) => 3,
+            Self::Outdated => 4,
         }
     }
 }
@@ -63,6 +67,17 @@ impl NodeFailures {
     /// True if the node is excluded, or was tried and has never responded.
     fn is_unpromising(&self) -> bool {
         self.exclusion.is_some() || (self.was_unreachable && self.response.is_none())
+    }
+
+    /// Records a response that asks for an upgrade, and returns its description.
+    fn record_upgrade(&mut self, upgrade: Upgrade) -> String {
+        match self.upgrade.insert(upgrade) {
+            Upgrade::Responder => {
+                self.exclusion = Some(Exclusion::Outdated);
+                "405 Method not allowed".to_owned()
+            }
+            Upgrade::Others { error, nodes } => format!("503 {error}: {}", nodes.join(" ")),
+        }
     }
 
     fn describe(&self) -> Option<String> {
@@ -89,7 +104,7 @@ impl<'a> Failures<'a> {
         self.timeouts
     }
 
-    /// False for every node once a conditional write may have been applied.
+    /// False for every node once a write that must not be repeated may have been applied.
     pub(crate) fn may_try(&self, node: usize) -> bool {
         let is_left = self.nodes[node].exclusion.is_none();
         is_left && !self.is_in_doubt() && !self.blames_credentials() && !self.skips(node)
@@ -135,7 +150,7 @@ impl<'a> Failures<'a> {
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.kind == OperationKind::ConditionalWrite && self.write > Fate::DidNotHappen
+        !self.kind.is_repeatable() && self.write > Fate::DidNotHappen
     }
 
     pub(crate) fn has_untried_besides(&self, node: usize) -> bool {
@@ -155,12 +170,21 @@ impl<'a> Failures<'a> {
         self.write = self.write.max(setback.write());
         let failures = &mut self.nodes[node];
         if !matches!(setback, Setback::NoResponse(_)) {
-            failures.foreign = None;
+            (failures.foreign, failures.upgrade) = (None, None);
         }
         let response = match setback {
             Setback::Unsendable(reason) => {
                 return Err(Error::Input(format!("cannot build the request: {reason}")));
             }
+            Setback::Rejected { key, cause, detail } => {
+                return Err(Error::Rejected {
+                    key,
+                    cause,
+                    detail,
+                    write: self.write,
+                });
+            }
+            Setback::Outdated(upgrade) => failures.record_upgrade(upgrade),
             Setback::Refused(refusal) if refusal.is_from_node => {
                 return Err(self.refused(node, &refusal));
             }
@@ -181,15 +205,7 @@ impl<'a> Failures<'a> {
                 failure.reason
             }
             Setback::NoResponse(failure) => {
-                self.timeouts += usize::from(failure.kind == FailureKind::Timeout);
-                if failure.kind != FailureKind::Idle {
-                    failures.was_unreachable = true;
-                    self.cluster.failed(node);
-                }
-                // An attempt that the deadline cut short says nothing new about the node.
-                if !is_late || failures.describe().is_none() {
-                    failures.silence = Some(failure.reason);
-                }
+                self.record_silence(node, failure, is_late);
                 return Ok(());
             }
             Setback::Transient { reason, .. } => reason,
@@ -206,6 +222,19 @@ impl<'a> Failures<'a> {
         (failures.response, failures.silence) = (Some(response), None);
         self.cluster.failed(node);
         Ok(())
+    }
+
+    fn record_silence(&mut self, node: usize, failure: Failure, is_late: bool) {
+        let failures = &mut self.nodes[node];
+        self.timeouts += usize::from(failure.kind == FailureKind::Timeout);
+        if failure.kind != FailureKind::Idle {
+            failures.was_unreachable = true;
+            self.cluster.failed(node);
+        }
+        // An attempt that the deadline cut short says nothing new about the node.
+        if !is_late || failures.describe().is_none() {
+            failures.silence = Some(failure.reason);
+        }
     }
 
     /// Returns the error of a call that no node has served.
@@ -249,8 +278,33 @@ impl<'a> Failures<'a> {
         }
     }
 
-    /// Returns a proxy's refusal if nothing else has responded.
+    /// Prefers the nodes that a 503 names, because they include those that the session lacks.
+    fn needs_upgrade(&self) -> Option<Error> {
+        let (mut status, mut nodes) = (405, Vec::new());
+        for (node, failures) in self.nodes.iter().enumerate() {
+            match &failures.upgrade {
+                Some(Upgrade::Responder) => nodes.push(self.cluster.address(node).to_string()),
+                Some(Upgrade::Others { nodes: named, .. }) => {
+                    status = 503;
+                    nodes.clone_from(named);
+                    break;
+                }
+                None => {}
+            }
+        }
+        (!nodes.is_empty()).then_some(Error::NeedsUpgrade {
+            nodes,
+            status,
+            write: self.write,
+        })
+    }
+
+    /// Returns the need of an upgrade if there is one, or a proxy's refusal if nothing else has
+    /// responded.
     fn no_answer(&self) -> Error {
+        if let Some(error) = self.needs_upgrade().filter(|_| !self.is_in_doubt()) {
+            return error;
+        }
         let nodes = self.nodes.iter().enumerate();
         let mut responders = nodes.filter(|(_, it)| it.response.is_some());
         if !self.is_in_doubt()

@@ -16,6 +16,20 @@
 //! # }
 //! ```
 //!
+//! # Counters, fields and sets
+//!
+//! Of two concurrent puts, one is discarded. Concurrent patches merge instead:
+//!
+//! ```no_run
+//! # async fn example(session: causet_client::Session) -> Result<(), causet_client::Error> {
+//! let visitors = session.increment("visitors", 1).await?.value;
+//! session.update_fields("user/ada", &serde_json::json!({"city": "London"})).await?;
+//! session.add("user/ada/tags", ["admin", "author"]).await?;
+//! session.remove("user/ada/tags", ["admin"]).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! # Conditional writes
 //!
 //! A write with `if_unchanged` is applied only if the key has not changed since it was read:
@@ -25,9 +39,9 @@
 //! use causet_client::{Error, Version};
 //!
 //! loop {
-//!     let entry = session.get::<u64>("visitors").await?;
-//!     let (count, version) = entry.map_or((0, Version::absent()), |e| (e.value, e.version));
-//!     match session.put("visitors", &(count + 1)).if_unchanged(&version).await {
+//!     let entry = session.get::<u64>("record").await?;
+//!     let (record, version) = entry.map_or((0, Version::absent()), |e| (e.value, e.version));
+//!     match session.put("record", &record.max(42)).if_unchanged(&version).await {
 //!         Err(Error::Changed(_)) => {} // Another client wrote first: read again.
 //!         put => {
 //!             put?;
@@ -69,8 +83,8 @@
 //! # When a call fails
 //!
 //! [`Error::write`] tells whether a failed write may have taken effect. Reads and unconditional
-//! writes are retried until the deadline. A write with `if_unchanged` is retried only if the failed
-//! attempt is known to have had no effect.
+//! writes are retried until the deadline. A write with `if_unchanged`, or an increment without an
+//! `id`, is retried only if the failed attempt is known to have had no effect.
 //!
 //! The client needs a tokio runtime of either flavor with I/O and time enabled. Only a mirror
 //! spawns a task. The client looks up host names on short-lived threads, which hold up neither a
@@ -96,7 +110,9 @@ mod lock;
 mod metered;
 mod mirror;
 mod nodes;
+mod patch;
 mod patience;
+mod rejection;
 mod report;
 mod request;
 mod request_failure;
@@ -116,6 +132,8 @@ pub use entry::Entry;
 pub use error::{Changed, Error, Fate};
 pub use list::{Entries, Keys};
 pub use mirror::Mirror;
+pub use patch::{Increment, Incremented, Patch};
+pub use rejection::Rejection;
 pub use report::Report;
 pub use session::Session;
 pub use version::Version;

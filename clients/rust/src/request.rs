@@ -48,15 +48,44 @@ impl Probe<'_> {
 }
 
 /// The kind of an operation. It decides whether the client may retry after an attempt whose outcome
-/// is unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// is unknown. A batch has the greatest kind among its writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OperationKind {
     Read,
     /// An unconditional write; repeating it has the same effect.
     Write,
+    /// An increment without an `id`. The client does not retry it after an unknown outcome, because
+    /// it could count twice.
+    Increment,
     /// A write with `if_unchanged`. The client does not retry it after an unknown outcome: if the
     /// first attempt changed the key, the retry would report a false conflict.
     ConditionalWrite,
+}
+
+impl OperationKind {
+    /// True if the operation may be sent again after an attempt whose outcome is unknown.
+    pub(crate) fn is_repeatable(self) -> bool {
+        matches!(self, Self::Read | Self::Write)
+    }
+
+    /// Returns the kind of this write once it has an `id`.
+    pub(crate) fn with_id(self) -> Self {
+        match self {
+            Self::Increment => Self::Write,
+            other => other,
+        }
+    }
+
+    /// Returns the idle time from which the operation does not reuse a connection. A node or proxy
+    /// may be closing an idle one right now, which would leave the outcome unknown. Increments are
+    /// too frequent for a connection each, and servers allow at least a second.
+    pub(crate) fn idle_limit(self) -> Duration {
+        match self {
+            Self::Read | Self::Write => Duration::MAX,
+            Self::Increment => Duration::from_millis(900),
+            Self::ConditionalWrite => Duration::ZERO,
+        }
+    }
 }
 
 /// The wish of a request for the case that its node lacks a dependency.
@@ -165,10 +194,10 @@ impl Operation {
         self.with("if-unchanged", version.as_str())
     }
 
-    /// Returns the number of characters in the key, or `None` if the operation has no key.
-    pub(crate) fn key_chars(&self) -> Option<usize> {
+    /// Returns the key, or `None` if the operation is not on one key.
+    pub(crate) fn decoded_key(&self) -> Option<String> {
         let key = percent_decode_str(self.target.strip_prefix("/kvs/")?);
-        Some(key.decode_utf8_lossy().chars().count())
+        Some(key.decode_utf8_lossy().into_owned())
     }
 
     /// True if the request has a value or a condition, for which there is no header.

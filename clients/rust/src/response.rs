@@ -3,14 +3,20 @@
 
 use std::time::Duration;
 
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::connection::RawResponse;
 use crate::error::{FOREIGN, Fate, UNSATISFIED, is_unsatisfied};
+use crate::rejection::Rejection;
 use crate::request_failure::Failure;
 use crate::version::Version;
+
+/// The error of a node that cannot allow patches yet.
+const LEVEL_BLOCKED: &str = "Nodes must be up and upgraded to raise the level";
+/// The error of a node that could forward the request only to nodes of an older release.
+const OWNERS_OUTDATED: &str = "Nodes must be upgraded for this request";
 
 /// The JSON fields that a response, or one result in a batch, can have. Missing fields get their
 /// defaults.
@@ -45,6 +51,15 @@ impl ResponseBody {
     pub(crate) fn expires_in(&self) -> Option<Duration> {
         Duration::try_from_secs_f64(self.ttl?).ok()
     }
+
+    /// Returns the value in the response to an increment.
+    pub(crate) fn counter(&self) -> Option<i128> {
+        self.value.as_ref()?.get().parse().ok()
+    }
+
+    pub(crate) fn rejection(&self) -> Option<Rejection> {
+        Rejection::from_error(self.error.as_ref()?)
+    }
 }
 
 /// Deserializes JSON `null` as `Some`, because `null` is a valid value of a key.
@@ -54,8 +69,8 @@ pub(crate) fn present_even_if_null<'de, D: Deserializer<'de>>(
     Box::<RawValue>::deserialize(deserializer).map(Some)
 }
 
-/// The response of a node that executed the request, or reported that the key is absent (404) or
-/// has changed (409).
+/// The response of a node that executed the request, or reported that the key is absent (404),
+/// has changed (409), or cannot take a patch (409 or 507).
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
@@ -88,6 +103,14 @@ pub(crate) enum Setback {
     Undeliverable(String),
     /// The request itself was rejected, so a retry would not help.
     Refused(Refusal),
+    /// The key cannot take the patch, at any node. Nothing was applied.
+    Rejected {
+        key: String,
+        cause: Rejection,
+        detail: String,
+    },
+    /// This node or others must be upgraded for a patch. Nothing was applied.
+    Outdated(Upgrade),
     /// The request is not valid HTTP. Nothing was sent.
     Unsendable(String),
 }
@@ -98,9 +121,12 @@ impl Setback {
         match self {
             Self::NoResponse(Failure { write, .. }) | Self::Transient { write, .. } => *write,
             Self::Refused(refusal) => refusal.write,
-            Self::Full(_) | Self::Denied(_) | Self::Undeliverable(_) | Self::Unsendable(_) => {
-                Fate::DidNotHappen
-            }
+            Self::Full(_)
+            | Self::Denied(_)
+            | Self::Undeliverable(_)
+            | Self::Rejected { .. }
+            | Self::Outdated(_)
+            | Self::Unsendable(_) => Fate::DidNotHappen,
         }
     }
 
@@ -147,12 +173,37 @@ impl Refusal {
     }
 }
 
+/// The nodes that keep a patch from being served.
+#[derive(Debug)]
+pub(crate) enum Upgrade {
+    /// The node that has responded, with 405.
+    Responder,
+    /// The nodes that a 503 names. They may only be down for a moment.
+    Others { error: String, nodes: Vec<String> },
+}
+
+/// Recognizes the responses to a patch that ask for an upgrade.
+pub(crate) fn needed_upgrade(received: &RawResponse, method: &Method) -> Option<Upgrade> {
+    let status = received.status.as_u16();
+    if !matches!(status, 405 | 503) {
+        return None;
+    }
+    let body: ResponseBody = serde_json::from_slice(&received.body).ok()?;
+    let (error, nodes) = (body.error?, body.nodes);
+    match (error.as_str(), method == Method::PATCH) {
+        ("Method not allowed", true) => Some(Upgrade::Responder),
+        (LEVEL_BLOCKED, _) | (OWNERS_OUTDATED, true) => Some(Upgrade::Others { error, nodes }),
+        _ => None,
+    }
+}
+
 /// Classifies a response by its status, `Retry-After` header and body.
 pub(crate) fn classify(received: &RawResponse) -> Result<Reply, Setback> {
     let status = received.status;
     let mut body: ResponseBody = serde_json::from_slice(&received.body).unwrap_or_default();
-    // Among errors, only 404 and 409 carry metadata. A server other than causet never sends any.
-    let may_have_metadata = status.is_success() || matches!(status.as_u16(), 404 | 409);
+    // Among errors, only 404, 409 and rejections carry metadata. Other servers never send any.
+    let may_have_metadata =
+        status.is_success() || matches!(status.as_u16(), 404 | 409) || body.rejection().is_some();
     if may_have_metadata && let Some(metadata) = body.causal_metadata.take() {
         return Ok(Reply {
             status,

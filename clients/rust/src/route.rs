@@ -17,7 +17,7 @@ const HEADER_MODEST_BYTES: usize = 7 << 10;
 
 /// True for the methods whose requests cannot succeed without their bodies.
 pub(crate) fn always_has_body(method: &Method) -> bool {
-    matches!(*method, Method::PUT | Method::POST)
+    matches!(*method, Method::PUT | Method::PATCH | Method::POST)
 }
 
 /// The tokens of one request, by channel.

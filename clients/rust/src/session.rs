@@ -11,6 +11,7 @@ use crate::call::Caller;
 use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
+use crate::patch::{Increment, Patch, fields_json, members_json};
 use crate::request::{Operation, OperationKind};
 use crate::{Batch, Delete, Entry, Error, Keys, Mirror, Put, Report, Watch, batch, list};
 
@@ -92,6 +93,37 @@ impl Session {
     /// Prepares a delete. Awaiting it deletes the key and returns whether the key existed.
     pub fn delete(&self, key: &str) -> Delete<'_> {
         Delete::new(&self.0, key)
+    }
+
+    /// Prepares an increment of a counter, which is 0 if the key does not exist. Concurrent
+    /// increments add up, at any replicas. Awaiting it returns the
+    /// [counter's state](crate::Incremented).
+    pub fn increment(&self, key: &str, amount: i64) -> Increment<'_> {
+        Increment::new(&self.0, key, amount)
+    }
+
+    /// Prepares a change of some top-level fields of an object. For each field, the latest write
+    /// wins. Awaiting it returns the new [`Version`](crate::Version).
+    ///
+    /// `fields` must serialize to a JSON object. A field that is `null`, such as a `None`, is
+    /// removed.
+    pub fn update_fields<T: Serialize + ?Sized>(&self, key: &str, fields: &T) -> Patch<'_> {
+        Patch::new(&self.0, key, "fields", fields_json(key, fields))
+    }
+
+    /// Prepares adding members to a set, which reads as a sorted array of strings. For each member,
+    /// the latest write wins. Awaiting it returns the new [`Version`](crate::Version).
+    pub fn add(&self, key: &str, members: impl IntoIterator<Item = impl AsRef<str>>) -> Patch<'_> {
+        Patch::new(&self.0, key, "add", Ok(members_json(members)))
+    }
+
+    /// Prepares removing members from a set; see [`Session::add`]. An absent member is no failure.
+    pub fn remove(
+        &self,
+        key: &str,
+        members: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Patch<'_> {
+        Patch::new(&self.0, key, "remove", Ok(members_json(members)))
     }
 
     /// Returns a cursor over the keys that start with `prefix`, in sorted order. Pages are fetched

@@ -13,7 +13,7 @@ use crate::request::{Operation, OperationKind};
 use crate::response::Reply;
 use crate::{Error, Version};
 
-type WriteFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+pub(crate) type WriteFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// A pending write of a value. Nothing is sent until it is awaited.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub struct Counted<'a, T> {
 }
 
 #[derive(Debug)]
-struct Write<'a> {
+pub(crate) struct Write<'a> {
     caller: &'a Caller,
     key: String,
     /// The request to send, or the error that an invalid argument caused. The caller gets the error
@@ -44,7 +44,19 @@ struct Write<'a> {
 }
 
 impl<'a> Write<'a> {
-    fn counted<T>(mut self, replicas: usize, result: fn(&Reply) -> T) -> Counted<'a, T> {
+    pub(crate) fn new(caller: &'a Caller, key: &str, operation: Result<Operation, Error>) -> Self {
+        Self {
+            caller,
+            key: key.to_owned(),
+            operation,
+        }
+    }
+
+    pub(crate) fn ttl(self, ttl: Duration) -> Self {
+        self.map(|operation| operation.with("ttl", &ttl.as_secs_f64().to_string()))
+    }
+
+    pub(crate) fn counted<T>(mut self, replicas: usize, result: fn(&Reply) -> T) -> Counted<'a, T> {
         if let Ok(operation) = &mut self.operation {
             operation.replicas = Some(replicas);
         }
@@ -54,12 +66,12 @@ impl<'a> Write<'a> {
         }
     }
 
-    fn map(mut self, change: impl FnOnce(Operation) -> Operation) -> Self {
+    pub(crate) fn map(mut self, change: impl FnOnce(Operation) -> Operation) -> Self {
         self.operation = self.operation.map(change);
         self
     }
 
-    async fn execute(self) -> Result<Reply, Error> {
+    pub(crate) async fn execute(self) -> Result<Reply, Error> {
         let reply = self.caller.call(&self.operation?).await?;
         if reply.status == StatusCode::CONFLICT {
             return Err(Error::Changed(Changed {
@@ -78,18 +90,12 @@ impl<'a> Put<'a> {
             .map_err(|error| Error::Input(format!("the value of {key:?} is not JSON: {error}")));
         let operation = Operation::key(OperationKind::Write, Method::PUT, key);
         let operation = operation.and_then(|operation| Ok(operation.with("value", &value?)));
-        let key = key.to_owned();
-        Self(Write {
-            caller,
-            key,
-            operation,
-        })
+        Self(Write::new(caller, key, operation))
     }
 
     /// Makes the key expire after `ttl`, as if it were deleted at that time.
     pub fn ttl(self, ttl: Duration) -> Self {
-        let seconds = ttl.as_secs_f64().to_string();
-        Self(self.0.map(|operation| operation.with("ttl", &seconds)))
+        Self(self.0.ttl(ttl))
     }
 
     /// Writes only if the key still has this version; otherwise fails with [`Error::Changed`].
@@ -118,12 +124,7 @@ impl<'a> IntoFuture for Put<'a> {
 impl<'a> Delete<'a> {
     pub(crate) fn new(caller: &'a Caller, key: &str) -> Self {
         let operation = Operation::key(OperationKind::Write, Method::DELETE, key);
-        let key = key.to_owned();
-        Self(Write {
-            caller,
-            key,
-            operation,
-        })
+        Self(Write::new(caller, key, operation))
     }
 
     /// Deletes only if the key still has this version; see [`Put::if_unchanged`].

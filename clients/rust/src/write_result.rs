@@ -1,5 +1,6 @@
 //! The result of one write in a batch.
 
+use crate::rejection::Rejection;
 use crate::version::Version;
 
 /// The result of one write in a [`Batch`](crate::Batch).
@@ -16,4 +17,10 @@ pub struct WriteResult {
     pub error: Option<String>,
     /// True if the write may have been applied despite its error.
     pub is_in_doubt: bool,
+    /// The counter after an increment, if the session's access token may read it.
+    pub value: Option<i128>,
+    /// The reason, if the key cannot take this patch. Its status 409 is not a failed condition.
+    pub rejection: Option<Rejection>,
+    /// The node's explanation of `error`, if it gave one.
+    pub detail: Option<String>,
 }

@@ -2,10 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod patch;
 mod watch;
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -46,20 +48,23 @@ const CREATED: Behavior = Respond(201, r#"{"result":"created","causal-metadata":
 struct MockNode {
     address: String,
     requests: Arc<Mutex<Vec<String>>>,
+    connections: Arc<AtomicUsize>,
 }
 
 impl MockNode {
     async fn start(script: &[Behavior]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let requests = Arc::default();
+        let (requests, connections) = (Arc::default(), Arc::default());
         let script = Arc::new(Mutex::new(VecDeque::from(script.to_vec())));
         let node = Self {
             address,
             requests: Arc::clone(&requests),
+            connections: Arc::clone(&connections),
         };
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
+                connections.fetch_add(1, Ordering::SeqCst);
                 tokio::spawn(serve(stream, Arc::clone(&script), Arc::clone(&requests)));
             }
         });

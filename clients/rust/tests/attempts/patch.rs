@@ -1,0 +1,106 @@
+//! Patches, in the situations that real replicas of this release do not produce at will.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use causet_client::{Error, Fate, Rejection, Version};
+
+use super::Behavior::{self, HangsUp, Respond};
+use super::{CREATED, MockNode, session};
+
+const OLD_RELEASE: Behavior = Respond(405, r#"{"error":"Method not allowed"}"#);
+const BLOCKED: Behavior = Respond(
+    503,
+    r#"{"error":"Nodes must be up and upgraded to raise the level","nodes":["10.0.0.7:8090"]}"#,
+);
+
+#[tokio::test]
+async fn a_counter_beyond_64_bits_is_exact() {
+    let body = r#"{"value":-18446744073709551617,"ttl":1.5,"causal-metadata":{"a":1}}"#;
+    let node = MockNode::start(&[Respond(200, body)]).await;
+    let counter = session(&[&node]).increment("a", 1).await.unwrap();
+    assert_eq!(counter.value, Some(-(1 << 64) - 1));
+    assert_eq!(counter.expires_in, Some(Duration::from_millis(1500)));
+}
+
+#[tokio::test]
+async fn an_increment_passes_over_a_node_of_an_older_release() {
+    let old = MockNode::start(&[OLD_RELEASE]).await;
+    let new = MockNode::start(&[BLOCKED, CREATED]).await;
+    session(&[&old, &new]).increment("a", 1).await.unwrap();
+    assert_eq!((old.requests().len(), new.requests().len()), (1, 2));
+}
+
+#[tokio::test]
+async fn the_nodes_to_upgrade_are_named() {
+    let old = MockNode::start(&[OLD_RELEASE]).await;
+    let new = MockNode::start(&[BLOCKED]).await;
+    for (session, named) in [
+        (session(&[&old]), format!("http://{}", old.address)),
+        (session(&[&old, &new]), "10.0.0.7:8090".to_owned()),
+    ] {
+        let session = session.with_deadline(Duration::from_secs(3));
+        match session.increment("a", 1).await {
+            Err(Error::NeedsUpgrade { nodes, write, .. }) => {
+                assert_eq!((nodes, write), (vec![named], Fate::DidNotHappen));
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_rejection_ends_the_call_and_reports_an_earlier_attempt() {
+    let body = r#"{"error":"Key is full","detail":"8 MiB","causal-metadata":{"a":9}}"#;
+    let node = MockNode::start(&[HangsUp, Respond(507, body), CREATED]).await;
+    let session = session(&[&node]);
+    match session.add("a/b", ["x"]).await {
+        Err(Error::Rejected {
+            key,
+            cause: Rejection::KeyFull,
+            write: Fate::MayHaveHappened,
+            ..
+        }) => assert_eq!(key, "a/b"),
+        other => panic!("{other:?}"),
+    }
+    assert_eq!(session.save(), r#"[{"a":9}]"#);
+}
+
+#[tokio::test]
+async fn an_id_does_not_make_a_conditional_increment_repeatable() {
+    let node = MockNode::start(&[HangsUp]).await;
+    let (session, absent) = (session(&[&node]), Version::absent());
+    let single = session.increment("a", 1).if_unchanged(&absent).id("x");
+    assert_eq!(single.await.unwrap_err().write(), Fate::MayHaveHappened);
+    let batch = session.batch().increment("a", 1).if_unchanged(&absent);
+    let error = batch.id("x").await.unwrap_err();
+    assert_eq!(error.write(), Fate::MayHaveHappened);
+    assert_eq!(node.requests().len(), 2);
+}
+
+#[tokio::test]
+async fn increments_share_a_connection_until_it_has_been_idle_for_a_second() {
+    let node = MockNode::start(&[CREATED]).await;
+    let session = session(&[&node]);
+    let connections = || node.connections.load(Ordering::SeqCst);
+    for _ in 0..10 {
+        session.increment("a", 1).await.unwrap();
+    }
+    let before = connections();
+    assert!(before < 10);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    session.increment("a", 1).await.unwrap();
+    assert_eq!(connections(), before + 1);
+}
+
+#[tokio::test]
+async fn fields_that_are_no_object_are_not_sent() {
+    let node = MockNode::start(&[CREATED]).await;
+    let session = session(&[&node]);
+    let single = session.update_fields("a", &[1]).await.unwrap_err();
+    let batch = session.batch().update_fields("a", &()).await.unwrap_err();
+    for error in [single, batch] {
+        assert!(matches!(error, Error::Input(_)), "{error:?}");
+    }
+    assert!(node.requests().is_empty());
+}
