@@ -13,7 +13,16 @@ from typing import Any
 
 import causet
 
-KINDS = {causet.Denied: "denied", causet.TlsError: "tls", causet.Unsatisfied: "unsatisfied"}
+KINDS = {
+    causet.Denied: "denied",
+    causet.KeyFull: "key_full",
+    causet.NeedsUpgrade: "needs_upgrade",
+    causet.Overflow: "overflow",
+    causet.TlsError: "tls",
+    causet.Unsatisfied: "unsatisfied",
+    causet.WrongType: "wrong_type",
+}
+PATCH_CALLS = ("increment", "increment_if_absent", "update_fields", "add", "remove", "patch_many")
 
 
 def run(script: dict[str, Any]) -> list[dict[str, Any]]:
@@ -35,7 +44,8 @@ def run(script: dict[str, Any]) -> list[dict[str, Any]]:
 
 def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
     try:
-        return {"result": execute(session, *call), "missing": session.report.missing is not None}
+        result = patch(session, *call) if call[0] in PATCH_CALLS else execute(session, *call)
+        return {"result": result, "missing": session.report.missing is not None}
     except causet.Error as error:
         return {
             "error": str(error),
@@ -43,6 +53,26 @@ def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
             "status": getattr(error, "status", None),
             "kind": KINDS.get(type(error)),
         }
+
+
+def patch(session: causet.Session, name: str, key: str, value: Any, id: str | None = None) -> Any:
+    if name == "patch_many":
+        return [[it.status, digits(it.value)] for it in session.write_many(batched(key, *call) for call in value)]
+    if name.startswith("increment"):
+        condition = None if name.endswith("_if_absent") else causet.ANYHOW
+        return digits(session.increment(key, int(value), id=id, if_unchanged=condition).value)
+    getattr(session, name)(key, value)
+    return None
+
+
+def batched(prefix: str, name: str, end: str, value: Any, id: str | None = None) -> Any:
+    if name == "increment":
+        return causet.Increment(prefix + end, int(value), id)
+    return {"update_fields": causet.UpdateFields, "add": causet.Add, "remove": causet.Remove}[name](prefix + end, value)
+
+
+def digits(counter: int | None) -> str | None:
+    return None if counter is None else str(counter)
 
 
 def execute(session: causet.Session, name: str, key: str, value: Any = None) -> Any:

@@ -9,15 +9,33 @@ A `Session` is never shown anything older than what it has seen, whichever node 
 """
 
 from .batch import Incomplete, WriteResult
-from .errors import Denied, Error, Happened, KeyChanged, Refused, TlsError, Unavailable, Undecodable, Unsatisfied
+from .errors import (
+    Denied,
+    Error,
+    Happened,
+    KeyChanged,
+    KeyFull,
+    NeedsUpgrade,
+    Overflow,
+    PatchRejected,
+    Refused,
+    TlsError,
+    Unavailable,
+    Undecodable,
+    Unsatisfied,
+    WrongType,
+)
 from .events import Event
 from .mirror import Mirror
+from .patch import Incremented
 from .report import Report, Written
-from .session import ANYHOW, Delete, Entry, Put, Session
+from .session import Session
 from .watch import Watch
+from .writes import ANYHOW, Add, Delete, Entry, Increment, Put, Remove, UpdateFields
 
 __all__ = [
     "ANYHOW",
+    "Add",
     "Delete",
     "Denied",
     "Entry",
@@ -25,17 +43,26 @@ __all__ = [
     "Event",
     "Happened",
     "Incomplete",
+    "Increment",
+    "Incremented",
     "KeyChanged",
+    "KeyFull",
     "Mirror",
+    "NeedsUpgrade",
+    "Overflow",
+    "PatchRejected",
     "Put",
     "Refused",
+    "Remove",
     "Report",
     "Session",
     "TlsError",
     "Unavailable",
     "Undecodable",
     "Unsatisfied",
+    "UpdateFields",
     "Watch",
     "WriteResult",
     "Written",
+    "WrongType",
 ]

@@ -4,7 +4,7 @@ A node that gets no metadata serves the request anyway, possibly with old data. 
 channel that the request relied on is proven:
 
 - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-- A PUT or a batch cannot succeed without its body.
+- A PUT, a PATCH or a batch cannot succeed without its body.
 - In all other cases, a probe goes first. It has malformed content in the channel, which the node rejects with a known
   error only if the content arrives.
 
@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from .context import Context
-from .errors import Happened
+from .errors import REJECTIONS, Happened
 from .node import Answer, Failure, Node, Request
 from .patience import Limits
 from .route import WITH_BODY, Envelope, Route
@@ -82,7 +82,7 @@ class Undeliverable(Exception):
 
 
 class Rejected(Exception):
-    """A response without metadata that a retry at the same node would not change."""
+    """A response that does not serve the call, and that a retry at the same node would not change."""
 
     def __init__(self, answer: Answer) -> None:
         super().__init__(answer)
@@ -105,15 +105,17 @@ class Attempt:
             if len(envelope.tokens) < len(self._needed.tokens):
                 self._merge(operation)
             elif answer := self._exchange(operation, envelope):
+                if str(answer.members.get("error")) in REJECTIONS:
+                    raise Rejected(answer)
                 return answer
 
     def _merge(self, operation: Operation) -> None:
         """Replaces several tokens by one: the metadata of a response covers every token of its request."""
         try:
-            # A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+            # A PUT is safe even if a proxy drops its body, but a full store takes only removals.
             self._merge_by(operation.dry_run("PUT"))
         except Rejected as rejected:
-            if rejected.answer.status != 507 or operation.method != "DELETE":
+            if rejected.answer.status != 507 or operation.method not in ("DELETE", "PATCH"):
                 raise
             self._merge_by(operation.dry_run("DELETE"))
 
@@ -167,7 +169,7 @@ class Attempt:
 
     def _header_arrives(self, request: Request) -> bool:
         # A PUT without a value needs the grant to write, and cannot write.
-        method = "PUT" if request.method == "DELETE" else request.method
+        method = "PUT" if request.method in ("DELETE", "PATCH") else request.method
         probe = Request(method, request.path, b"" if method == "GET" else b"{}", f"{request.metadata},{MALFORMED}")
         return self._arrives(probe, "causal-metadata is malformed")
 

@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from .errors import Error, Happened
+from .errors import REJECTIONS, Error, Happened, PatchRejected
 
 
 @dataclass(frozen=True)
@@ -18,6 +18,13 @@ class WriteResult:
     version: str | None = field(repr=False)  # The key's version afterwards, also after a failed condition.
     error: str | None  # The reason, if the write has failed.
     happened: Happened
+    value: int | None = None  # The counter after an increment, if the token may read it.
+    detail: str | None = None  # The node's explanation of `error`, if it gave one.
+
+    @property
+    def rejection(self) -> type[PatchRejected] | None:
+        """The class of the error if the key cannot take this patch. Its status 409 is not a failed condition."""
+        return REJECTIONS.get(self.error or "")
 
 
 class Incomplete(Error):
@@ -37,13 +44,17 @@ def version_of(result: dict[str, Any]) -> str:
     return json.dumps(result["version"], separators=(",", ":"))
 
 
+def result_of(members: dict[str, Any]) -> WriteResult:
+    status, detail = members["status"], members.get("detail")
+    happened = Happened.YES if status < 300 else Happened.MAYBE if status == 503 and detail else Happened.NO
+    version = version_of(members) if "version" in members else None
+    value = members.get("value") if status < 300 else None
+    return WriteResult(members["key"], status, version, members.get("error"), happened, value, detail)
+
+
 def results_of(members: dict[str, Any]) -> list[WriteResult]:
     """Returns the results in a response, or raises `Incomplete`."""
-    results = []
-    for it in members["results"]:
-        happened = Happened.YES if it["status"] < 300 else Happened.MAYBE if "detail" in it else Happened.NO
-        version = version_of(it) if "version" in it else None
-        results.append(WriteResult(it["key"], it["status"], version, it.get("error"), happened))
+    results = [*map(result_of, members["results"])]
     if not members["complete"]:
         raise Incomplete(results)
     return results

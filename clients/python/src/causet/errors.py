@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import enum
-from typing import TYPE_CHECKING, Dict, Optional
+from typing import TYPE_CHECKING, Dict, List, Optional
 
 if TYPE_CHECKING:
-    from .session import Entry
+    from .writes import Entry
 
 
 class Happened(enum.IntEnum):
@@ -67,6 +67,26 @@ class Denied(Refused):
     """
 
 
+class PatchRejected(Refused):
+    """The key cannot take the patch, so the call has ended. The session depends on the key's state, as after a read."""
+
+
+class WrongType(PatchRejected):
+    """The key's value is not the integer, object or list of texts that the patch needs."""
+
+
+class Overflow(PatchRejected):
+    """The increment would take the counter beyond 64 bits."""
+
+
+class KeyFull(PatchRejected):
+    """The key would exceed 8 MiB."""
+
+
+# By the `error` of a response.
+REJECTIONS = {"Key has another type": WrongType, "Counter would overflow": Overflow, "Key is full": KeyFull}
+
+
 class TlsError(Error):
     """A node's certificate is not trusted, or the node does not speak TLS. Nothing was sent to that node.
 
@@ -102,6 +122,21 @@ class Unavailable(Error):
 
 class Unsatisfied(Unavailable):
     """Nodes respond, but lack a write that the session depends on. `prefer_available` does without it."""
+
+
+class NeedsUpgrade(Error):
+    """Some nodes run a release without patches, or were down when the cluster was to allow its first one."""
+
+    def __init__(self, nodes: List[str], status: int, happened: Happened) -> None:
+        super().__init__(nodes, status, happened)
+        # After 503, the nodes that the cluster names. After 405, the session's nodes that do not know patches.
+        self.nodes = nodes
+        self.status = status
+        self.happened = happened  # By another attempt of the same call.
+
+    def __str__(self) -> str:
+        earlier = "; an earlier attempt may have been done" if self.happened else ""
+        return f"patches need these nodes to be up and upgraded: {' '.join(self.nodes)}{earlier}"
 
 
 class Undecodable(Error):

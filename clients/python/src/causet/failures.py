@@ -5,7 +5,17 @@ from __future__ import annotations
 from urllib.parse import unquote
 
 from .attempt import Operation, Rejected, Undeliverable
-from .errors import Denied, Error, Happened, Refused, TlsError, Unavailable, Unsatisfied
+from .errors import (
+    REJECTIONS,
+    Denied,
+    Error,
+    Happened,
+    NeedsUpgrade,
+    Refused,
+    TlsError,
+    Unavailable,
+    Unsatisfied,
+)
 from .node import Answer, Failure
 from .tls import HandshakeFailed
 
@@ -26,6 +36,7 @@ class Failures:
         self._full: Answer | None = None
         self._denials: dict[str, Answer] = {}
         self._handshakes: dict[str, str] = {}  # The cause of each failed TLS handshake.
+        self._outdated: list[str] = []  # The nodes that do not know patches.
         self.timeouts = 0
 
     def may_try(self, node: str) -> bool:
@@ -91,8 +102,12 @@ class Failures:
             return
         answer = reason.answer
         self._suspect(answer)
+        if not answer.is_foreign and (rejection := REJECTIONS.get(str(answer.members.get("error")))):
+            raise self._refused(answer, rejection) from None
         if answer.status in (401, 403):
             self._denials[node] = answer
+        elif answer.status == 405 and self._operation.method == "PATCH":
+            self._outdated.append(node)
         elif answer.status == 404 and self._operation.method == "POST":
             detail = f"the release of {node} has no batches; upgrade it"
             self._full = self._full or answer._replace(members={**answer.members, "detail": detail})
@@ -126,9 +141,18 @@ class Failures:
                 return self._refused(next(iter(self._denials.values())), Denied)
             node, cause = next(iter(self._handshakes.items()))
             return TlsError(node, cause, self._happened)
+        if not self._is_in_doubt and (upgrade := self._needed_upgrade(answers)):
+            return upgrade
         error = (Unsatisfied if self.is_unsatisfied else Unavailable)(self._asked, self._said, self._happened)
         error.status = answers[0].status if answers else None
         return error
+
+    def _needed_upgrade(self, answers: list[Answer]) -> NeedsUpgrade | None:
+        """Prefers the nodes that a 503 names, because they include those that the session lacks."""
+        for answer in answers:
+            if answer.needs_upgrade(self._operation.method):
+                return NeedsUpgrade(answer.members["nodes"], 503, self._happened)
+        return NeedsUpgrade(self._outdated, 405, self._happened) if self._outdated else None
 
     def _refused(self, answer: Answer, kind: type[Refused] = Refused) -> Refused:
         said = dict(answer.members)

@@ -22,6 +22,8 @@ from .patience import Limits, Missing, Patience, PatientSocket
 from .values import decode
 
 WAIT_NEEDS = 2.0  # With fewer seconds left, a node is asked not to wait: its reason says more than a timeout.
+LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level"
+OWNERS_OUTDATED = "Nodes must be upgraded for this request"
 
 ADDRESS = re.compile(
     r"(?:http(?P<tls>s)?://)?(?:\[(?P<ipv6>[\da-f:.]+)\]|(?P<host>[^\s/:?#@\[\]]+)):(?P<port>\d{1,5})/?", re.I
@@ -52,6 +54,12 @@ class Answer(NamedTuple):
     @property
     def is_unsatisfied(self) -> bool:
         return self.status == 503 and str(self.members.get("error")).startswith("Causal dependencies not satisfied")
+
+    def needs_upgrade(self, method: str) -> bool:
+        """True for a 503 whose `nodes` keep a patch from being served. Nothing was written."""
+        error = self.members.get("error")
+        is_for_patch = error == LEVEL_BLOCKED or (error == OWNERS_OUTDATED and method == "PATCH")
+        return self.status == 503 and is_for_patch
 
 
 class Failure(Exception):
@@ -238,6 +246,6 @@ def judged(request: Request, response: http.client.HTTPResponse, text: bytes) ->
         return answer
     # A node that says when to try again has done nothing.
     is_sure = status < 500 or (status == 503 and response.getheader("Retry-After") is not None)
-    happened = Happened.NO if is_sure else Happened.MAYBE
+    happened = Happened.NO if is_sure or answer.needs_upgrade(request.method) else Happened.MAYBE
     nodes = f": {members['nodes']}" if "nodes" in members else ""
     raise Failure(f"{status} {members.get('error', response.reason)}{nodes}", happened, answer)

@@ -24,6 +24,6 @@ class Report:
 
 
 class Written(str):
-    """The version that `Session.put` returns."""
+    """The version that `Session.put`, `update_fields`, `add` and `remove` return."""
 
     replicas = 1  # The replicas that are known to have the write. There may be fewer than requested.

@@ -14,7 +14,7 @@ from typing import NamedTuple
 HEADER_MAX_BYTES = 96 * 1024
 # The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB.
 HEADER_MODEST_BYTES = 7 * 1024
-WITH_BODY = ("PUT", "POST")  # Requests with these methods cannot succeed without their bodies.
+WITH_BODY = ("PUT", "PATCH", "POST")  # Requests with these methods cannot succeed without their bodies.
 
 
 class Envelope(NamedTuple):

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import copy
-import enum
 import itertools
 import json
 import os
-from dataclasses import dataclass, field
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -18,6 +16,7 @@ from typing import (
     Iterator,
     List,
     Literal,
+    Mapping,
     Optional,
     Tuple,
     Union,
@@ -34,55 +33,18 @@ from .credentials import Credentials
 from .errors import KeyChanged, Undecodable
 from .mirror import Mirror
 from .node import Answer
+from .patch import Incremented, may_count_twice
 from .report import Report, Written
 from .values import defect
 from .watch import Watch
 from .watch_source import WatchSource
+from .writes import ANYHOW, Add, Delete, Entry, Increment, Known, Patch, Put, Remove, UpdateFields, Write, content_of
 
 if TYPE_CHECKING:
     import ssl
 
 PAGE = 1000  # Keys that are asked for at once by `Session.list`.
 SAVED = "a saved session is a text that `save` has returned"
-
-
-class Anyhow(enum.Enum):
-    """The type of `ANYHOW`."""
-
-    ANYHOW = "whatever the key is"
-
-
-ANYHOW = Anyhow.ANYHOW  # The default of `if_unchanged`: there is no condition.
-
-
-@dataclass(frozen=True)
-class Entry:
-    """What a key was when it was read."""
-
-    value: Any
-    ttl: Optional[float]  # Seconds until it expires. None: it does not.
-    version: str = field(repr=False)  # Opaque; may be kept anywhere, and be `if_unchanged` of a later write.
-
-
-Known = Union[Entry, str, None, Anyhow]
-
-
-@dataclass(frozen=True)
-class Put:
-    """A write of a value in `Session.write_many`. The fields are the arguments of `Session.put`."""
-
-    key: str
-    value: Any
-    ttl: Optional[float] = None
-    if_unchanged: Known = ANYHOW
-
-
-@dataclass(frozen=True)
-class Delete:
-    """A delete in `Session.write_many`. A key that does not exist is no failure."""
-
-    key: str
-    if_unchanged: Known = ANYHOW
 
 
 class Session:
@@ -149,14 +111,74 @@ class Session:
         Without `if_unchanged` a write may be done twice, when the answer to the first attempt is lost.
         """
         members = {"value": value} if ttl is None else {"value": value, "ttl": ttl}
-        answer = self._write("PUT", key, members, (if_unchanged, replicas))
-        written = Written(answer.token)
-        written.replicas = answer.members.get("replicas", 1)
-        return written
+        return written(self._write("PUT", key, members, (if_unchanged, replicas)))
 
     def delete(self, key: str, *, if_unchanged: Known = ANYHOW, replicas: Optional[int] = None) -> bool:
         """Deletes a key, and returns whether there was one; `if_unchanged` and `replicas` as with `put`."""
         return self._write("DELETE", key, {}, (if_unchanged, replicas)).status == 200
+
+    def increment(
+        self,
+        key: str,
+        amount: int,
+        *,
+        id: Optional[str] = None,
+        ttl: Optional[float] = None,
+        if_unchanged: Known = ANYHOW,
+        replicas: Optional[int] = None,
+    ) -> Incremented:
+        """Adds to a counter, which is 0 if there is no such key. Concurrent increments add up, at any replicas.
+
+        Increments of a key with the same `id` count once. Without one, an attempt whose outcome is unknown is not
+        repeated: the call raises `Unavailable`.
+
+        `ttl` applies only if the call creates the key. `if_unchanged` and `replicas` are as with `put`.
+        """
+        answer = self._patch(Increment(key, amount, id, ttl, if_unchanged), replicas)
+        members = answer.members
+        return Incremented(members.get("value"), members.get("ttl"), answer.token, members.get("replicas", 1))
+
+    def update_fields(
+        self,
+        key: str,
+        fields: Mapping[str, Any],
+        *,
+        ttl: Optional[float] = None,
+        if_unchanged: Known = ANYHOW,
+        replicas: Optional[int] = None,
+    ) -> Written:
+        """Sets top-level fields of an object, and removes those that are None. For each, the latest write wins.
+
+        The options are as with `increment`.
+        """
+        return written(self._patch(UpdateFields(key, fields, ttl, if_unchanged), replicas))
+
+    def add(
+        self,
+        key: str,
+        members: Iterable[str],
+        *,
+        ttl: Optional[float] = None,
+        if_unchanged: Known = ANYHOW,
+        replicas: Optional[int] = None,
+    ) -> Written:
+        """Adds members to a set, which reads as a sorted list of texts. For each, the latest write wins.
+
+        The options are as with `increment`.
+        """
+        return written(self._patch(Add(key, members, ttl, if_unchanged), replicas))
+
+    def remove(
+        self,
+        key: str,
+        members: Iterable[str],
+        *,
+        ttl: Optional[float] = None,
+        if_unchanged: Known = ANYHOW,
+        replicas: Optional[int] = None,
+    ) -> Written:
+        """Removes members from a set; see `add`. An absent member is no failure."""
+        return written(self._patch(Remove(key, members, ttl, if_unchanged), replicas))
 
     def get_many(self, keys: Iterable[str]) -> Dict[str, Optional[Entry]]:
         """Reads up to 1,000 keys as a snapshot, which shows no effect without its causes among them."""
@@ -166,13 +188,15 @@ class Session:
         return {it["key"]: entry_of(it["key"], it, version_of(it), answer) for it in answer.members["results"]}
 
     def write_many(
-        self, writes: Iterable[Union[Put, Delete]], *, ordered: bool = True, replicas: Optional[int] = None
+        self, writes: Iterable[Write], *, ordered: bool = True, replicas: Optional[int] = None
     ) -> List[WriteResult]:
         """Makes up to 100 writes in one request. They are ordered, not atomic.
 
         Each write depends on the one before. The first failure ends the batch, and raises `Incomplete`.
 
         With `ordered=False` there may be 1,000 writes. All are attempted, and only those to one key keep their order.
+
+        A batch whose answer is lost is sent again, unless it has a condition or an increment without `id`.
         """
         items = [*map(members_of, writes)]
         answer = self._ask("POST", BATCH_WRITE, count("replicas", replicas), writes=items, ordered=bool(ordered))
@@ -284,9 +308,14 @@ class Session:
 
     def _ask(self, method: str, target: str, replicas: Optional[int] = None, **members: Any) -> Answer:
         fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
-        once = any("if-unchanged" in write for write in members.get("writes", [members]))
-        operation = Operation(method, target, fields, once, replicas, self.prefer_available and not once)
+        writes = members.get("writes", [members])
+        is_conditional = any("if-unchanged" in write for write in writes)
+        once = is_conditional or any(map(may_count_twice, writes))
+        operation = Operation(method, target, fields, once, replicas, self.prefer_available and not is_conditional)
         return self._cluster.ask(operation, self._needed(), self.deadline)
+
+    def _patch(self, patch: Patch, replicas: Optional[int]) -> Answer:
+        return self._write("PATCH", patch.key, content_of(patch), (patch.if_unchanged, replicas))
 
     def _write(self, method: str, key: str, members: Dict[str, Any], options: Tuple[Known, Optional[int]]) -> Answer:
         known, replicas = options
@@ -317,10 +346,14 @@ def compared(known: Union[Entry, str, None]) -> Any:
     return parsed(version, "if_unchanged is an Entry, a version or None")
 
 
-def members_of(write: Union[Put, Delete]) -> Dict[str, Any]:
-    if not isinstance(write, (Put, Delete)):
-        raise TypeError(f"a write is a causet.Put or a causet.Delete, not {type(write).__name__}")
-    content = {"value": write.value, "ttl": write.ttl} if isinstance(write, Put) else {"delete": True}
+def written(answer: Answer) -> Written:
+    version = Written(answer.token)
+    version.replicas = answer.members.get("replicas", 1)
+    return version
+
+
+def members_of(write: Write) -> Dict[str, Any]:
+    content = content_of(write)
     condition = {} if write.if_unchanged is ANYHOW else {"if-unchanged": compared(write.if_unchanged)}
     return {"key": write.key, **content, **condition}
 
