@@ -51,6 +51,19 @@ export interface PutOptions extends DeleteOptions {
   ttl?: number | null;
 }
 
+export interface PatchOptions extends DeleteOptions {
+  /** The key expires after this time, if the patch creates it. */
+  ttl?: number | null;
+}
+
+export interface IncrementOptions extends PatchOptions {
+  /**
+   * Names the increment, with 1 to 256 bytes. Increments of a key with the same `id` count once.
+   * The key keeps each `id` until it is put, is deleted or expires.
+   */
+  id?: string | null;
+}
+
 export interface ListOptions extends CallOptions {
   prefix?: string;
   /** Lists only the keys that come after this one. */
@@ -89,11 +102,19 @@ export interface DeletePrefixOptions extends CallOptions {
   onProgress?: (deleted: number) => void;
 }
 
-/** One write of a batch. It has either `value`, or `delete` with true. */
+/**
+ * One write of a batch. It has one of: `value`; `delete` with true; `increment`, optionally with
+ * `id`; `fields`; `add`, `remove` or both.
+ */
 export interface Write extends Pick<PutOptions, "ttl" | "ifUnchanged"> {
   key: string;
   value?: unknown;
   delete?: boolean;
+  increment?: number | bigint;
+  id?: string | null;
+  fields?: object;
+  add?: Iterable<string>;
+  remove?: Iterable<string>;
 }
 
 export interface WriteResult {
@@ -105,6 +126,10 @@ export interface WriteResult {
   /** The reason, if the write has failed. */
   readonly error: string | null;
   readonly happened: Happened;
+  /** The counter after an increment, if the token may read it. */
+  readonly value: number | bigint | null;
+  /** The node's explanation of `error`, if it gave one. */
+  readonly detail: string | null;
 }
 
 /** The facts of a response besides its result. A field is null if the response lacked it. */
@@ -139,10 +164,18 @@ export interface Entry extends Content {
 
 export interface Written {
   readonly version: string;
-  /** False if the write replaced a value. */
+  /** False if the write replaced or changed a value. */
   readonly created: boolean;
   /** The number of replicas known to have the write. It may be less than was asked for. */
   readonly replicas: number;
+}
+
+/** The state of a counter after an increment, at the replica that took it. */
+export interface Incremented extends Written {
+  /** A `bigint` beyond `Number.MAX_SAFE_INTEGER`. Null if the token may not read the key. */
+  readonly value: number | bigint | null;
+  /** The time until the key expires. Null if it does not, or if `value` is null. */
+  readonly ttl: number | null;
 }
 
 /** A listed key. It has `value` and `text` if the list has `values`. */
@@ -250,6 +283,19 @@ export class Session {
   put(key: string, value: unknown, options?: PutOptions): Promise<Written>;
   /** Returns whether the key existed. */
   delete(key: string, options?: DeleteOptions): Promise<boolean>;
+  /**
+   * Adds to a counter, which is 0 if the key does not exist. Concurrent increments add up, at any
+   * replicas. The amount is a safe integer, or a `bigint` of 64 bits.
+   *
+   * Without `id`, an attempt whose outcome is unknown is not repeated, and throws `Unavailable`.
+   */
+  increment(key: string, amount: number | bigint, options?: IncrementOptions): Promise<Incremented>;
+  /** Sets top-level fields of an object; `null` removes one. For each, the latest write wins. */
+  updateFields(key: string, fields: object, options?: PatchOptions): Promise<Written>;
+  /** Adds members to a set, which reads as a sorted array. For each, the latest write wins. */
+  add(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Written>;
+  /** Removes members from a set. An absent member is no failure. */
+  remove(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Written>;
   /** Lists keys in the order of their UTF-8 bytes. It fetches one page at a time. */
   list(options?: ListOptions): AsyncIterableIterator<Item>;
   listPage(options?: ListOptions): Promise<Page>;
@@ -265,6 +311,7 @@ export class Session {
   /**
    * Makes up to 100 writes in one request, or 1,000 if they are not `ordered`. They are not atomic.
    * Each depends on the one before. The first failure ends the batch, and throws `Incomplete`.
+   * A batch with a condition or an increment without `id` is not repeated if its response is lost.
    */
   writeMany(writes: Iterable<Write>, options?: BatchOptions): Promise<WriteResult[]>;
   /** Returns the number of keys with a prefix. */
@@ -315,10 +362,29 @@ export class Refused extends CausetError {
 /** A node rejected the token (401), or does not allow the request (403), and no other served it. */
 export class Denied extends Refused {}
 
+/** The key cannot take the patch. The session depends on the key's state, as after a read. */
+export class PatchRejected extends Refused {}
+
+/** The key's value is not the integer, object or array of strings that the patch needs. */
+export class WrongType extends PatchRejected {}
+
+/** The increment would take the counter beyond 64 bits. */
+export class Overflow extends PatchRejected {}
+
+/** The key would exceed 8 MiB. */
+export class KeyFull extends PatchRejected {}
+
+/** Some nodes run a release without patches, or were down when the first patch was to be allowed. */
+export class NeedsUpgrade extends CausetError {
+  constructor(nodes: string[], facts: { status: number; happened: Happened });
+  /** After 503, the nodes that the cluster names. After 405, the session's nodes that responded so. */
+  readonly nodes: string[];
+}
+
 /** A node's certificate is not trusted, and no other node served the call. Not in browsers. */
 export class TlsError extends CausetError {}
 
-/** No node served the call in time, or a conditional write is in doubt: see `happened`. */
+/** No node served the call in time, or a write that is never repeated is in doubt: see `happened`. */
 export class Unavailable extends CausetError {}
 
 /** Nodes respond, but lack a write that the session depends on. Its `name` is "Unavailable". */

@@ -83,6 +83,40 @@ class Denied extends Refused {
   name = "Denied";
 }
 
+class PatchRejected extends Refused {
+  name = "PatchRejected";
+}
+
+class WrongType extends PatchRejected {
+  name = "WrongType";
+}
+
+class Overflow extends PatchRejected {
+  name = "Overflow";
+}
+
+class KeyFull extends PatchRejected {
+  name = "KeyFull";
+}
+
+/** The errors of a key that cannot take a patch, by the `error` of the response. */
+const REJECTIONS = new Map([
+  ["Key has another type", WrongType],
+  ["Counter would overflow", Overflow],
+  ["Key is full", KeyFull],
+]);
+
+class NeedsUpgrade extends CausetError {
+  name = "NeedsUpgrade";
+
+  /** @param {string[]} nodes @param {{status: number, happened: Happened}} facts */
+  constructor(nodes, facts) {
+    const doubt = earlierAttempt(facts.happened);
+    super(`patches need these nodes to be up and upgraded: ${nodes.join(" ")}${doubt}`, facts);
+    this.nodes = nodes;
+  }
+}
+
 class TlsError extends CausetError {
   name = "TlsError";
 }
@@ -313,7 +347,7 @@ class Failure extends Error {
   }
 }
 
-/** A response without metadata that a retry at the same node would not change. */
+/** A response that does not serve the call, and that a retry at the same node would not change. */
 class Rejected extends Error {
   /** @param {Answer} answer */
   constructor(answer) {
@@ -354,7 +388,7 @@ const HEADER_MAX_BYTES = 96 * 1024;
 const HEADER_MODEST_BYTES = 7 * 1024;
 
 /** Requests with these methods cannot succeed without their bodies. */
-const WITH_BODY = ["PUT", "POST"];
+const WITH_BODY = ["PUT", "PATCH", "POST"];
 
 /** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
 
@@ -453,7 +487,7 @@ class Route {
 // therefore counts only if each channel that the request relied on is proven:
 //
 // - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-// - A PUT or a batch cannot succeed without its body.
+// - A PUT, a PATCH or a batch cannot succeed without its body.
 // - In all other cases, a probe goes first. It has malformed content in the channel, which the node
 //   rejects with a known error only if the content arrives.
 //
@@ -474,6 +508,7 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {string} path
  * @property {string} [fields] JSON members of the body, each followed by a comma.
  * @property {boolean} [once] The operation must not be applied twice.
+ * @property {boolean} [isConditional]
  * @property {number} [replicas]
  * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
  */
@@ -546,6 +581,7 @@ class Attempt {
         await harmless(this.#merge(operation));
       } else {
         const answer = await this.#exchange(operation, envelope);
+        if (answer && REJECTIONS.has(answer.reason)) throw new Rejected(answer);
         if (answer) return answer;
       }
     }
@@ -563,11 +599,11 @@ class Attempt {
    */
   async #merge(operation) {
     try {
-      // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+      // A PUT is safe even if a proxy drops its body, but a full store takes only removals.
       await this.#mergeBy(dryRun(operation, "PUT"));
     } catch (error) {
       const isFull = error instanceof Rejected && error.answer.status === 507;
-      if (!isFull || operation.method !== "DELETE") throw error;
+      if (!isFull || !["DELETE", "PATCH"].includes(operation.method)) throw error;
       await this.#mergeBy(dryRun(operation, "DELETE"));
     }
   }
@@ -672,12 +708,60 @@ class Attempt {
 }
 
 // ------------------------------------------------------------------------------------------------
+// src/patch.js
+//
+// Checks and encodes patches: the changes of counters, fields and sets.
+// ------------------------------------------------------------------------------------------------
+
+/** @param {unknown} amount @param {unknown} id */
+function incrementFields(amount, id = null) {
+  if (typeof amount !== "bigint" && typeof amount !== "number") {
+    throw new TypeError(`the amount is a number or a bigint, not ${typeof amount}`);
+  }
+  const isExact = typeof amount === "bigint" || Number.isSafeInteger(amount);
+  if (!isExact || BigInt.asIntN(64, BigInt(amount)) !== BigInt(amount)) {
+    throw new RangeError(`the amount is a safe integer or a bigint of 64 bits, not ${amount}`);
+  }
+  const name = id === null ? "" : `"id":${JSON.stringify(wellFormed(id, "id"))},`;
+  return `"increment":${amount},${name}`;
+}
+
+/** @param {unknown} fields */
+function objectFields(fields) {
+  const text = isObject(fields) ? encode(fields, "fields") : "";
+  if (!text.trimStart().startsWith("{")) throw new TypeError("the fields are a plain object");
+  return `"fields":${text},`;
+}
+
+/** @param {"add" | "remove"} change @param {Iterable<string>} members */
+function memberFields(change, members) {
+  // A string is iterable too, and would add each of its characters.
+  if (typeof members === "string") throw new TypeError("the members are an array, not a string");
+  return `"${change}":${JSON.stringify([...members].map((it) => wellFormed(it, "a member")))},`;
+}
+
+/**
+ * True for an increment that a retry would repeat.
+ * @param {{increment?: unknown, id?: unknown}} write
+ */
+function mayCountTwice({ increment, id = null }) {
+  return increment !== undefined && id === null;
+}
+
+// ------------------------------------------------------------------------------------------------
 // src/batch.js
 //
 // Encodes the writes of a request, and decodes the results of a batch.
 // ------------------------------------------------------------------------------------------------
 
-const WRITE_MEMBERS = ["key", "value", "ttl", "ifUnchanged", "delete"];
+/** The members of each kind of write, besides `key` and `ifUnchanged`. */
+const WRITE_KINDS = [
+  ["value", "ttl"],
+  ["delete"],
+  ["increment", "id", "ttl"],
+  ["fields", "ttl"],
+  ["add", "remove", "ttl"],
+];
 
 /** @param {import("./causet.js").DeleteOptions["ifUnchanged"]} known */
 function conditionField(known) {
@@ -688,19 +772,43 @@ function conditionField(known) {
   return `"if-unchanged":${version},`;
 }
 
-/** @param {unknown} value @param {number | null} ttl */
-function valueFields(value, ttl = null) {
-  return `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
+/** @param {number | null} ttl */
+function ttlField(ttl = null) {
+  return ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`;
+}
+
+/** @param {unknown} value */
+function valueField(value) {
+  return `"value":${encode(value)},`;
+}
+
+/** @param {Record<string, any>} write */
+function hasOneKind(write) {
+  const known = ["key", "ifUnchanged", ...WRITE_KINDS.flat()];
+  if (!Object.keys(write).every((name) => known.includes(name))) return false;
+  const isGiven = (/** @type {string} */ name) =>
+    name === "delete" ? write[name] : write[name] !== undefined;
+  const given = WRITE_KINDS.flat().filter(isGiven);
+  return WRITE_KINDS.some((kind) => given.every((name) => kind.includes(name)));
+}
+
+/** @param {import("./causet.js").Write} write */
+function contentFields({ value, delete: isDelete, increment, id, fields, add, remove }) {
+  if (isDelete) return '"delete":true,';
+  if (increment !== undefined || id !== undefined) return incrementFields(increment, id);
+  if (fields !== undefined) return objectFields(fields);
+  if (add === undefined && remove === undefined) return valueField(value);
+  return memberFields("add", add ?? []) + memberFields("remove", remove ?? []);
 }
 
 /** @param {import("./causet.js").Write} write */
 function encodeWrite(write) {
-  const isKnown = isObject(write) && Object.keys(write).every((it) => WRITE_MEMBERS.includes(it));
-  if (!isKnown || (write.delete && (write.value !== undefined || write.ttl !== undefined))) {
+  if (!isObject(write) || !hasOneKind(write)) {
     const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, ifUnchanged }";
-    throw new TypeError(`a write is ${forms}`);
+    const patches = "increment and id, fields, or add and remove";
+    throw new TypeError(`a write is ${forms}; in place of value, a patch has ${patches}`);
   }
-  const content = write.delete ? '"delete":true,' : valueFields(write.value, write.ttl);
+  const content = contentFields(write) + ttlField(write.ttl);
   const key = JSON.stringify(wellFormed(write.key, "a key"));
   return `{${content}${conditionField(write.ifUnchanged)}"key":${key}}`;
 }
@@ -716,17 +824,26 @@ function entriesOf({ texts, members }) {
   return entries;
 }
 
+/** @param {{status: number, detail?: string}} result @returns {import("./causet.js").Happened} */
+function happenedOf({ status, detail }) {
+  if (status < 300) return "yes";
+  return status === 503 && detail ? "maybe" : "no";
+}
+
 /**
  * Throws `Incomplete` if a write has failed.
  * @param {Answer} answer @returns {import("./causet.js").WriteResult[]}
  */
-function resultsOf({ members }) {
-  const results = members.results.map((/** @type {any} */ it) => ({
+function resultsOf({ members, texts }) {
+  const exact = /** @type {any[]} */ (decode(texts.get("results") ?? "[]"));
+  const results = exact.map((it) => ({
     key: it.key,
     status: it.status,
     version: it.version ? tokenOf(it.version) : null,
     error: it.error ?? null,
-    happened: it.status < 300 ? "yes" : it.detail ? "maybe" : "no",
+    happened: happenedOf(it),
+    value: it.status < 300 ? (it.value ?? null) : null,
+    detail: it.detail ?? null,
   }));
   if (!members.complete) throw new Incomplete(results);
   return results;
@@ -825,6 +942,8 @@ class Failures {
   #full;
   /** @type {string | undefined} */
   #handshake;
+  /** @type {string[]} The nodes that do not know patches. */
+  #outdated = [];
   /** @type {Map<Peer, Answer>} */
   denials = new Map();
   /** @type {Set<Peer>} The nodes that the call need not try again. */
@@ -913,6 +1032,8 @@ class Failures {
       if (denial) return this.#refused(denial, Denied);
       return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
     }
+    const upgrade = this.#neededUpgrade(answers);
+    if (upgrade && !this.#isInDoubt) return upgrade;
     const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
     const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
     const Kind = this.#isUnsatisfied ? Unsatisfied : Unavailable;
@@ -942,6 +1063,17 @@ class Failures {
     return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
   }
 
+  /**
+   * Prefers the nodes that a 503 names, because they include those that the session lacks.
+   * @param {Answer[]} answers
+   */
+  #neededUpgrade(answers) {
+    const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
+    const facts = { status: blocked ? 503 : 405, happened: this.#happened };
+    const nodes = blocked?.members.nodes ?? this.#outdated;
+    return nodes.length > 0 ? new NeedsUpgrade(nodes, facts) : null;
+  }
+
   /** @param {Happened} happened */
   #suspect(happened) {
     const isWrite = !isRead(this.#operation);
@@ -950,7 +1082,11 @@ class Failures {
 
   /** @param {Peer} node @param {Answer} answer */
   #recordRejection(node, answer) {
+    const Rejection = REJECTIONS.get(answer.reason);
+    if (Rejection) throw this.#refused(answer, Rejection);
+    const isOutdated = answer.status === 405 && this.#operation.method === "PATCH";
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
+    else if (isOutdated) this.#outdated.push(node.url);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
     else if (answer.status === 404 && this.#operation.method === "POST") {
       answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;
@@ -975,6 +1111,9 @@ class Failures {
 // Parses a response into its status, JSON members, metadata token and error text.
 // ------------------------------------------------------------------------------------------------
 
+const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
+const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
+
 /** A response. */
 class Answer {
   /** @type {EventStream | undefined} The receiver must close it. */
@@ -997,6 +1136,15 @@ class Answer {
 
   get isUnsatisfied() {
     return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
+  }
+
+  /**
+   * True for a 503 whose `nodes` keep a patch from being served. Nothing was written.
+   * @param {string} method
+   */
+  needsUpgrade(method) {
+    const reasons = method === "PATCH" ? [LEVEL_BLOCKED, OWNERS_OUTDATED] : [LEVEL_BLOCKED];
+    return this.status === 503 && reasons.includes(this.reason);
   }
 
   get detail() {
@@ -1383,7 +1531,7 @@ class Peer {
   /**
    * Fails harmlessly if the node cannot be reached. `fetch` does not tell whether a request that
    * timed out in the TLS handshake was sent, nor, in a browser, one whose connection was refused.
-   * Without this check, a conditional write would end in doubt at a node that is simply down.
+   * Without this check, a write that is sent only once would end in doubt at a node that is down.
    * @param {Limits} limits
    */
   async checkConnection(limits) {
@@ -1507,8 +1655,9 @@ function judged(message, { status, headers }, answer) {
   if (status === 507 || (status < 500 && status !== 408 && status !== 429)) return answer;
   // A node that says when to try again has done nothing.
   const isSure = status < 500 || (status === 503 && headers.has("Retry-After"));
+  const happened = isSure || answer.needsUpgrade(message.method) ? "no" : "maybe";
   const nodes = answer.members.nodes ? `: ${answer.members.nodes}` : "";
-  throw new Failure(`${status} ${answer.reason}${nodes}`, isSure ? "no" : "maybe", answer);
+  throw new Failure(`${status} ${answer.reason}${nodes}`, happened, answer);
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -2130,6 +2279,10 @@ const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
 const WRITE_FORMS = {
   put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
   delete: "delete(key, { ifUnchanged, replicas, signal })",
+  increment: "increment(key, amount, { id, ifUnchanged, ttl, replicas, signal })",
+  updateFields: "updateFields(key, fields, { ifUnchanged, ttl, replicas, signal })",
+  add: "add(key, members, { ifUnchanged, ttl, replicas, signal })",
+  remove: "remove(key, members, { ifUnchanged, ttl, replicas, signal })",
   writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
 };
 
@@ -2147,6 +2300,17 @@ function checkWriteOptions(call, options) {
   if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
     throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
   }
+}
+
+/**
+ * Refuses every unknown option, because an `id` by another name would count twice.
+ * @param {keyof WRITE_FORMS} call @param {import("./causet.js").PutOptions} options
+ */
+function checkPatchOptions(call, options) {
+  checkWriteOptions(call, options);
+  const known = ["ifUnchanged", "ttl", "replicas", "signal", call === "increment" && "id"];
+  const stray = Object.keys(options).find((it) => !known.includes(it));
+  if (stray) throw new TypeError(`there is no option ${stray}; write ${WRITE_FORMS[call]}`);
 }
 
 /**
@@ -2736,6 +2900,11 @@ function entryOf(key, { texts, members, token }) {
   return text ? withContent({ key, version: token, ttl: members.ttl ?? null }, text) : null;
 }
 
+/** @param {Answer} answer @returns {import("./causet.js").Written} */
+function writtenOf({ token, status, members }) {
+  return { version: token, created: status === 201, replicas: Number(members.replicas ?? 1) };
+}
+
 /**
  * Returns the tokens of one `causal-metadata`, or of a list of them.
  * @param {unknown} metadata
@@ -2782,10 +2951,49 @@ class Session {
    */
   async put(key, value, options = {}) {
     checkWriteOptions("put", options);
-    const fields = valueFields(value, options.ttl);
-    const answer = await this.#write(key, { method: "PUT", fields }, options);
-    const count = Number(answer.members.replicas ?? 1);
-    return { version: answer.token, created: answer.status === 201, replicas: count };
+    const fields = valueField(value) + ttlField(options.ttl);
+    return writtenOf(await this.#write(key, { method: "PUT", fields }, options));
+  }
+
+  /**
+   * @param {string} key @param {number | bigint} amount
+   * @param {import("./causet.js").IncrementOptions} options
+   */
+  async increment(key, amount, options = {}) {
+    checkPatchOptions("increment", options);
+    const fields = incrementFields(amount, options.id) + ttlField(options.ttl);
+    const once = mayCountTwice({ increment: amount, id: options.id });
+    const answer = await this.#write(key, { method: "PATCH", fields, once }, options);
+    const text = answer.texts.get("value");
+    const value = text ? /** @type {number | bigint} */ (decode(text)) : null;
+    return { ...writtenOf(answer), value, ttl: answer.members.ttl ?? null };
+  }
+
+  /**
+   * @param {string} key @param {object} fields
+   * @param {import("./causet.js").PatchOptions} options
+   */
+  async updateFields(key, fields, options = {}) {
+    checkPatchOptions("updateFields", options);
+    return this.#patch(key, objectFields(fields), options);
+  }
+
+  /**
+   * @param {string} key @param {Iterable<string>} members
+   * @param {import("./causet.js").PatchOptions} options
+   */
+  async add(key, members, options = {}) {
+    checkPatchOptions("add", options);
+    return this.#patch(key, memberFields("add", members), options);
+  }
+
+  /**
+   * @param {string} key @param {Iterable<string>} members
+   * @param {import("./causet.js").PatchOptions} options
+   */
+  async remove(key, members, options = {}) {
+    checkPatchOptions("remove", options);
+    return this.#patch(key, memberFields("remove", members), options);
   }
 
   /** @param {string} key @param {import("./causet.js").DeleteOptions} options */
@@ -2809,9 +3017,10 @@ class Session {
     checkWriteOptions("writeMany", options);
     const [list, { ordered = true, replicas, signal }] = [[...writes], options];
     const fields = `"writes":[${list.map(encodeWrite)}],"ordered":${Boolean(ordered)},`;
-    const once = list.some((write) => write.ifUnchanged !== undefined);
+    const isConditional = list.some((write) => write.ifUnchanged !== undefined);
+    const once = isConditional || list.some(mayCountTwice);
     const operation = { method: "POST", path: "/batch/write", fields, once, replicas };
-    return resultsOf(await this.#ask(operation, signal));
+    return resultsOf(await this.#ask({ ...operation, isConditional }, signal));
   }
 
   /** @param {import("./causet.js").PrefixOptions} options */
@@ -2929,20 +3138,29 @@ class Session {
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
   #ask(operation, signal) {
     const [needed, options] = [this.#needed(), { signal, began: now() }];
-    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.once };
+    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.isConditional };
     return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
   }
 
   /**
+   * @param {string} key @param {string} change
+   * @param {import("./causet.js").PatchOptions} options
+   */
+  async #patch(key, change, options) {
+    const fields = change + ttlField(options.ttl);
+    return writtenOf(await this.#write(key, { method: "PATCH", fields }, options));
+  }
+
+  /**
    * @param {string} key
-   * @param {{method: string, fields: string}} write
+   * @param {{method: string, fields: string, once?: boolean}} write
    * @param {import("./causet.js").DeleteOptions} options
    */
-  async #write(key, { method, fields }, { ifUnchanged, replicas, signal }) {
+  async #write(key, { method, fields, once }, { ifUnchanged, replicas, signal }) {
     const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
-    const once = condition !== "";
-    const operation = { method, path, fields: fields + condition, once, replicas };
-    const answer = await this.#ask(operation, signal);
+    const isConditional = condition !== "";
+    const operation = { method, path, fields: fields + condition, isConditional, replicas };
+    const answer = await this.#ask({ ...operation, once: once || isConditional }, signal);
     if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
     return answer;
   }
@@ -2954,6 +3172,10 @@ export {
   Denied,
   Incomplete,
   KeyChanged,
+  KeyFull,
+  NeedsUpgrade,
+  Overflow,
+  PatchRejected,
   RawJson,
   Refused,
   Session,
@@ -2961,4 +3183,5 @@ export {
   Unavailable,
   Undecodable,
   Unsatisfied,
+  WrongType,
 };

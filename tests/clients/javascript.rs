@@ -62,7 +62,13 @@ fn the_single_file_is_current_with_its_modules() {
 #[test]
 fn the_unit_tests_pass() {
     if let Some(node) = node_js() {
-        let files = ["session.js", "failover.js", "transport.js", "watch.js"];
+        let files = [
+            "session.js",
+            "failover.js",
+            "patch.js",
+            "transport.js",
+            "watch.js",
+        ];
         assert_passes(node, &files);
     }
 }

@@ -4,6 +4,9 @@ import { decode, memberTexts, parseObject, tokenOf } from "./json.js";
 
 /** @typedef {import("./event-stream.js").EventStream} EventStream */
 
+const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
+const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
+
 /** A response. */
 export class Answer {
   /** @type {EventStream | undefined} The receiver must close it. */
@@ -26,6 +29,15 @@ export class Answer {
 
   get isUnsatisfied() {
     return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
+  }
+
+  /**
+   * True for a 503 whose `nodes` keep a patch from being served. Nothing was written.
+   * @param {string} method
+   */
+  needsUpgrade(method) {
+    const reasons = method === "PATCH" ? [LEVEL_BLOCKED, OWNERS_OUTDATED] : [LEVEL_BLOCKED];
+    return this.status === 503 && reasons.includes(this.reason);
   }
 
   get detail() {

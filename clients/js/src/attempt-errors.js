@@ -20,7 +20,7 @@ export class Failure extends Error {
   }
 }
 
-/** A response without metadata that a retry at the same node would not change. */
+/** A response that does not serve the call, and that a retry at the same node would not change. */
 export class Rejected extends Error {
   /** @param {Answer} answer */
   constructor(answer) {

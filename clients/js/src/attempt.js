@@ -4,7 +4,7 @@
 // therefore counts only if each channel that the request relied on is proven:
 //
 // - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-// - A PUT or a batch cannot succeed without its body.
+// - A PUT, a PATCH or a batch cannot succeed without its body.
 // - In all other cases, a probe goes first. It has malformed content in the channel, which the node
 //   rejects with a known error only if the content arrives.
 //
@@ -12,6 +12,7 @@
 // response had one.
 
 import { Failure, Rejected, harmless } from "./attempt-errors.js";
+import { REJECTIONS } from "./errors.js";
 import { WITH_BODY } from "./route.js";
 
 /** @typedef {import("./answer.js").Answer} Answer */
@@ -35,6 +36,7 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {string} path
  * @property {string} [fields] JSON members of the body, each followed by a comma.
  * @property {boolean} [once] The operation must not be applied twice.
+ * @property {boolean} [isConditional]
  * @property {number} [replicas]
  * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
  */
@@ -107,6 +109,7 @@ export class Attempt {
         await harmless(this.#merge(operation));
       } else {
         const answer = await this.#exchange(operation, envelope);
+        if (answer && REJECTIONS.has(answer.reason)) throw new Rejected(answer);
         if (answer) return answer;
       }
     }
@@ -124,11 +127,11 @@ export class Attempt {
    */
   async #merge(operation) {
     try {
-      // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+      // A PUT is safe even if a proxy drops its body, but a full store takes only removals.
       await this.#mergeBy(dryRun(operation, "PUT"));
     } catch (error) {
       const isFull = error instanceof Rejected && error.answer.status === 507;
-      if (!isFull || operation.method !== "DELETE") throw error;
+      if (!isFull || !["DELETE", "PATCH"].includes(operation.method)) throw error;
       await this.#mergeBy(dryRun(operation, "DELETE"));
     }
   }

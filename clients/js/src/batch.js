@@ -3,10 +3,18 @@
 import { Incomplete } from "./errors.js";
 import { decode, encode, isObject, memberTexts, parseObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
+import { incrementFields, memberFields, objectFields } from "./patch.js";
 
 /** @typedef {import("./answer.js").Answer} Answer */
 
-const WRITE_MEMBERS = ["key", "value", "ttl", "ifUnchanged", "delete"];
+/** The members of each kind of write, besides `key` and `ifUnchanged`. */
+const WRITE_KINDS = [
+  ["value", "ttl"],
+  ["delete"],
+  ["increment", "id", "ttl"],
+  ["fields", "ttl"],
+  ["add", "remove", "ttl"],
+];
 
 /** @param {import("../causet.js").DeleteOptions["ifUnchanged"]} known */
 export function conditionField(known) {
@@ -17,19 +25,43 @@ export function conditionField(known) {
   return `"if-unchanged":${version},`;
 }
 
-/** @param {unknown} value @param {number | null} ttl */
-export function valueFields(value, ttl = null) {
-  return `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
+/** @param {number | null} ttl */
+export function ttlField(ttl = null) {
+  return ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`;
+}
+
+/** @param {unknown} value */
+export function valueField(value) {
+  return `"value":${encode(value)},`;
+}
+
+/** @param {Record<string, any>} write */
+function hasOneKind(write) {
+  const known = ["key", "ifUnchanged", ...WRITE_KINDS.flat()];
+  if (!Object.keys(write).every((name) => known.includes(name))) return false;
+  const isGiven = (/** @type {string} */ name) =>
+    name === "delete" ? write[name] : write[name] !== undefined;
+  const given = WRITE_KINDS.flat().filter(isGiven);
+  return WRITE_KINDS.some((kind) => given.every((name) => kind.includes(name)));
+}
+
+/** @param {import("../causet.js").Write} write */
+function contentFields({ value, delete: isDelete, increment, id, fields, add, remove }) {
+  if (isDelete) return '"delete":true,';
+  if (increment !== undefined || id !== undefined) return incrementFields(increment, id);
+  if (fields !== undefined) return objectFields(fields);
+  if (add === undefined && remove === undefined) return valueField(value);
+  return memberFields("add", add ?? []) + memberFields("remove", remove ?? []);
 }
 
 /** @param {import("../causet.js").Write} write */
 export function encodeWrite(write) {
-  const isKnown = isObject(write) && Object.keys(write).every((it) => WRITE_MEMBERS.includes(it));
-  if (!isKnown || (write.delete && (write.value !== undefined || write.ttl !== undefined))) {
+  if (!isObject(write) || !hasOneKind(write)) {
     const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, ifUnchanged }";
-    throw new TypeError(`a write is ${forms}`);
+    const patches = "increment and id, fields, or add and remove";
+    throw new TypeError(`a write is ${forms}; in place of value, a patch has ${patches}`);
   }
-  const content = write.delete ? '"delete":true,' : valueFields(write.value, write.ttl);
+  const content = contentFields(write) + ttlField(write.ttl);
   const key = JSON.stringify(wellFormed(write.key, "a key"));
   return `{${content}${conditionField(write.ifUnchanged)}"key":${key}}`;
 }
@@ -45,17 +77,26 @@ export function entriesOf({ texts, members }) {
   return entries;
 }
 
+/** @param {{status: number, detail?: string}} result @returns {import("../causet.js").Happened} */
+function happenedOf({ status, detail }) {
+  if (status < 300) return "yes";
+  return status === 503 && detail ? "maybe" : "no";
+}
+
 /**
  * Throws `Incomplete` if a write has failed.
  * @param {Answer} answer @returns {import("../causet.js").WriteResult[]}
  */
-export function resultsOf({ members }) {
-  const results = members.results.map((/** @type {any} */ it) => ({
+export function resultsOf({ members, texts }) {
+  const exact = /** @type {any[]} */ (decode(texts.get("results") ?? "[]"));
+  const results = exact.map((it) => ({
     key: it.key,
     status: it.status,
     version: it.version ? tokenOf(it.version) : null,
     error: it.error ?? null,
-    happened: it.status < 300 ? "yes" : it.detail ? "maybe" : "no",
+    happened: happenedOf(it),
+    value: it.status < 300 ? (it.value ?? null) : null,
+    detail: it.detail ?? null,
   }));
   if (!members.complete) throw new Incomplete(results);
   return results;

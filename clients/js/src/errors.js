@@ -55,6 +55,40 @@ export class Denied extends Refused {
   name = "Denied";
 }
 
+export class PatchRejected extends Refused {
+  name = "PatchRejected";
+}
+
+export class WrongType extends PatchRejected {
+  name = "WrongType";
+}
+
+export class Overflow extends PatchRejected {
+  name = "Overflow";
+}
+
+export class KeyFull extends PatchRejected {
+  name = "KeyFull";
+}
+
+/** The errors of a key that cannot take a patch, by the `error` of the response. */
+export const REJECTIONS = new Map([
+  ["Key has another type", WrongType],
+  ["Counter would overflow", Overflow],
+  ["Key is full", KeyFull],
+]);
+
+export class NeedsUpgrade extends CausetError {
+  name = "NeedsUpgrade";
+
+  /** @param {string[]} nodes @param {{status: number, happened: Happened}} facts */
+  constructor(nodes, facts) {
+    const doubt = earlierAttempt(facts.happened);
+    super(`patches need these nodes to be up and upgraded: ${nodes.join(" ")}${doubt}`, facts);
+    this.nodes = nodes;
+  }
+}
+
 export class TlsError extends CausetError {
   name = "TlsError";
 }

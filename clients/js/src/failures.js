@@ -2,7 +2,8 @@
 
 import { Failure, HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
 import { isRead } from "./attempt.js";
-import { Denied, Refused, TlsError, Unavailable, Unsatisfied, earlierAttempt } from "./errors.js";
+import { Denied, NeedsUpgrade, REJECTIONS, Refused, TlsError } from "./errors.js";
+import { Unavailable, Unsatisfied, earlierAttempt } from "./errors.js";
 
 /** @typedef {import("../causet.js").Happened} Happened */
 /** @typedef {import("./answer.js").Answer} Answer */
@@ -32,6 +33,8 @@ export class Failures {
   #full;
   /** @type {string | undefined} */
   #handshake;
+  /** @type {string[]} The nodes that do not know patches. */
+  #outdated = [];
   /** @type {Map<Peer, Answer>} */
   denials = new Map();
   /** @type {Set<Peer>} The nodes that the call need not try again. */
@@ -120,6 +123,8 @@ export class Failures {
       if (denial) return this.#refused(denial, Denied);
       return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
     }
+    const upgrade = this.#neededUpgrade(answers);
+    if (upgrade && !this.#isInDoubt) return upgrade;
     const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
     const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
     const Kind = this.#isUnsatisfied ? Unsatisfied : Unavailable;
@@ -149,6 +154,17 @@ export class Failures {
     return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
   }
 
+  /**
+   * Prefers the nodes that a 503 names, because they include those that the session lacks.
+   * @param {Answer[]} answers
+   */
+  #neededUpgrade(answers) {
+    const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
+    const facts = { status: blocked ? 503 : 405, happened: this.#happened };
+    const nodes = blocked?.members.nodes ?? this.#outdated;
+    return nodes.length > 0 ? new NeedsUpgrade(nodes, facts) : null;
+  }
+
   /** @param {Happened} happened */
   #suspect(happened) {
     const isWrite = !isRead(this.#operation);
@@ -157,7 +173,11 @@ export class Failures {
 
   /** @param {Peer} node @param {Answer} answer */
   #recordRejection(node, answer) {
+    const Rejection = REJECTIONS.get(answer.reason);
+    if (Rejection) throw this.#refused(answer, Rejection);
+    const isOutdated = answer.status === 405 && this.#operation.method === "PATCH";
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
+    else if (isOutdated) this.#outdated.push(node.url);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
     else if (answer.status === 404 && this.#operation.method === "POST") {
       answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;

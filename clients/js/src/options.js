@@ -8,6 +8,10 @@ const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
 const WRITE_FORMS = {
   put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
   delete: "delete(key, { ifUnchanged, replicas, signal })",
+  increment: "increment(key, amount, { id, ifUnchanged, ttl, replicas, signal })",
+  updateFields: "updateFields(key, fields, { ifUnchanged, ttl, replicas, signal })",
+  add: "add(key, members, { ifUnchanged, ttl, replicas, signal })",
+  remove: "remove(key, members, { ifUnchanged, ttl, replicas, signal })",
   writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
 };
 
@@ -25,6 +29,17 @@ export function checkWriteOptions(call, options) {
   if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
     throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
   }
+}
+
+/**
+ * Refuses every unknown option, because an `id` by another name would count twice.
+ * @param {keyof WRITE_FORMS} call @param {import("../causet.js").PutOptions} options
+ */
+export function checkPatchOptions(call, options) {
+  checkWriteOptions(call, options);
+  const known = ["ifUnchanged", "ttl", "replicas", "signal", call === "increment" && "id"];
+  const stray = Object.keys(options).find((it) => !known.includes(it));
+  if (stray) throw new TypeError(`there is no option ${stray}; write ${WRITE_FORMS[call]}`);
 }
 
 /**

@@ -92,7 +92,7 @@ export class Peer {
   /**
    * Fails harmlessly if the node cannot be reached. `fetch` does not tell whether a request that
    * timed out in the TLS handshake was sent, nor, in a browser, one whose connection was refused.
-   * Without this check, a conditional write would end in doubt at a node that is simply down.
+   * Without this check, a write that is sent only once would end in doubt at a node that is down.
    * @param {Limits} limits
    */
   async checkConnection(limits) {
@@ -216,6 +216,7 @@ function judged(message, { status, headers }, answer) {
   if (status === 507 || (status < 500 && status !== 408 && status !== 429)) return answer;
   // A node that says when to try again has done nothing.
   const isSure = status < 500 || (status === 503 && headers.has("Retry-After"));
+  const happened = isSure || answer.needsUpgrade(message.method) ? "no" : "maybe";
   const nodes = answer.members.nodes ? `: ${answer.members.nodes}` : "";
-  throw new Failure(`${status} ${answer.reason}${nodes}`, isSure ? "no" : "maybe", answer);
+  throw new Failure(`${status} ${answer.reason}${nodes}`, happened, answer);
 }

@@ -11,7 +11,7 @@ const HEADER_MAX_BYTES = 96 * 1024;
 const HEADER_MODEST_BYTES = 7 * 1024;
 
 /** Requests with these methods cannot succeed without their bodies. */
-export const WITH_BODY = ["PUT", "POST"];
+export const WITH_BODY = ["PUT", "PATCH", "POST"];
 
 /** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
 

@@ -1,14 +1,16 @@
 // The interface: a session's reads, writes, lists and watches, and the metadata that orders them.
 
 import { BATCH_GET, Needed } from "./attempt.js";
-import { conditionField, encodeWrite, entriesOf, resultsOf, valueFields } from "./batch.js";
+import { conditionField, encodeWrite, entriesOf, resultsOf } from "./batch.js";
+import { ttlField, valueField } from "./batch.js";
 import { Cluster } from "./cluster.js";
 import { Context } from "./context.js";
 import { KeyChanged } from "./errors.js";
 import { decode, isObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
 import { Mirror } from "./mirror.js";
-import { checkWriteOptions, checkedOptions } from "./options.js";
+import { checkPatchOptions, checkWriteOptions, checkedOptions } from "./options.js";
+import { incrementFields, mayCountTwice, memberFields, objectFields } from "./patch.js";
 import { now } from "./time.js";
 import { Turnstile } from "./turnstile.js";
 import { Watch } from "./watch.js";
@@ -35,6 +37,11 @@ function keyPath(key) {
 function entryOf(key, { texts, members, token }) {
   const text = texts.get("value");
   return text ? withContent({ key, version: token, ttl: members.ttl ?? null }, text) : null;
+}
+
+/** @param {Answer} answer @returns {import("../causet.js").Written} */
+function writtenOf({ token, status, members }) {
+  return { version: token, created: status === 201, replicas: Number(members.replicas ?? 1) };
 }
 
 /**
@@ -83,10 +90,49 @@ export class Session {
    */
   async put(key, value, options = {}) {
     checkWriteOptions("put", options);
-    const fields = valueFields(value, options.ttl);
-    const answer = await this.#write(key, { method: "PUT", fields }, options);
-    const count = Number(answer.members.replicas ?? 1);
-    return { version: answer.token, created: answer.status === 201, replicas: count };
+    const fields = valueField(value) + ttlField(options.ttl);
+    return writtenOf(await this.#write(key, { method: "PUT", fields }, options));
+  }
+
+  /**
+   * @param {string} key @param {number | bigint} amount
+   * @param {import("../causet.js").IncrementOptions} options
+   */
+  async increment(key, amount, options = {}) {
+    checkPatchOptions("increment", options);
+    const fields = incrementFields(amount, options.id) + ttlField(options.ttl);
+    const once = mayCountTwice({ increment: amount, id: options.id });
+    const answer = await this.#write(key, { method: "PATCH", fields, once }, options);
+    const text = answer.texts.get("value");
+    const value = text ? /** @type {number | bigint} */ (decode(text)) : null;
+    return { ...writtenOf(answer), value, ttl: answer.members.ttl ?? null };
+  }
+
+  /**
+   * @param {string} key @param {object} fields
+   * @param {import("../causet.js").PatchOptions} options
+   */
+  async updateFields(key, fields, options = {}) {
+    checkPatchOptions("updateFields", options);
+    return this.#patch(key, objectFields(fields), options);
+  }
+
+  /**
+   * @param {string} key @param {Iterable<string>} members
+   * @param {import("../causet.js").PatchOptions} options
+   */
+  async add(key, members, options = {}) {
+    checkPatchOptions("add", options);
+    return this.#patch(key, memberFields("add", members), options);
+  }
+
+  /**
+   * @param {string} key @param {Iterable<string>} members
+   * @param {import("../causet.js").PatchOptions} options
+   */
+  async remove(key, members, options = {}) {
+    checkPatchOptions("remove", options);
+    return this.#patch(key, memberFields("remove", members), options);
   }
 
   /** @param {string} key @param {import("../causet.js").DeleteOptions} options */
@@ -110,9 +156,10 @@ export class Session {
     checkWriteOptions("writeMany", options);
     const [list, { ordered = true, replicas, signal }] = [[...writes], options];
     const fields = `"writes":[${list.map(encodeWrite)}],"ordered":${Boolean(ordered)},`;
-    const once = list.some((write) => write.ifUnchanged !== undefined);
+    const isConditional = list.some((write) => write.ifUnchanged !== undefined);
+    const once = isConditional || list.some(mayCountTwice);
     const operation = { method: "POST", path: "/batch/write", fields, once, replicas };
-    return resultsOf(await this.#ask(operation, signal));
+    return resultsOf(await this.#ask({ ...operation, isConditional }, signal));
   }
 
   /** @param {import("../causet.js").PrefixOptions} options */
@@ -230,20 +277,29 @@ export class Session {
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
   #ask(operation, signal) {
     const [needed, options] = [this.#needed(), { signal, began: now() }];
-    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.once };
+    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.isConditional };
     return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
   }
 
   /**
+   * @param {string} key @param {string} change
+   * @param {import("../causet.js").PatchOptions} options
+   */
+  async #patch(key, change, options) {
+    const fields = change + ttlField(options.ttl);
+    return writtenOf(await this.#write(key, { method: "PATCH", fields }, options));
+  }
+
+  /**
    * @param {string} key
-   * @param {{method: string, fields: string}} write
+   * @param {{method: string, fields: string, once?: boolean}} write
    * @param {import("../causet.js").DeleteOptions} options
    */
-  async #write(key, { method, fields }, { ifUnchanged, replicas, signal }) {
+  async #write(key, { method, fields, once }, { ifUnchanged, replicas, signal }) {
     const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
-    const once = condition !== "";
-    const operation = { method, path, fields: fields + condition, once, replicas };
-    const answer = await this.#ask(operation, signal);
+    const isConditional = condition !== "";
+    const operation = { method, path, fields: fields + condition, isConditional, replicas };
+    const answer = await this.#ask({ ...operation, once: once || isConditional }, signal);
     if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
     return answer;
   }

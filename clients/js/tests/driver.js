@@ -7,7 +7,22 @@ import { readFileSync, writeFileSync } from "node:fs";
 
 import { ABSENT, CausetError, KeyChanged, Session, Undecodable, Unsatisfied } from "causet";
 
-const KINDS = { Denied: "denied", TlsError: "tls" };
+const KINDS = {
+  Denied: "denied",
+  KeyFull: "key_full",
+  NeedsUpgrade: "needs_upgrade",
+  Overflow: "overflow",
+  TlsError: "tls",
+  WrongType: "wrong_type",
+};
+
+const digits = ({ value }) => (value === null ? null : String(value));
+
+function batched(prefix, [name, end, value, id]) {
+  const key = prefix + end;
+  if (name === "increment") return { key, increment: BigInt(value), id };
+  return { key, [name === "update_fields" ? "fields" : name]: value };
+}
 
 async function putMany(session, prefix, ends, options) {
   const writes = ends.map((end) => ({ key: prefix + end, value: end, ...options }));
@@ -28,6 +43,18 @@ const CALLS = {
   put_many_if_absent: (...operands) => putMany(...operands, { ifUnchanged: ABSENT }),
   count: (session, prefix) => session.count({ prefix }),
   delete_prefix: (session, prefix) => session.deletePrefix(prefix),
+  increment: async (session, key, amount, id) =>
+    digits(await session.increment(key, BigInt(amount), { id })),
+  increment_if_absent: async (session, key, amount, id) =>
+    digits(await session.increment(key, BigInt(amount), { id, ifUnchanged: ABSENT })),
+  update_fields: async (session, key, fields) => void (await session.updateFields(key, fields)),
+  add: async (session, key, members) => void (await session.add(key, members)),
+  remove: async (session, key, members) => void (await session.remove(key, members)),
+
+  async patch_many(session, prefix, calls) {
+    const results = await session.writeMany(calls.map((call) => batched(prefix, call)));
+    return results.map((result) => [result.status, digits(result)]);
+  },
 
   async get_many(session, prefix, ends) {
     const entries = await session.getMany(ends.map((end) => prefix + end));

@@ -72,6 +72,38 @@ test("racing conditional writes lose no update", async () => {
   assert.equal(await session.delete("count", { ifUnchanged: latest }), true);
 });
 
+test("patches at all nodes at once are all kept", async () => {
+  const sessions = nodes.map((node) => connect(node));
+  const patch = async (session, at) => {
+    await session.increment("merged/count", 2n ** 55n + 1n);
+    await session.increment("merged/count", 1, { id: "shared" });
+    await session.updateFields("merged/fields", { [at]: 2n ** 70n });
+    await session.add("merged/set", new Set([`${at}`, `gone ${at}`]));
+    await session.remove("merged/set", [`gone ${at}`]);
+  };
+  await Promise.all(sessions.map(patch));
+  const reader = connect();
+  for (const session of sessions) reader.merge(session);
+  const entries = await reader.getMany(["merged/count", "merged/fields", "merged/set"]);
+  const names = nodes.map((_, at) => `${at}`);
+  assert.deepEqual([...entries.values()].map(({ value }) => value), [
+    BigInt(nodes.length) * (2n ** 55n + 1n) + 1n,
+    Object.fromEntries(names.map((name) => [name, 2n ** 70n])),
+    names,
+  ]);
+});
+
+test("a patch takes the options of a put", async () => {
+  const session = connect(nodes[0]);
+  const first = await session.increment("options", 1, { ttl: 600, ifUnchanged: ABSENT });
+  assert.ok(first.created && first.ttl > 0 && first.ttl <= 600, `${first.ttl}`);
+  assert.equal((await session.increment("options", 1, { ifUnchanged: first })).value, 2);
+  await assert.rejects(session.increment("options", 1, { ifUnchanged: first }), KeyChanged);
+  const add = () => session.add("options/set", ["x"], { replicas: 2, ttl: 600 });
+  await until(async () => (await add()).replicas > 1);
+  assert.ok((await session.get("options/set")).ttl > 0);
+});
+
 test("after overlapping writes, every node shows the session all of them", async () => {
   const writer = connect();
   const keys = Array.from({ length: 50 }, (_, at) => `many/${at}`).sort();

@@ -1,0 +1,90 @@
+// Patches against scripted servers. The shared cases cover their retries.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { KeyFull, NeedsUpgrade, Session, WrongType } from "causet";
+
+import { hangUp, metadata, pretender, refusal, served } from "./pretender.js";
+
+const oldRelease = refusal(405, "Method not allowed");
+
+function blocked(_, response) {
+  const error = "Nodes must be up and upgraded to raise the level";
+  response.writeHead(503).end(JSON.stringify({ error, nodes: ["10.0.0.7:8090"] }));
+}
+
+test("a counter beyond 64 bits is exact, also in a batch", async (t) => {
+  const value = '"value":-18446744073709551617';
+  const batch = `"complete":true,"results":[{"key":"k","status":200,${value},"version":{}}]`;
+  const session = new Session((await pretender(t, served(1, value), served(2, batch))).url);
+  const single = await session.increment("k", 1);
+  const [batched] = await session.writeMany([{ key: "k", increment: 1 }]);
+  assert.deepEqual([single.value, batched.value], [-(2n ** 64n) - 1n, -(2n ** 64n) - 1n]);
+});
+
+test("a rejection ends the call, reports an earlier attempt, and adds its metadata", async (t) => {
+  for (const [Kind, status, error] of [
+    [WrongType, 409, "Key has another type"],
+    [KeyFull, 507, "Key is full"],
+  ]) {
+    const rejection = served(9, `"error":"${error}","detail":"why"`, status);
+    const session = new Session((await pretender(t, hangUp, rejection, served(1))).url);
+    const thrown = await session.add("k", ["x"]).catch((it) => it);
+    assert.ok(thrown instanceof Kind, thrown);
+    assert.deepEqual([thrown.detail, thrown.happened], ["why", "maybe"]);
+    assert.deepEqual(session.metadata, [metadata(9)]);
+  }
+});
+
+test("an increment passes over a node of an older release", async (t) => {
+  const [old, current] = [await pretender(t, oldRelease), await pretender(t, blocked, served(1))];
+  assert.equal((await new Session([old.url, current.url]).increment("k", 1)).value, 1);
+  assert.deepEqual([old.requests.length, current.requests.length], [1, 2]);
+});
+
+test("the nodes to upgrade are named", async (t) => {
+  const [old, current] = [await pretender(t, oldRelease), await pretender(t, blocked)];
+  for (const [urls, named] of [
+    [[old.url], old.url],
+    [[old.url, current.url], "10.0.0.7:8090"],
+  ]) {
+    const thrown = await new Session(urls, { deadline: 3 }).add("k", ["x"]).catch((it) => it);
+    assert.ok(thrown instanceof NeedsUpgrade, thrown);
+    assert.deepEqual([thrown.nodes, thrown.happened], [[named], "no"]);
+  }
+});
+
+test("an id of null does not make an increment repeatable", async (t) => {
+  const { url, requests } = await pretender(t, hangUp);
+  const [session, inDoubt] = [new Session(url), { name: "Unavailable", happened: "maybe" }];
+  await assert.rejects(session.increment("k", 0, { id: null }), inDoubt);
+  await assert.rejects(session.writeMany([{ key: "k", increment: 0, id: null }]), inDoubt);
+  assert.equal(requests.length, 2);
+});
+
+test("a patch that would be misread is not sent", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  const session = new Session(url);
+  for (const amount of [0.5, NaN, 2 ** 53, 2n ** 63n]) {
+    await assert.rejects(session.increment("k", amount), RangeError);
+  }
+  for (const call of [
+    () => session.increment("k"),
+    () => session.increment("k", "1"),
+    () => session.increment("k", 1, { id: 7 }),
+    () => session.increment("k", 1, { requestId: "x" }),
+    () => session.updateFields("k", [1]),
+    () => session.updateFields("k", new Map([["a", 1]])),
+    () => session.updateFields("k", { a: undefined }),
+    () => session.add("k", "abc"),
+    () => session.add("k", ["x"], { id: "x" }),
+    () => session.remove("k", [1]),
+    () => session.writeMany([{ key: "k", increment: 1, value: 1 }]),
+    () => session.writeMany([{ key: "k", fields: {}, add: [] }]),
+    () => session.writeMany([{ key: "k", id: "x" }]),
+  ]) {
+    await assert.rejects(call, TypeError, String(call));
+  }
+  assert.deepEqual(requests, []);
+});
