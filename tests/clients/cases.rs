@@ -33,7 +33,7 @@ use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
 use crate::support::python::python;
-use crate::support::{Cluster, Metadata, Process, Replica, TIMEOUT, slots};
+use crate::support::{Cluster, Metadata, Process, Replica, Request, TIMEOUT, slots};
 
 /// A case has the deadline 60 s unless it expects to reach it, so a slow machine does not fail it.
 const DEADLINE_S: f64 = 60.0;
@@ -94,6 +94,8 @@ enum Backend {
     Guarded,
     /// A replica with another tokens file.
     Outdated,
+    /// A replica that cannot allow patches, because its peer is down.
+    Blocked,
 }
 
 #[derive(Debug, Deserialize)]
@@ -104,6 +106,11 @@ struct Step {
     /// `in_parallel`, a prefix, and the number of keys to write at once and then to read at once.
     /// Or `put_many`, `put_many_if_absent` or `get_many`, a prefix, and the keys' ends. A batch gives
     /// each key its end as the value. Or `count`, `list_reversed` or `delete_prefix`, and a prefix.
+    ///
+    /// Or a patch: `update_fields`, `add` or `remove`, a key, and the fields or members; `increment`
+    /// or `increment_if_absent`, a key, the amount, and optionally an id. Amounts and counters are
+    /// texts, which every driver keeps exact. Or `patch_many`, a prefix, and a list of patches with
+    /// the keys' ends; its result has a status and a counter for each.
     call: Vec<Value>,
     /// Fields of the outcome. `error` is a part of the message, or several alternatives with `|`.
     expect: BTreeMap<String, Value>,
@@ -140,6 +147,7 @@ struct Backends {
     _partition: Proxy,
     guarded: Replica,
     outdated: Replica,
+    blocked: Cluster,
     authorities: Authorities,
     /// The values of the placeholders that all cases share.
     placeholders: Vec<(String, String)>,
@@ -156,8 +164,14 @@ struct Paths {
 impl Backends {
     fn start() -> Self {
         let (pair, partition) = Cluster::with_proxy_and_settings(2, &[("key-max-chars", "1024")]);
+        pair.await_links(TIMEOUT);
+        let raise = Request::new("PUT", "/level").json(&json!({"level": 2}));
+        pair[0].request(&raise).expect_status(200);
+        let mut blocked = Cluster::start(2);
+        blocked[1].kill();
         partition.partition();
         pair.await_views(TIMEOUT, &[1], &[1]);
+        blocked.await_views(TIMEOUT, &[0], &[0]);
         let credentials = [Credentials::new(), Credentials::new()];
         let [current, old] = &credentials;
         let authorities = Authorities {
@@ -180,6 +194,7 @@ impl Backends {
             placeholders: placeholders.map(|(name, it)| (name.to_owned(), it)).into(),
             credentials,
             pair,
+            blocked,
             full: full_replica(),
             sharded: Cluster::with_settings(4, &[("shard-count", "2")]),
             _partition: partition,
@@ -194,6 +209,7 @@ impl Backends {
             Backend::Sharded => &self.sharded[0],
             Backend::Guarded => &self.guarded,
             Backend::Outdated => &self.outdated,
+            Backend::Blocked => &self.blocked[0],
         };
         Gateway::start(replica.client_address(), node.gateway.clone())
     }

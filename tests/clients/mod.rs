@@ -9,6 +9,7 @@ mod python;
 mod python_watch;
 mod rust;
 mod rust_driver;
+mod rust_patches;
 mod rust_watch;
 mod secured;
 mod tls_front;

@@ -85,7 +85,7 @@ fn the_tests_against_real_nodes_pass() {
     };
     let cluster = Cluster::start(3);
     python.env("NODES", addresses(&cluster).join(","));
-    python.args(["-m", "unittest", "tests.real_nodes"]);
+    python.args(["-m", "unittest", "tests.real_nodes", "tests.real_patches"]);
     assert_passes(python);
 }
 

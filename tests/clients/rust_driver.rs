@@ -4,7 +4,7 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use causet_client::{Error, Fate, Session, Version};
+use causet_client::{Batch, Error, Fate, Rejection, Session, Version};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
@@ -102,8 +102,60 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
         }
         "delete_prefix" => json!(session.delete_prefix(key, |_| {}).await?),
         "write_file" => json!(fs::write(key, value.as_str().unwrap()).unwrap()),
-        other => panic!("unknown call {other}"),
+        "patch_many" => {
+            let patches = value.as_array().unwrap().iter();
+            let batch = patches.fold(session.batch(), |batch, it| with_patch(batch, key, it));
+            let results = batch.await?.into_iter();
+            results
+                .map(|it| json!([it.status, digits(it.value)]))
+                .collect()
+        }
+        _ => patch(session, key, call).await?,
     })
+}
+
+async fn patch(session: &Session, key: &str, call: &Value) -> Result<Value, Error> {
+    let patch = match call[0].as_str().unwrap() {
+        "update_fields" => session.update_fields(key, &call[2]),
+        "add" => session.add(key, members(call)),
+        "remove" => session.remove(key, members(call)),
+        name @ ("increment" | "increment_if_absent") => {
+            let mut increment = session.increment(key, amount(call));
+            if let Some(id) = call[3].as_str() {
+                increment = increment.id(id);
+            }
+            if name == "increment_if_absent" {
+                increment = increment.if_unchanged(&Version::absent());
+            }
+            return Ok(digits(increment.await?.value));
+        }
+        other => panic!("unknown call {other}"),
+    };
+    patch.await.map(|_| Value::Null)
+}
+
+fn with_patch<'a>(batch: Batch<'a>, prefix: &str, call: &Value) -> Batch<'a> {
+    let key = format!("{prefix}{}", call[1].as_str().unwrap());
+    match (call[0].as_str().unwrap(), call[3].as_str()) {
+        ("increment", None) => batch.increment(&key, amount(call)),
+        ("increment", Some(id)) => batch.increment(&key, amount(call)).id(id),
+        ("update_fields", _) => batch.update_fields(&key, &call[2]),
+        ("add", _) => batch.add(&key, members(call)),
+        ("remove", _) => batch.remove(&key, members(call)),
+        (other, _) => panic!("unknown patch {other}"),
+    }
+}
+
+fn amount(call: &Value) -> i64 {
+    call[2].as_str().unwrap().parse().unwrap()
+}
+
+fn members(call: &Value) -> impl Iterator<Item = &str> {
+    call[2].as_array().unwrap().iter().filter_map(Value::as_str)
+}
+
+fn digits(counter: Option<i128>) -> Value {
+    json!(counter.map(|it| it.to_string()))
 }
 
 /// Writes an existing key with the version from a conflict. Returns the value in that conflict.
@@ -150,6 +202,13 @@ fn failure(error: &Error) -> Value {
     let kind = match error {
         Error::Denied { .. } => Some("denied"),
         Error::Tls { .. } => Some("tls"),
+        Error::NeedsUpgrade { .. } => Some("needs_upgrade"),
+        Error::Rejected { cause, .. } => match cause {
+            Rejection::WrongType => Some("wrong_type"),
+            Rejection::Overflow => Some("overflow"),
+            Rejection::KeyFull => Some("key_full"),
+            _ => None,
+        },
         _ => error.is_unsatisfied().then_some("unsatisfied"),
     };
     json!({"error": error.to_string(), "write": write, "status": error.status(), "kind": kind})
