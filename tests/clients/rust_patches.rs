@@ -62,6 +62,19 @@ fn a_patch_takes_the_options_of_a_put() {
 }
 
 #[test]
+fn a_patch_of_a_full_key_is_rejected() {
+    with_sessions(async |[session, _]| {
+        let half = "x".repeat(4_500_000);
+        session.update_fields("a", &json!({"a": half})).await?;
+        match session.update_fields("a", &json!({"b": half})).await {
+            Err(Error::Rejected { cause, .. }) => assert_eq!(cause, Rejection::KeyFull),
+            other => panic!("{other:?}"),
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn a_result_in_a_batch_names_its_rejection() {
     with_sessions(async |[session, _]| {
         let batch = session.batch().unordered().increment("a", i64::MAX);
