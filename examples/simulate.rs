@@ -88,6 +88,9 @@ struct PlanKind {
     /// Add snapshots, lists and batch writes; combines with the flags above
     #[arg(long)]
     batches: bool,
+    /// Add clients that patch counters, objects and sets; combines with the flags above
+    #[arg(long)]
+    patches: bool,
     /// Make a third of the clients send `Prefer: available`; combines with the flags above
     #[arg(long)]
     available: bool,
@@ -130,10 +133,15 @@ impl PlanKind {
         } else {
             plan
         };
-        if self.no_watchers {
-            return plan;
+        let plan = if self.no_watchers {
+            plan
+        } else {
+            plan.with_watchers()
+        };
+        if self.patches {
+            return plan.with_patches();
         }
-        plan.with_watchers()
+        plan
     }
 
     /// Returns all command-line flags that select these plans, with a leading space.
@@ -141,6 +149,7 @@ impl PlanKind {
         let distance = if self.distance { " --distance" } else { "" };
         let outages = if self.outages { " --outages" } else { "" };
         let batches = if self.batches { " --batches" } else { "" };
+        let patches = if self.patches { " --patches" } else { "" };
         let available = if self.available { " --available" } else { "" };
         let watchers = if self.no_watchers {
             " --no-watchers"
@@ -148,7 +157,7 @@ impl PlanKind {
             ""
         };
         format!(
-            "{}{}{distance}{outages}{batches}{available}{watchers}",
+            "{}{}{distance}{outages}{batches}{patches}{available}{watchers}",
             self.flag(),
             self.disk_flag()
         )
@@ -249,6 +258,9 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
         println!("  {:>6} ms  {:?}", fault.at_ms, fault.event);
     }
     for request in &short.operations {
+        println!("  {:>6} ms  {:?}", request.at_ms, request.event);
+    }
+    for request in &short.patch_requests {
         println!("  {:>6} ms  {:?}", request.at_ms, request.event);
     }
     let report = run(&short, paused);

@@ -79,6 +79,18 @@ const WATCH_EVENTS: [&str; 6] = [
     "watch_resets reason=\"slow\"",
 ];
 
+/// Events that must also occur if the batch has patch clients.
+const PATCH_EVENTS: [&str; 8] = [
+    "patches acknowledged",
+    "conditional patches accepted",
+    "patches of the wrong type",
+    "writes in batches of patches",
+    "snapshots of patched keys",
+    "parts expired",
+    "parts hidden by another type",
+    "increments erased by a concurrent reset",
+];
+
 /// The totals of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct BatchSummary {
@@ -86,6 +98,8 @@ pub struct BatchSummary {
     pub seeds: u64,
     /// The number of watching clients in all runs.
     pub watchers: usize,
+    /// The number of requests of patch clients in all runs.
+    pub patch_requests: usize,
     /// The total virtual time, in milliseconds.
     pub simulated_ms: u64,
     /// The number of occurrences of each event, by name.
@@ -101,6 +115,7 @@ impl BatchSummary {
     pub fn add(&mut self, plan: &Plan, report: RunReport) {
         self.seeds += 1;
         self.watchers += plan.watchers.len();
+        self.patch_requests += plan.patch_requests.len();
         self.simulated_ms += report.simulated_ms;
         for (name, value) in report.counts {
             *self.counts.entry(name).or_default() += value;
@@ -117,6 +132,7 @@ impl BatchSummary {
     pub fn merge(&mut self, other: Self) {
         self.seeds += other.seeds;
         self.watchers += other.watchers;
+        self.patch_requests += other.patch_requests;
         self.simulated_ms += other.simulated_ms;
         for (name, value) in other.counts {
             *self.counts.entry(name).or_default() += value;
@@ -151,6 +167,9 @@ impl BatchSummary {
         }
         if self.watchers > 0 {
             events.extend(WATCH_EVENTS);
+        }
+        if self.patch_requests > 0 {
+            events.extend(PATCH_EVENTS);
         }
         events.retain(|name| self.counts.get(*name).is_none_or(|count| *count == 0));
         kinds.retain(|kind| !occurred(kind));

@@ -426,10 +426,13 @@ pub(super) fn written_id(response: &KvsResponse) -> Option<WriteId> {
 
 /// Returns the abbreviated JSON text of the value in a response, if it has one.
 pub(super) fn returned_value(response: &KvsResponse) -> Option<String> {
-    match &response.outcome {
-        KvsOutcome::Found(stored) | KvsOutcome::Conflict(Some(stored)) => {
-            Some(abbreviated(stored.value.json()))
-        }
+    value_in(&response.outcome).map(abbreviated)
+}
+
+/// Returns the JSON text of the value that a read or a failed condition has found.
+pub(super) fn value_in(outcome: &KvsOutcome) -> Option<&str> {
+    match outcome {
+        KvsOutcome::Found(stored) | KvsOutcome::Conflict(Some(stored)) => Some(stored.value.json()),
         _ => None,
     }
 }

@@ -3,11 +3,15 @@
 
 use std::cell::{Ref, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
 use crate::actors::causality::write_tap::WriteTap;
+use crate::core::causality::cell::CellContent;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::patch::Patch;
 use crate::core::causality::write::{Content, Value, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -24,8 +28,12 @@ pub(super) struct RecordedWrite {
     pub(super) at_ms: u64,
     /// The timestamp in the request's metadata.
     pub(super) sent_timestamp: Timestamp,
-    /// The [`abbreviated`] value; `None` for a DELETE.
+    /// The read token in the request's metadata.
+    pub(super) sent_token: u64,
+    /// The [`abbreviated`] value; `None` for a DELETE or a PATCH.
     pub(super) value: Option<String>,
+    /// The request's patch, as the client sent it.
+    pub(super) patch: Option<Arc<Patch>>,
     /// The time at which the value expires, if it does.
     pub(super) deadline: Option<Timestamp>,
     /// The bytes that the write takes in a store.
@@ -35,32 +43,46 @@ pub(super) struct RecordedWrite {
 }
 
 impl RecordedWrite {
-    fn new(write: &Write, sent_timestamp: Timestamp, at_ms: u64) -> Self {
+    fn new(write: &Write, sent: &Metadata, patch: Option<&Arc<Patch>>, at_ms: u64) -> Self {
         let value = write.version.content.value();
         Self {
             id: write.id(),
             key: write.key.clone(),
             slot: slot_of(&write.key),
             at_ms,
-            sent_timestamp,
+            sent_timestamp: sent.timestamp,
+            sent_token: sent.read_token,
+            patch: patch.cloned(),
             value: value.map(|value| abbreviated(value.json())),
-            deadline: match write.version.content {
-                Content::Expiring(_, deadline) => Some(deadline),
+            deadline: match &write.version.content {
+                Content::Expiring(_, deadline) => Some(*deadline),
+                Content::Patch(changes) => changes.iter().find_map(|it| it.cell()?.deadline),
                 _ => None,
             },
-            bytes: write.weight() as u64,
+            bytes: (write.weight() + patch.map_or(0, |it| stored_overhead(it))) as u64,
             value_bytes: value.map_or(0, Value::size) as u64,
         }
     }
 
+    /// True for a DELETE, and for a patch that removes a field or a member.
     pub(super) fn is_delete(&self) -> bool {
-        self.value.is_none()
+        match &self.patch {
+            Some(patch) => patch.parts().any(|(_, it)| it == CellContent::Removed),
+            None => self.value.is_none(),
+        }
     }
 
     /// True if the write leaves its key absent, at once or when it expires.
     pub(super) fn is_removal(&self) -> bool {
         self.is_delete() || self.deadline.is_some()
     }
+}
+
+/// Returns a bound on the bytes that a patch takes in a store beyond its weight in a message.
+fn stored_overhead(patch: &Patch) -> usize {
+    const KEY_BYTES: usize = 512;
+    const CELL_BYTES: usize = 128;
+    KEY_BYTES + CELL_BYTES * patch.parts().count().max(1)
 }
 
 /// Records the writes of all nodes on this thread.
@@ -75,8 +97,8 @@ impl Ledger {
         let writes: Rc<RefCell<Vec<RecordedWrite>>> = Rc::default();
         Self {
             writes: writes.clone(),
-            _tap: WriteTap::open(move |write, sent| {
-                let write = RecordedWrite::new(write, sent.timestamp, elapsed_ms(started));
+            _tap: WriteTap::open(move |write, sent, patch| {
+                let write = RecordedWrite::new(write, sent, patch, elapsed_ms(started));
                 writes.borrow_mut().push(write);
             }),
         }

@@ -18,6 +18,7 @@ mod disk;
 mod ledger;
 mod losses;
 pub mod network;
+mod patches;
 pub mod plan;
 mod propagation;
 mod reach;

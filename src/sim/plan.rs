@@ -11,6 +11,7 @@ mod distance;
 mod events;
 mod kind;
 mod outages;
+mod patches;
 mod sharded;
 mod watchers;
 
@@ -23,6 +24,9 @@ use self::connections::with_connection_faults;
 pub use self::distance::Regions;
 pub use self::events::{Action, DiskState, Fault, MetadataSource, PlannedRequest, WriteOptions};
 pub use self::kind::FaultKind;
+pub use self::patches::{
+    Edit, PATCH_KEYS, PATCH_PREFIX, PatchAction, PlannedPatchRequest, PlannedWrite, ValueType,
+};
 pub use self::watchers::{PlannedWatcher, WatchPeriod};
 use super::network::NetworkConditions;
 use crate::config::{Settings, SyncMode};
@@ -47,6 +51,8 @@ pub struct Plan {
     pub faults: Vec<Timed<Fault>>,
     /// The clients' requests, sorted by time.
     pub operations: Vec<Timed<PlannedRequest>>,
+    /// The requests of the patch clients, sorted by time.
+    pub patch_requests: Vec<Timed<PlannedPatchRequest>>,
     /// The clients that watch keys.
     pub watchers: Vec<PlannedWatcher>,
 }
@@ -89,6 +95,8 @@ pub struct ClusterConfig {
     pub slow_heartbeats: bool,
     /// True if each start of a node picks the old or the new protocol version at random.
     pub mixed_versions: bool,
+    /// True if a setting raises the level. Otherwise the first PATCH does.
+    pub raises_level: bool,
     /// The settings for outages.
     pub outages: OutageConfig,
 }
@@ -164,6 +172,26 @@ pub struct OutageConfig {
 }
 
 impl ClusterConfig {
+    /// Returns an unsharded cluster with the default settings.
+    pub(super) fn new(nodes: u8, starts_ms: Vec<u64>, skews_ms: Vec<i64>) -> Self {
+        Self {
+            nodes,
+            starts_ms,
+            skews_ms,
+            small_limits: false,
+            forget_after_ms: None,
+            tombstones_max: None,
+            watch_due_max: None,
+            shards: None,
+            disks: None,
+            regions: None,
+            slow_heartbeats: false,
+            mixed_versions: false,
+            raises_level: false,
+            outages: OutageConfig::default(),
+        }
+    }
+
     /// Returns the settings of the node with this index.
     pub(super) fn settings(&self, addresses: &[Address], node: usize) -> Settings {
         let mut settings = Settings::new(addresses[node], addresses.to_vec());
@@ -185,6 +213,9 @@ impl ClusterConfig {
             settings.limits.store_max_bytes = max;
         }
         settings.zone = self.regions.as_ref().and_then(|regions| regions.zone(node));
+        if self.raises_level {
+            settings.level = 2;
+        }
         if self.slow_heartbeats {
             settings.replication.small_cluster_max = 0;
         }
@@ -248,7 +279,9 @@ impl Plan {
             let stated = it.event.options.and_then(|options| options.ttl_ms);
             stated.unwrap_or(it.event.ttl_max_ms)
         });
-        bounds.fold(TTL_MAX_MS, u64::max)
+        let writes = (self.patch_requests.iter()).flat_map(|it| it.event.action.writes());
+        let of_patches = writes.filter_map(|it| it.ttl_ms);
+        bounds.chain(of_patches).fold(TTL_MAX_MS, u64::max)
     }
 
     /// True if an operator asks for another shard map in this plan.
@@ -277,6 +310,15 @@ impl Plan {
     pub(super) fn lowest_offset_ms(&self) -> i64 {
         let nodes = 0..self.cluster.skews_ms.len();
         nodes.flat_map(|it| self.offsets_ms(it)).min().unwrap_or(0)
+    }
+
+    /// Returns the highest offset from virtual time that a clock has, or that a client's metadata
+    /// can pass on to a node.
+    pub(super) fn highest_offset_ms(&self) -> i64 {
+        let clocks = (0..self.cluster.skews_ms.len()).flat_map(|it| self.offsets_ms(it));
+        let reads = (self.operations.iter()).filter_map(|it| it.event.foreign_read_ahead_ms);
+        let accepted = reads.filter(|ms| *ms < FAR_FUTURE_MS).map(u64::cast_signed);
+        clocks.chain(accepted).max().unwrap_or(0)
     }
 
     /// Returns the most by which the time that `node` uses can be ahead of virtual time, in
@@ -384,6 +426,13 @@ impl Plan {
     #[must_use]
     pub fn with_watchers(self) -> Self {
         watchers::with_watchers(self)
+    }
+
+    /// Adds clients that patch, read and reset keys of their own, and a watcher of those keys if
+    /// the plan has watchers. Call it last.
+    #[must_use]
+    pub fn with_patches(self) -> Self {
+        patches::with_patches(self)
     }
 }
 

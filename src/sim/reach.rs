@@ -11,6 +11,10 @@ use super::cluster::Cluster;
 use super::ledger::RecordedWrite;
 use crate::core::id::writer::WriteId;
 
+/// A node promises to make no more writes with timestamps that are this many milliseconds or more
+/// behind the slowest wall clock. No tombstone is collected sooner after its write.
+pub(super) const MARGIN_MS: u64 = 2_000;
+
 /// The reason why the cluster did not wait for a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
@@ -31,6 +35,15 @@ pub(super) struct Separation {
     pub(super) from_ms: u64,
     /// `None` if the end is unknown.
     pub(super) until_ms: Option<u64>,
+}
+
+impl Separation {
+    /// True if the replicas may collect a tombstone from `written_ms` during this period. They keep
+    /// a protected one, which is that of a delete within their budget, for a member that is away.
+    pub(super) fn allows_collection(self, written_ms: u64, is_protected: bool) -> bool {
+        let is_kept = is_protected && self.cause == Cause::Away;
+        !is_kept && self.until_ms.is_none_or(|ms| written_ms <= ms)
+    }
 }
 
 #[derive(Debug, Default)]

@@ -11,6 +11,7 @@ mod faults;
 mod judge;
 mod merge_anomalies;
 mod operator;
+mod patching;
 mod requests;
 mod room_history;
 mod watching;
@@ -35,7 +36,8 @@ use super::cluster::Cluster;
 use super::ledger::Ledger;
 use super::losses::LossTracker;
 use super::network::{Network, NetworkStats};
-use super::plan::{DiskState, Fault, Plan, PlannedRequest, Timed};
+use super::patches::{PatchClients, TimeBounds};
+use super::plan::{DiskState, Fault, Plan, PlannedPatchRequest, PlannedRequest, Timed};
 use super::reach::ReachTracker;
 use super::violation::Violation;
 use super::watcher::Watcher;
@@ -78,6 +80,7 @@ struct Run {
     cluster: Cluster,
     network: Network,
     clients: Rc<RefCell<Clients>>,
+    patch_clients: Rc<RefCell<PatchClients>>,
     watchers: Vec<Rc<Watcher>>,
     losses: LossTracker,
     ledger: Ledger,
@@ -135,6 +138,7 @@ enum Step {
     Start(usize),
     Fault(Fault),
     Request(PlannedRequest),
+    PatchRequest(PlannedPatchRequest),
 }
 
 impl Run {
@@ -152,6 +156,7 @@ impl Run {
             unlisted.for_each(|node| reach.allow_forgetting(node));
         }
         Self {
+            patch_clients: Rc::new(RefCell::new(PatchClients::new(TimeBounds::of(&plan)))),
             plan,
             started,
             cluster,
@@ -194,6 +199,8 @@ impl Run {
         let faults = self.plan.faults.iter().map(fault);
         let requests = self.plan.operations.iter().map(request);
         let mut steps: Vec<_> = starts.chain(faults).chain(requests).collect();
+        let patch_requests = self.plan.patch_requests.iter();
+        steps.extend(patch_requests.map(|it| (it.at_ms, Step::PatchRequest(it.event.clone()))));
         steps.sort_by_key(|(at_ms, _)| *at_ms);
         steps
     }
@@ -207,6 +214,7 @@ impl Run {
                 Step::Start(node) => self.cluster.start(node),
                 Step::Fault(fault) => self.inject(fault).await,
                 Step::Request(request) => self.request(request),
+                Step::PatchRequest(request) => self.request_patch(request),
             }
         }
         let faults_end = self.started + Duration::from_millis(self.plan.faults_end_ms);

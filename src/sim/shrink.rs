@@ -11,6 +11,7 @@ use super::plan::Plan;
 enum Part {
     Faults,
     Operations,
+    PatchRequests,
     Watchers,
 }
 
@@ -21,7 +22,12 @@ pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> boo
     let mut tries = 0;
     loop {
         let before = size(&best);
-        for part in [Part::Watchers, Part::Operations, Part::Faults] {
+        for part in [
+            Part::Watchers,
+            Part::Operations,
+            Part::PatchRequests,
+            Part::Faults,
+        ] {
             shrink_part(&mut best, part, tries_max, &mut tries, &mut fails);
         }
         if size(&best) == before || tries >= tries_max {
@@ -31,13 +37,14 @@ pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> boo
 }
 
 fn size(plan: &Plan) -> usize {
-    plan.faults.len() + plan.operations.len() + plan.watchers.len()
+    plan.faults.len() + plan.operations.len() + plan.patch_requests.len() + plan.watchers.len()
 }
 
 fn len(plan: &Plan, part: Part) -> usize {
     match part {
         Part::Faults => plan.faults.len(),
         Part::Operations => plan.operations.len(),
+        Part::PatchRequests => plan.patch_requests.len(),
         Part::Watchers => plan.watchers.len(),
     }
 }
@@ -71,6 +78,7 @@ fn without(plan: &Plan, part: Part, from: usize, count: usize) -> Plan {
     match part {
         Part::Faults => drop(shorter.faults.drain(from..to)),
         Part::Operations => drop(shorter.operations.drain(from..to)),
+        Part::PatchRequests => drop(shorter.patch_requests.drain(from..to)),
         Part::Watchers => drop(shorter.watchers.drain(from..to)),
     }
     shorter

@@ -17,7 +17,7 @@ pub use self::measurement::{Measurement, grown};
 use self::worker::{Worker, Workload};
 use super::cluster::Cluster;
 use super::network::NetworkConditions;
-use super::plan::{ClusterConfig, OutageConfig};
+use super::plan::ClusterConfig;
 use super::samples::{counter_name, parse_samples};
 use super::violation::Violation;
 
@@ -95,21 +95,8 @@ struct Run {
 
 impl Run {
     fn new(plan: SteadyPlan, allocated_bytes: fn() -> Option<u64>) -> Self {
-        let config = ClusterConfig {
-            nodes: plan.nodes,
-            starts_ms: vec![0; usize::from(plan.nodes)],
-            skews_ms: vec![0; usize::from(plan.nodes)],
-            small_limits: false,
-            forget_after_ms: None,
-            tombstones_max: None,
-            watch_due_max: None,
-            shards: None,
-            disks: None,
-            regions: None,
-            slow_heartbeats: false,
-            mixed_versions: false,
-            outages: OutageConfig::default(),
-        };
+        let count = usize::from(plan.nodes);
+        let config = ClusterConfig::new(plan.nodes, vec![0; count], vec![0; count]);
         let cluster = Cluster::new(&config, plan.seed);
         cluster.network.set_conditions(NetworkConditions {
             delay_min_us: 1_000,

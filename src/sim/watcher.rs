@@ -16,13 +16,15 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::mirror::Mirror;
+use super::clock::elapsed_ms;
 use super::cluster::Cluster;
 use super::network::Network;
+use super::patches::{Sighting, is_patch_key};
 use super::plan::{PlannedWatcher, WatchPeriod};
 use super::violation::Violation;
-use crate::core::causality::write::Version;
+use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
-use crate::core::watch::{Cursor, WatchEvent, WatchQuery, WatchUpdate};
+use crate::core::watch::{Cursor, KeyChange, KeyState, WatchEvent, WatchQuery, WatchUpdate};
 use crate::node::Node;
 use crate::service::WatchRequest;
 
@@ -56,6 +58,9 @@ struct State {
     /// The `synced` events without unreachable owners since the cluster came to rest, or since a
     /// later reset.
     syncs_at_rest: usize,
+    resets: u64,
+    /// The events for the oracle of patches.
+    sightings: Vec<Sighting>,
     counts: BTreeMap<&'static str, u64>,
     /// The first violation.
     violation: Option<Violation>,
@@ -64,6 +69,22 @@ struct State {
 impl State {
     fn count(&mut self, event: &'static str) {
         *self.counts.entry(event).or_default() += 1;
+    }
+
+    fn record_sighting(&mut self, change: &KeyChange, at_ms: u64) {
+        let value = match &change.state {
+            KeyState::Present(None) => return,
+            KeyState::Present(value) => value.clone(),
+            KeyState::Absent => None,
+        };
+        self.count("watch changes of patched keys");
+        self.sightings.push(Sighting {
+            key: change.key.clone(),
+            value,
+            token: change.metadata.read_token,
+            at_ms,
+            resets: self.resets,
+        });
     }
 }
 
@@ -204,6 +225,7 @@ impl Watcher {
         match event {
             WatchEvent::Reset => {
                 (state.mirror, state.syncs_at_rest) = (Mirror::default(), 0);
+                state.resets += 1;
                 state.count(if is_resuming {
                     "watch resumes with a reset"
                 } else {
@@ -216,6 +238,9 @@ impl Watcher {
             WatchEvent::Changes(changes) => {
                 let applied = changes.into_iter().try_for_each(|change| {
                     state.count("watch changes");
+                    if is_patch_key(&change.key) {
+                        state.record_sighting(&change, elapsed_ms(self.started));
+                    }
                     state.mirror.apply(change, &self.query)
                 });
                 drop(state);
@@ -254,8 +279,8 @@ impl Watcher {
     }
 
     /// Describes one difference between the copy and `store`, which maps the present keys to their
-    /// versions.
-    pub(super) fn difference(&self, store: &BTreeMap<Key, Version>) -> Option<String> {
+    /// read tokens and values.
+    pub(super) fn difference(&self, store: &BTreeMap<Key, (u64, Value)>) -> Option<String> {
         self.state.borrow().mirror.difference(store, &self.query)
     }
 
@@ -263,6 +288,11 @@ impl Watcher {
     pub(super) fn report(&self, name: &str, text: &str) {
         let violation = Violation::new(name, format!("{}: {text}", self.describe()));
         self.state.borrow_mut().violation.get_or_insert(violation);
+    }
+
+    /// Removes and returns the events about the patch clients' keys.
+    pub(super) fn take_sightings(&self) -> Vec<Sighting> {
+        std::mem::take(&mut self.state.borrow_mut().sightings)
     }
 
     pub(super) fn violation(&self) -> Option<Violation> {

@@ -1,11 +1,12 @@
 //! Tests of the simulator's judge. Each anomaly passes where a fault has earned its excuse, and
 //! fails elsewhere. A fault that the judge is not told about stands in for a bug.
 
+use causet::sim::plan::Edit::Increment;
 use causet::sim::plan::Fault::{
     ClockJump, Crash, CutOff, Disk, Forget, PowerCut, Reconnect, ReplaceDisk, Reshard, Restore,
     SlowCopies, Snapshot, Start, Unmount,
 };
-use causet::sim::plan::{Action, DiskState, Durability, Fault, MetadataSource};
+use causet::sim::plan::{Action, DiskState, Durability, Edit, Fault, MetadataSource, PatchAction};
 
 use crate::script::{Script, keys_of};
 
@@ -286,4 +287,88 @@ fn an_operator_who_waits_for_the_checks_loses_nothing_to_an_interrupted_copy() {
         .inject([Reconnect(vec![0])])
         .wait(20_000)
         .passes_with("disks replaced after the checks");
+}
+
+/// Cuts off node 0, which then edits key 0 of the patch clients.
+fn lone_edit(script: Script, edit: Edit) -> Script {
+    (script.inject([CutOff(vec![0])]).wait(2_000)).edit(0, edit)
+}
+
+fn member(is_added: bool) -> Edit {
+    Edit::Members(vec![("a".to_owned(), is_added)])
+}
+
+#[test]
+fn a_patch_may_be_lost_only_with_its_own_last_copy() {
+    for edit in [Increment(0), member(true)] {
+        let script = lone_edit(Script::new(3), edit);
+        script.clone().inject([Crash(0)]).passes_with(DESTROYED);
+        script
+            .inject([Crash(1), bug(Crash(0)), Crash(2)])
+            .fails_with("part lost");
+    }
+}
+
+#[test]
+fn a_reader_may_miss_only_a_patch_that_is_out_of_reach() {
+    let script = |forget| {
+        lone_edit(Script::new(3), Increment(0))
+            .inject([forget])
+            .wait(COLLECTION_MS)
+            .send_patch(1, PatchAction::Get(0), MetadataSource::Own)
+    };
+    script(Forget(1, 0)).passes_with("answers_with_lost_writes");
+    script(bug(Forget(1, 0))).fails_with("part lost");
+}
+
+#[test]
+fn a_reset_may_erase_a_later_increment_only_with_an_earlier_total() {
+    let counted = || Script::new(3).edit(0, Increment(0));
+    let reset = |script: Script| script.inject([CutOff(vec![0])]).edit(1, Edit::Delete);
+    let lose = |script: Script| script.inject([bug(Crash(0))]).fails_with("part lost");
+    reset(counted())
+        .edit(0, Increment(1))
+        .passes_with("increments erased by a concurrent reset");
+    // The increment has an ID, begins a total, or is made by a replica that has the reset.
+    lose(reset(counted()).edit(0, Edit::IncrementOnce(1)));
+    lose(reset(Script::new(3).edit(1, Increment(0))).edit(0, Increment(1)));
+    lose(lone_edit(counted().edit(1, Edit::Delete), Increment(1)));
+}
+
+#[test]
+fn a_part_may_expire_only_at_the_deadline_of_its_key() {
+    let expiring = || Script::new(3).edit_expiring(0, Increment(0), 5_000);
+    expiring()
+        .edit(0, Increment(1))
+        .passes_with("parts expired");
+    expiring()
+        .inject((0..3).map(|node| bug(ClockJump(node, 6_000))))
+        .send_patch(0, PatchAction::Get(0), MetadataSource::Own)
+        .fails_with("part lost");
+    Script::new(3)
+        .edit(0, Increment(0))
+        .inject([CutOff(vec![0])])
+        .edit_expiring(0, Increment(1), 100)
+        .inject([bug(Crash(0))])
+        .fails_with("part lost");
+}
+
+#[test]
+fn a_counter_may_hide_a_set_but_a_set_no_counter() {
+    let script = |lone, other| lone_edit(Script::new(3), lone).edit(1, other);
+    script(member(true), Increment(0)).passes_with("parts hidden by another type");
+    script(Increment(0), member(true))
+        .inject([bug(Crash(0))])
+        .fails_with("part lost");
+}
+
+#[test]
+fn a_removed_member_may_return_with_a_forgotten_node_but_not_with_one_that_was_away() {
+    let script = |forget| {
+        let mut script = lone_edit(Script::new(3), member(true));
+        script.plan.cluster.forget_after_ms = Some(600_000);
+        (script.inject([forget]).edit(1, member(false))).wait(COLLECTION_MS)
+    };
+    script(Forget(1, 0)).passes_with("parts that returned by a merge");
+    script(bug(Forget(1, 0))).fails_with("part returned");
 }

@@ -11,6 +11,7 @@ mod keys;
 mod links;
 mod node_failures;
 mod partitions;
+mod patches;
 mod scenarios;
 mod script;
 mod seeds;

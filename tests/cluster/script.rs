@@ -5,8 +5,8 @@ use causet::core::sharding::placement::{shard_of, slot_of_str};
 use causet::sim::clients::key_name;
 use causet::sim::network::NetworkConditions;
 use causet::sim::plan::{
-    Action, Durability, Fault, MetadataSource, Plan, PlannedRequest, ShardLayout, Timed,
-    WriteOptions,
+    Action, Durability, Edit, Fault, MetadataSource, PatchAction, Plan, PlannedPatchRequest,
+    PlannedRequest, PlannedWrite, ShardLayout, Timed, WriteOptions,
 };
 use causet::sim::run::{RunReport, run};
 
@@ -97,6 +97,47 @@ impl Script {
     pub(crate) fn put_expiring(self, node: usize, key: u32, ttl_ms: u64) -> Self {
         self.put(node, [key])
             .amend(|it| it.options.as_mut().unwrap().ttl_ms = Some(ttl_ms))
+    }
+
+    /// Sends a request of a patch client, in a cluster that has raised its level.
+    pub(crate) fn send_patch(
+        mut self,
+        node: usize,
+        action: PatchAction,
+        metadata: MetadataSource,
+    ) -> Self {
+        let event = PlannedPatchRequest {
+            client: 0,
+            node,
+            action,
+            metadata,
+            wait_s: None,
+            prefers_available: false,
+        };
+        let at_ms = self.now_ms;
+        self.plan.cluster.raises_level = true;
+        self.plan.patch_requests.push(Timed { at_ms, event });
+        self.wait(20)
+    }
+
+    /// Edits key 0 of the patch clients, without dependencies.
+    pub(crate) fn edit(self, node: usize, edit: Edit) -> Self {
+        self.edit_expiring(node, edit, None)
+    }
+
+    pub(crate) fn edit_expiring(
+        self,
+        node: usize,
+        edit: Edit,
+        ttl_ms: impl Into<Option<u64>>,
+    ) -> Self {
+        let write = PlannedWrite {
+            key: 0,
+            edit,
+            ttl_ms: ttl_ms.into(),
+            is_conditional: false,
+        };
+        self.send_patch(node, PatchAction::Write(write), MetadataSource::Fresh)
     }
 
     fn run(mut self) -> RunReport {

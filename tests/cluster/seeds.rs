@@ -15,7 +15,7 @@ fn reshards_and_accidents(seed: u64) -> Plan {
 /// Asserts that these events or kinds of faults have occurred. If a change of timing takes one away,
 /// the test needs another seed.
 #[track_caller]
-fn assert_occur(batch: &BatchSummary, names: &[&str]) {
+pub(crate) fn assert_occur(batch: &BatchSummary, names: &[&str]) {
     for name in names {
         let count = batch.counts.get(*name).or(batch.kinds.get(*name));
         assert!(count > Some(&0), "no {name} with {:?}", batch.kinds);
@@ -37,7 +37,7 @@ fn assert_most_resumes_need_no_reset(batch: &BatchSummary) {
 
 /// Runs one simulation for each seed, and asserts that none finds a violation. `plan` turns a seed
 /// into the plan of its simulation.
-fn run_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -> BatchSummary {
+pub(crate) fn run_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {
         let plan = plan(seed);

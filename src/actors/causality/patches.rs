@@ -97,7 +97,11 @@ impl Causality {
     }
 
     fn write_patch(&mut self, pending: PendingPatch, plan: &PatchPlan, wall: WallTime) {
-        let content = |id| Content::Patch(pending.patch.changes(plan, id));
+        let content = |id| {
+            #[cfg(feature = "sim")]
+            super::write_tap::announce(&pending.patch);
+            Content::Patch(pending.patch.changes(plan, id))
+        };
         self.commit(
             (pending.key, content),
             &pending.metadata,

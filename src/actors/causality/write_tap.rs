@@ -4,14 +4,18 @@
 //! exists only with the `sim` feature.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::patch::Patch;
 use crate::core::causality::write::Write;
 
-type Observer = Box<dyn Fn(&Write, &Metadata)>;
+type Observer = Box<dyn Fn(&Write, &Metadata, Option<&Arc<Patch>>)>;
 
 thread_local! {
     static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
+    /// The request of the write that is reported next, if it is a patch.
+    static PATCH: RefCell<Option<Arc<Patch>>> = const { RefCell::new(None) };
 }
 
 /// Passes the writes of all nodes on this thread to an observer, until it is dropped.
@@ -19,7 +23,9 @@ thread_local! {
 pub(crate) struct WriteTap(());
 
 impl WriteTap {
-    pub(crate) fn open(observer: impl Fn(&Write, &Metadata) + 'static) -> Self {
+    pub(crate) fn open(
+        observer: impl Fn(&Write, &Metadata, Option<&Arc<Patch>>) + 'static,
+    ) -> Self {
         OBSERVER.set(Some(Box::new(observer)));
         Self(())
     }
@@ -31,11 +37,17 @@ impl Drop for WriteTap {
     }
 }
 
-/// Reports a new write, and the metadata of its request.
+/// Records the patch whose write is getting its ID. The cell of a total does not show the request.
+pub(super) fn announce(patch: &Arc<Patch>) {
+    PATCH.set(Some(patch.clone()));
+}
+
+/// Reports a new write, and the metadata and the patch of its request.
 pub(super) fn report(write: &Write, sent: &Metadata) {
+    let patch = PATCH.take();
     OBSERVER.with_borrow(|observer| {
         if let Some(observer) = observer {
-            observer(write, sent);
+            observer(write, sent, patch.as_ref());
         }
     });
 }

@@ -10,8 +10,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::{
-    Action, CLIENTS, ClusterConfig, FAR_FUTURE_MS, Fault, FaultKind, MetadataSource, OutageConfig,
-    Plan, PlannedRequest, TTL_MAX_MS, Timed,
+    Action, CLIENTS, ClusterConfig, FAR_FUTURE_MS, Fault, FaultKind, MetadataSource, Plan,
+    PlannedRequest, TTL_MAX_MS, Timed,
 };
 use crate::sim::network::NetworkConditions;
 
@@ -55,22 +55,9 @@ impl PlanBuilder {
     fn new(seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let nodes = rng.random_range(3..=7);
-        let cluster = ClusterConfig {
-            nodes,
-            starts_ms: (0..nodes).map(|_| rng.random_range(0..100)).collect(),
-            skews_ms: (0..nodes).map(|_| rng.random_range(-50..50)).collect(),
-            small_limits: false,
-            forget_after_ms: None,
-            tombstones_max: None,
-            watch_due_max: None,
-            shards: None,
-            disks: None,
-            regions: None,
-            slow_heartbeats: false,
-            mixed_versions: false,
-            outages: OutageConfig::default(),
-        };
-        Self::with_cluster(rng, seed, cluster)
+        let starts_ms = (0..nodes).map(|_| rng.random_range(0..100)).collect();
+        let skews_ms = (0..nodes).map(|_| rng.random_range(-50..50)).collect();
+        Self::with_cluster(rng, seed, ClusterConfig::new(nodes, starts_ms, skews_ms))
     }
 
     pub(super) fn with_cluster(rng: ChaCha8Rng, seed: u64, cluster: ClusterConfig) -> Self {
@@ -82,6 +69,7 @@ impl PlanBuilder {
             faults_end_ms: FAULT_PHASE_MS,
             faults: Vec::new(),
             operations: Vec::new(),
+            patch_requests: Vec::new(),
             watchers: Vec::new(),
         };
         Self::extending(rng, plan)

@@ -5,7 +5,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::builder::PlanBuilder;
-use super::{ClusterConfig, Fault, FaultKind, OutageConfig, Plan, ShardLayout};
+use super::{ClusterConfig, Fault, FaultKind, Plan, ShardLayout};
 
 /// Generates the plan for a sharded cluster.
 pub(super) fn plan(seed: u64) -> Plan {
@@ -61,23 +61,14 @@ fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
     let mut counts = vec![Some(count); usize::from(nodes - others)];
     counts.extend((0..others).map(|_| None));
     counts.shuffle(rng);
+    let starts_ms = (0..nodes).map(|_| rng.random_range(0..100)).collect();
+    let skews_ms = (0..nodes).map(|_| rng.random_range(-50..50)).collect();
     ClusterConfig {
-        nodes,
-        starts_ms: (0..nodes).map(|_| rng.random_range(0..100)).collect(),
-        skews_ms: (0..nodes).map(|_| rng.random_range(-50..50)).collect(),
-        small_limits: false,
-        forget_after_ms: None,
-        tombstones_max: None,
-        watch_due_max: None,
         shards: Some(ShardLayout {
             count,
             configured_counts: counts,
         }),
-        disks: None,
-        regions: None,
-        slow_heartbeats: false,
-        mixed_versions: false,
-        outages: OutageConfig::default(),
+        ..ClusterConfig::new(nodes, starts_ms, skews_ms)
     }
 }
 

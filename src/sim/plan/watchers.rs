@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
 use super::builder::PlanBuilder;
-use super::{Action, Plan};
+use super::{Action, PATCH_PREFIX, Plan};
 
 /// The number of watchers in a plan. Each has another habit.
 const WATCHERS: usize = 3;
@@ -52,15 +52,17 @@ enum Habit {
     ReadsSlowly,
 }
 
+const HABITS: [Habit; 4] = [
+    Habit::StaysConnected,
+    Habit::BreaksOften,
+    Habit::StaysAway,
+    Habit::ReadsSlowly,
+];
+
 /// Uses a separate random generator, so the rest of the plan stays the same.
 pub(super) fn with_watchers(plan: Plan) -> Plan {
     let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(plan.seed ^ 0x3A7C), plan);
-    let mut habits = [
-        Habit::StaysConnected,
-        Habit::BreaksOften,
-        Habit::StaysAway,
-        Habit::ReadsSlowly,
-    ];
+    let mut habits = HABITS;
     habits.shuffle(&mut builder.rng);
     for habit in &habits[..WATCHERS] {
         builder.add_watcher(*habit);
@@ -90,6 +92,15 @@ impl PlanBuilder {
             periods: self.random_periods(habit),
         };
         self.plan.watchers.push(watcher);
+    }
+
+    /// Adds a watcher of the patch clients' keys, with their values.
+    pub(super) fn add_patch_watcher(&mut self) {
+        let habit = HABITS[self.rng.random_range(0..HABITS.len())];
+        self.add_watcher(habit);
+        if let Some(watcher) = self.plan.watchers.last_mut() {
+            (watcher.prefix, watcher.values) = (PATCH_PREFIX.to_owned(), true);
+        }
     }
 
     fn random_periods(&mut self, habit: Habit) -> Vec<WatchPeriod> {

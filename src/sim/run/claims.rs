@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::super::census::Census;
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
+use super::super::patches::is_patch_key;
 use super::super::plan::DiskState;
 use super::{Claim, Run};
 use crate::core::id::writer::WriteId;
@@ -129,7 +130,7 @@ impl Run {
 
     /// Returns the most bytes that an owner of `key` can need from `at_ms` on: the largest version
     /// of each key in the shard, without the values that expired long before. Those count too if an
-    /// owner has not reached a majority since its start.
+    /// owner has not reached a majority since its start. A patched key may hold all its writes.
     fn shard_bytes_max(&self, map: &ShardMap, key: &Key, at_ms: u64) -> u64 {
         let slowest_ms = (EPOCH_MS + self.plan.lowest_offset_ms()).unsigned_abs() + at_ms;
         let (writes, shard) = (self.ledger.writes(), map.shard_of(key));
@@ -144,7 +145,12 @@ impl Run {
                 .deadline
                 .filter(|it| is_prompt && it.ms() + EXPIRY_DELAY_MS < slowest_ms);
             let size = sizes.entry(&write.key).or_insert(0);
-            *size = (write.bytes - freed.map_or(0, |_| write.value_bytes)).max(*size);
+            let bytes = write.bytes - freed.map_or(0, |_| write.value_bytes);
+            *size = if is_patch_key(&write.key) {
+                *size + bytes
+            } else {
+                bytes.max(*size)
+            };
         }
         sizes.values().sum()
     }

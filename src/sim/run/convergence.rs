@@ -223,7 +223,7 @@ impl Run {
     async fn latest_timestamp(&self) -> Timestamp {
         let clients = self.clients.clone();
         let mut latest = Timestamp::ZERO;
-        for metadata in clients.borrow().issued() {
+        for metadata in (clients.borrow().issued()).chain(self.patch_clients.borrow().issued()) {
             latest = latest.max(metadata.deps.latest());
         }
         for node in 0..self.cluster.addresses.len() {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::clients::{key_name, returned_value};
 use super::super::ledger::RecordedWrite;
 use super::super::losses::Damage;
-use super::super::plan::Durability;
+use super::super::patches::is_patch_key;
+use super::super::plan::{Durability, PATCH_PREFIX};
 use super::super::propagation;
 use super::super::samples::{counter_name, parse_samples};
 use super::{Run, RunReport};
@@ -25,11 +26,14 @@ impl Run {
         self.check_copies().await;
         let final_states = self.final_states().await;
         let writes = self.ledger.writes().to_vec();
-        let mut excused = self.undone(&writes, &final_states);
+        let mut plain = writes.clone();
+        plain.retain(|it| !is_patch_key(&it.key));
+        let mut excused = self.undone(&plain, &final_states);
         self.count_excuses(&writes, &excused);
         excused.extend(self.losses.lost());
         self.judge_disks(&writes);
         self.judge_losses(&writes, &final_states, &excused);
+        self.judge_patches(&writes).await;
         self.judge_digests(&writes);
         self.judge_loss_reports(&writes).await;
         self.judge_map();
@@ -38,7 +42,7 @@ impl Run {
         // Readers may have missed these writes, although they had to survive.
         let separated = writes.iter().filter(|it| !self.separations(it).is_empty());
         excused.extend(separated.map(|it| it.id));
-        let mut history = self.clients.borrow_mut().history(&writes, &excused);
+        let mut history = self.clients.borrow_mut().history(&plain, &excused);
         history.final_states = final_states;
         self.violations.extend(self.clients.borrow().violations());
         let report = checker::check_with_snapshots(&history, self.clients.borrow().snapshots());
@@ -54,7 +58,7 @@ impl Run {
         }
     }
 
-    /// Returns the keys of the plan, and those that its batches have written.
+    /// Returns the keys of the plan, and those that its batches and patch clients have written.
     pub(super) fn key_names(&self) -> BTreeSet<String> {
         let planned = self.plan.operations.iter().map(|it| key_name(it.event.key));
         let mut keys: BTreeSet<String> = planned.collect();
@@ -62,9 +66,10 @@ impl Run {
         keys
     }
 
-    /// Reads every key at every node with the merged latest metadata of all clients.
+    /// Reads every plain key at every node with the merged latest metadata of all clients.
     async fn final_states(&mut self) -> Vec<FinalState> {
-        let keys = self.key_names();
+        let mut keys = self.key_names();
+        keys.retain(|it| !it.starts_with(PATCH_PREFIX));
         let newest = self.clients.borrow().newest();
         let mut states = Vec::new();
         for node in 0..self.cluster.addresses.len() {
@@ -84,7 +89,12 @@ impl Run {
 
     /// Reads a key at a node. A refusal is a violation, because a converged cluster must satisfy
     /// any metadata that it has ever returned.
-    async fn read(&mut self, node: usize, key: &str, metadata: &Metadata) -> Option<KvsResponse> {
+    pub(super) async fn read(
+        &mut self,
+        node: usize,
+        key: &str,
+        metadata: &Metadata,
+    ) -> Option<KvsResponse> {
         let router = self.network.router(self.cluster.addresses[node])?;
         let get = KvsOperation::Get {
             key: Key::new(key)?,
@@ -128,7 +138,7 @@ impl Run {
         };
         let lost = writes.iter().find(|write| {
             self.losses.lost().contains(&write.id)
-                && self.clients.borrow().is_acknowledged(&write.id)
+                && self.is_acknowledged(write)
                 && !excuses
                     .iter()
                     .any(|it| self.losses.has_suffered(&write.id, *it))
@@ -137,6 +147,13 @@ impl Run {
             let text = format!("{write:?} is in no node's memory and on no disk");
             self.violation("durable write lost", text);
         }
+    }
+
+    fn is_acknowledged(&self, write: &RecordedWrite) -> bool {
+        if is_patch_key(&write.key) {
+            return self.patch_clients.borrow().is_acknowledged(write);
+        }
+        self.clients.borrow().is_acknowledged(&write.id)
     }
 
     /// Checks that the final state of each write's key stems from that write or a later one.
@@ -251,10 +268,7 @@ impl Run {
                     "deletes over the budget",
                     self.reach.was_over_budget(&write.id),
                 ),
-                (
-                    "unanswered writes",
-                    !self.clients.borrow().is_acknowledged(&write.id),
-                ),
+                ("unanswered writes", !self.is_acknowledged(write)),
                 (
                     "writes after the last fault",
                     write.at_ms > self.plan.faults_end_ms,
@@ -282,7 +296,7 @@ impl Run {
         let mut record = |name: &str, value: u64| counts.insert(name.to_owned(), value);
         record("operations", clients.operations().len() as u64);
         record("stranded writes", self.losses.stranded_count());
-        for (name, value) in clients.counts() {
+        for (name, value) in (clients.counts().iter()).chain(self.patch_clients.borrow().counts()) {
             record(name, *value);
         }
         for (name, value) in self.watchers.iter().flat_map(|watcher| watcher.counts()) {

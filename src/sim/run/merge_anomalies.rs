@@ -8,14 +8,10 @@ use std::collections::BTreeSet;
 
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
-use super::super::reach::{Cause, Separation};
+use super::super::reach::{Cause, MARGIN_MS, Separation};
 use super::Run;
 use crate::checker::{FinalState, Held, Outcome};
 use crate::core::id::writer::WriteId;
-
-/// A node promises to make no more writes with timestamps that are this many milliseconds or more
-/// behind the slowest wall clock. No tombstone is collected sooner after its write.
-const MARGIN_MS: u64 = 2_000;
 
 impl Run {
     /// Returns the periods in which the cluster did not wait for this write.
@@ -73,10 +69,8 @@ impl Run {
 
     /// True if `write` leaves a tombstone that the replicas may collect during the separation.
     fn may_be_collected(&self, write: &RecordedWrite, separation: Separation) -> bool {
-        let is_kept = write.is_delete()
-            && separation.cause == Cause::Away
-            && !self.reach.was_over_budget(&write.id);
-        write.is_removal() && !is_kept && separation.until_ms.is_none_or(|ms| write.at_ms <= ms)
+        let is_protected = write.is_delete() && !self.reach.was_over_budget(&write.id);
+        write.is_removal() && separation.allows_collection(write.at_ms, is_protected)
     }
 
     /// Returns the time at which a client last read this write's value, or `None` if no client read

@@ -17,13 +17,17 @@ use crate::core::store::Selection;
 use crate::service::{RequestContext, Router, ServiceError, availability};
 
 impl Run {
-    pub(super) fn request(&mut self, planned: PlannedRequest) {
-        let connection = Connection {
+    pub(super) fn connection(&self, node: usize) -> Connection {
+        Connection {
             network: self.network.clone(),
             clients: self.clients.clone(),
-            address: self.cluster.addresses[planned.node],
+            address: self.cluster.addresses[node],
             started: self.started,
-        };
+        }
+    }
+
+    pub(super) fn request(&mut self, planned: PlannedRequest) {
+        let connection = self.connection(planned.node);
         self.requests.push(actix_rt::spawn(async move {
             match planned.action {
                 Action::List | Action::Snapshot => connection.read_many(&planned).await,
@@ -36,7 +40,7 @@ impl Run {
 }
 
 /// A client's connection to one node.
-struct Connection {
+pub(super) struct Connection {
     network: Network,
     clients: Rc<RefCell<Clients>>,
     address: Address,
@@ -44,8 +48,12 @@ struct Connection {
 }
 
 impl Connection {
+    pub(super) fn now_ms(&self) -> u64 {
+        elapsed_ms(self.started)
+    }
+
     /// Returns `None` if the node is not running, or ends before it responds.
-    async fn call<T>(&self, request: impl AsyncFnOnce(&Router) -> T) -> Option<T> {
+    pub(super) async fn call<T>(&self, request: impl AsyncFnOnce(&Router) -> T) -> Option<T> {
         let (network, address) = (&self.network, self.address);
         network.until_resumed(address).await;
         let (node, router) = network.node(address).zip(network.router(address))?;
@@ -59,14 +67,14 @@ impl Connection {
     }
 
     async fn access_key(&self, planned: &PlannedRequest) -> Option<Claim> {
-        let sent_ms = elapsed_ms(self.started);
+        let sent_ms = self.now_ms();
         let sent = self.clients.borrow_mut().send(planned, sent_ms);
         let execute = async |router: &Router| {
             let mut request = sent.request.clone();
             let replicas = planned.options.map(|it| it.replicas);
             request.write_concern = router.write_concern(replicas, None);
             let topology = router.handle().topology();
-            let waiver = waiver_for(planned, router, &request.metadata).await;
+            let waiver = waiver_for(planned.prefers_available, router, &request.metadata).await;
             self.clients.borrow_mut().waive(&sent, &waiver);
             let served = availability::kvs(router, request, waiver.clone()).await;
             (topology, waiver, served)
@@ -75,7 +83,7 @@ impl Connection {
         let is_waived = served.as_ref().is_ok_and(|it| !it.missing.is_empty());
         let result = served.map(|served| served.response);
         let mut clients = self.clients.borrow_mut();
-        clients.record_response(&sent, &result, elapsed_ms(self.started));
+        clients.record_response(&sent, &result, self.now_ms());
         if is_waived && let Ok(response) = &result {
             clients.record_waived(&sent, response, &waiver);
         }
@@ -94,7 +102,7 @@ impl Connection {
     }
 
     async fn read_many(&self, planned: &PlannedRequest) {
-        let sent = (self.clients.borrow()).send_read(planned, elapsed_ms(self.started));
+        let sent = (self.clients.borrow()).send_read(planned, self.now_ms());
         let read = async |router: &Router| {
             let context = context_for(planned, router, &sent.metadata).await;
             let served = match &sent.selection {
@@ -104,13 +112,13 @@ impl Connection {
             (served, context.waiver.unwrap_or_default())
         };
         if let Some((Ok(served), waiver)) = self.call(read).await {
-            let (result, now_ms) = ((served.response, &waiver), elapsed_ms(self.started));
+            let (result, now_ms) = ((served.response, &waiver), self.now_ms());
             self.clients.borrow_mut().record_read(&sent, result, now_ms);
         }
     }
 
     async fn write_many(&self, planned: &PlannedRequest) {
-        let sent = (self.clients.borrow_mut()).send_batch(planned, elapsed_ms(self.started));
+        let sent = (self.clients.borrow_mut()).send_batch(planned, self.now_ms());
         let write = async |router: &Router| {
             let context = context_for(planned, router, &sent.requests[0].request.metadata).await;
             for (request, waiver) in sent.requests.iter().zip(context.waiver.iter().cycle()) {
@@ -119,7 +127,7 @@ impl Connection {
             router.write_batch(&sent.batch, context).await
         };
         if let Some(served) = self.call(write).await {
-            let (result, now_ms) = (served.map(|it| it.response), elapsed_ms(self.started));
+            let (result, now_ms) = (served.map(|it| it.response), self.now_ms());
             self.clients
                 .borrow_mut()
                 .record_batch(&sent, result, now_ms);
@@ -132,7 +140,7 @@ async fn context_for(
     router: &Router,
     metadata: &Metadata,
 ) -> RequestContext {
-    let waiver = waiver_for(planned, router, metadata).await;
+    let waiver = waiver_for(planned.prefers_available, router, metadata).await;
     RequestContext {
         metadata: metadata.clone(),
         wait_ms: planned.wait_s.map(|seconds| seconds * 1_000),
@@ -141,8 +149,12 @@ async fn context_for(
 }
 
 /// A node that cannot answer the query cannot serve the request either, so that error is dropped.
-async fn waiver_for(planned: &PlannedRequest, router: &Router, metadata: &Metadata) -> Waiver {
-    if !planned.prefers_available {
+pub(super) async fn waiver_for(
+    prefers_available: bool,
+    router: &Router,
+    metadata: &Metadata,
+) -> Waiver {
+    if !prefers_available {
         return Waiver::default();
     }
     let waiver = availability::waiver(router.handle(), metadata).await;

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use super::super::watcher::Watcher;
 use super::Run;
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Version;
+use crate::core::causality::write::Value;
 use crate::core::id::Key;
-use crate::messages::causality::{ClientOutcome, Operation};
+use crate::messages::causality::{ClientOutcome, ClientResponse, Operation};
 
 /// A copy must equal the store after this many `synced` events at rest. The first may have waited
 /// for a slow reader, and the second may consist of batches that were already on their way.
@@ -57,8 +57,9 @@ impl Run {
         self.violations.extend(violations);
     }
 
-    /// Reads each key of the plan at one of its owners. Returns `None` if a read is refused.
-    async fn present_keys(&self) -> Option<BTreeMap<Key, Version>> {
+    /// Reads the token and the value of each key of the plan at one of its owners. Returns `None` if
+    /// a read is refused.
+    async fn present_keys(&self) -> Option<BTreeMap<Key, (u64, Value)>> {
         let mut present = BTreeMap::new();
         for name in self.key_names() {
             let key = Key::new(&name)?;
@@ -69,9 +70,13 @@ impl Run {
             })?;
             let get = Operation::Get { key: key.clone() };
             let response = owner.execute(get, Metadata::default(), None).await;
-            match response.ok()?.outcome {
+            let ClientResponse {
+                outcome, admitted, ..
+            } = response.ok()?;
+            match outcome {
                 ClientOutcome::Found(version) => {
-                    present.insert(key, Version::clone(&version));
+                    let token = version.read_token(&key, admitted.now);
+                    present.insert(key, (token, version.content.value()?.clone()));
                 }
                 ClientOutcome::Absent(_) => {}
                 _ => return None,
@@ -82,7 +87,7 @@ impl Run {
 }
 
 /// True if the watcher's copy equals the store, or has had its time and is reported as wrong.
-fn is_judged(watcher: &Watcher, store: &BTreeMap<Key, Version>) -> bool {
+fn is_judged(watcher: &Watcher, store: &BTreeMap<Key, (u64, Value)>) -> bool {
     let Some(difference) = watcher.difference(store) else {
         return true;
     };

@@ -3,15 +3,19 @@
 //! The metadata of an event identifies its version. For a value, the timestamp and the read token
 //! are those of the write. For an absent key, the timestamp may be a deadline or a watermark, so it
 //! only bounds the write's. The write itself is known unless it has been pruned as stable.
+//!
+//! A patched key has no single version, and can return to an earlier token. The oracle of patches
+//! judges the order of its events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::write::{Value, Version};
+use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::watch::{KeyChange, KeyState, WatchQuery};
+use crate::sim::patches::is_patch_key;
 use crate::sim::violation::Violation;
 
 /// The read token of a present key's version, and its value if the watch asks for values.
@@ -39,6 +43,13 @@ impl Mirror {
             let text = describe("which lacks the prefix");
             return Err(Violation::new("watched key outside the prefix", text));
         }
+        if is_patch_key(&key) {
+            match state {
+                KeyState::Present(value) => self.present.insert(key, (metadata.read_token, value)),
+                KeyState::Absent => self.present.remove(&key),
+            };
+            return Ok(());
+        }
         let (earliest, latest) = timestamp_bounds(&state, &metadata);
         let reached = self.reached.entry(key.clone()).or_default();
         let token = metadata.read_token;
@@ -64,16 +75,15 @@ impl Mirror {
     }
 
     /// Describes one key of `query` in which the copy differs from `store`, which maps the present
-    /// keys to their versions.
+    /// keys to their read tokens and values.
     pub(super) fn difference(
         &self,
-        store: &BTreeMap<Key, Version>,
+        store: &BTreeMap<Key, (u64, Value)>,
         query: &WatchQuery,
     ) -> Option<String> {
         let expected = |key: &Key| {
-            let version = store.get(key)?;
-            let value = version.content.value().filter(|_| query.values);
-            Some((read_token(key, Some(version.id)), value.cloned()))
+            let (token, value) = store.get(key)?;
+            Some((*token, query.values.then(|| value.clone())))
         };
         let keys = store.keys().chain(self.present.keys());
         let mut watched = keys.filter(|key| key.as_str().starts_with(&query.prefix));

@@ -1,0 +1,189 @@
+//! Pairs the patch clients' requests with the writes in the ledger, and derives from the requests
+//! when each write may expire and which resets may erase it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::history::{History, Outcome, Request, RequestId};
+use super::parts::{Effect, is_patch_key, request_for};
+use crate::core::causality::write::Value;
+use crate::core::id::Key;
+use crate::core::id::writer::WriteId;
+use crate::sim::ledger::RecordedWrite;
+use crate::sim::plan::Edit;
+use crate::sim::reach::Separation;
+
+/// The deadline of a part that does not expire.
+const NEVER: u64 = u64::MAX;
+
+/// The excuses that faults have earned for one write.
+#[derive(Debug, Clone, Default)]
+pub(in crate::sim) struct Excuses {
+    /// True if a fault destroyed the last copy.
+    pub(in crate::sim) is_lost: bool,
+    /// The periods in which the write was out of reach.
+    pub(in crate::sim) separations: Vec<Separation>,
+    /// True if a replica may have dropped the write's tombstones for lack of room.
+    pub(in crate::sim) was_over_budget: bool,
+}
+
+/// The bounds of the time at which the parts of a write expire.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Deadline {
+    pub(super) earliest_ms: u64,
+    pub(super) latest_ms: u64,
+}
+
+impl Deadline {
+    fn or(self, other: Self) -> Self {
+        Self {
+            earliest_ms: self.earliest_ms.min(other.earliest_ms),
+            latest_ms: self.latest_ms.max(other.latest_ms),
+        }
+    }
+
+    pub(super) fn may_come(self) -> bool {
+        self.earliest_ms != NEVER
+    }
+}
+
+/// A request that a node has executed.
+#[derive(Debug)]
+pub(super) struct Write {
+    pub(super) request: RequestId,
+    pub(super) id: WriteId,
+    pub(super) key: Key,
+    /// The virtual time of the write.
+    pub(super) at_ms: u64,
+    pub(super) effect: Effect,
+    pub(super) deadline: Deadline,
+    /// A reset above this ID may erase the write. It is below `id` only for an increment that may
+    /// have continued a total.
+    pub(super) dated: WriteId,
+    pub(super) excuses: Excuses,
+}
+
+/// Returns the request that made a write. A single request carries its number as the read token of
+/// its metadata. A batch cannot, but each of its writes has a content of its own.
+pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<RequestId> {
+    let mut requests = history.requests.iter().enumerate();
+    let found = requests.find(|(id, request)| {
+        let tag = if request.is_batched { 0 } else { tag_of(*id) };
+        tag == write.sent_token && {
+            let sent = request_for(&request.planned);
+            let value = sent.value.as_ref().map(Value::json);
+            (&sent.key, value, &sent.patch) == (&write.key, write.value.as_deref(), &write.patch)
+        }
+    });
+    found.map(|(id, _)| id)
+}
+
+/// Returns the read token that identifies a single request in the ledger. A node ignores it.
+pub(super) fn tag_of(request: RequestId) -> u64 {
+    request as u64 + 1
+}
+
+/// Returns the writes of the patch clients by their requests. Reports a request that has written
+/// twice, has written despite a refusal, or has not written despite an acknowledgement.
+pub(super) fn executed(
+    history: &mut History,
+    ledger: &[RecordedWrite],
+    excuses: impl Fn(&RecordedWrite) -> Excuses,
+) -> BTreeMap<RequestId, Write> {
+    let mut writes: BTreeMap<RequestId, Write> = BTreeMap::new();
+    for recorded in ledger.iter().filter(|it| is_patch_key(&it.key)) {
+        let may_write = |id: &RequestId| {
+            let outcome = &history.requests[*id].outcome;
+            !matches!(outcome, Outcome::Refused | Outcome::WrongType) && !writes.contains_key(id)
+        };
+        let Some(id) = request_of(history, recorded).filter(may_write) else {
+            let text = format!("no accepted or unanswered request is left for {recorded:?}");
+            history.report("refused write applied", text);
+            continue;
+        };
+        let earlier: Vec<&Write> = (writes.values().filter(|it| it.key == recorded.key)).collect();
+        let write = Write {
+            request: id,
+            id: recorded.id,
+            key: recorded.key.clone(),
+            at_ms: recorded.at_ms,
+            effect: Effect::of(&history.requests[id].planned.edit),
+            deadline: deadline(&history.requests[id], recorded.id, &earlier),
+            dated: total_start(history, (id, recorded.id), &earlier),
+            excuses: excuses(recorded),
+        };
+        writes.insert(id, write);
+    }
+    check_outcomes(history, &writes);
+    writes
+}
+
+fn check_outcomes(history: &mut History, writes: &BTreeMap<RequestId, Write>) {
+    let types = writes.values().map(|it| (&it.key, it.effect.value_type));
+    let types: BTreeSet<_> = types.filter(|(_, it)| it.is_some()).collect();
+    let mut violations = Vec::new();
+    for (id, request) in history.requests.iter().enumerate() {
+        let name = match request.outcome {
+            Outcome::Acknowledged { .. } if !writes.contains_key(&id) => "acknowledged in vain",
+            Outcome::WrongType => {
+                let key = request_for(&request.planned).key;
+                let own = Effect::of(&request.planned.edit).value_type;
+                if types.iter().any(|(it, other)| **it == key && *other != own) {
+                    continue;
+                }
+                "valid request rejected"
+            }
+            _ => continue,
+        };
+        violations.push((name, format!("{request:?}")));
+    }
+    for (name, text) in violations {
+        history.report(name, text);
+    }
+}
+
+/// A reset, and a patch that creates its key, expire by their own `ttl`. Any other patch copies the
+/// deadline of an earlier write that was still live.
+fn deadline(request: &Request, id: WriteId, earlier: &[&Write]) -> Deadline {
+    let after = |ms: u64| request.planned.ttl_ms.map_or(NEVER, |ttl_ms| ms + ttl_ms);
+    let own = Deadline {
+        earliest_ms: after(request.earliest_ms),
+        latest_ms: after(id.timestamp.ms()),
+    };
+    let sets_part = |it: &&&Write| it.effect.contents.values().any(Option::is_some);
+    let deadlines = earlier.iter().filter(sets_part).map(|it| it.deadline);
+    let live = deadlines.filter(|it| it.latest_ms >= request.earliest_ms);
+    let copied = live.reduce(Deadline::or).map(|it| Deadline {
+        earliest_ms: it.earliest_ms.max(request.earliest_ms),
+        ..it
+    });
+    let is_reset = matches!(request.planned.edit, Edit::Put(..) | Edit::Delete);
+    match (&request.outcome, copied.filter(|_| !is_reset)) {
+        (Outcome::Acknowledged { is_created, .. }, Some(copied)) if !is_created => copied,
+        (Outcome::Unknown, Some(copied)) => own.or(copied),
+        _ => own,
+    }
+}
+
+/// Returns the first write of the total that an increment without `id` may have continued. That is
+/// an increment of the same writer, and the response shows it.
+fn total_start(
+    history: &History,
+    (request, id): (RequestId, WriteId),
+    earlier: &[&Write],
+) -> WriteId {
+    let digit = |request: RequestId| match history.requests[request].planned.edit {
+        Edit::Increment(digit) => Some(digit.to_string()),
+        _ => None,
+    };
+    let is_shown = |digit: String| match &history.requests[request].outcome {
+        Outcome::Acknowledged {
+            counter: Some(counter),
+            ..
+        } => counter.contents.contains_key(&digit),
+        _ => true,
+    };
+    let of_writer = earlier.iter().filter(|it| it.id.writer == id.writer);
+    let totalled =
+        of_writer.filter(|it| digit(request).and(digit(it.request)).is_some_and(is_shown));
+    totalled.map(|it| it.id).fold(id, WriteId::min)
+}

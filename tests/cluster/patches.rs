@@ -1,0 +1,77 @@
+//! Runs the simulator with patch clients, on a few fixed seeds of each mode.
+
+use causet::sim::plan::Plan;
+
+use crate::seeds::{assert_occur, run_all};
+
+/// The events that show that the oracle had something to judge.
+const JUDGED: [&str; 6] = [
+    "patches acknowledged",
+    "conditional patches accepted",
+    "writes in batches of patches",
+    "snapshots of patched keys",
+    "watch changes of patched keys",
+    "parts judged",
+];
+
+#[track_caller]
+fn assert_pass(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan, events: &[&str]) {
+    let batch = run_all(seeds, |seed| plan(seed).with_watchers().with_patches());
+    assert_occur(&batch, &[&JUDGED[..], events].concat());
+}
+
+#[test]
+fn patch_clients_leave_the_other_requests_and_the_faults_of_a_plan_unchanged() {
+    let plain = Plan::with_reshards(1).with_watchers();
+    let patched = plain.clone().with_patches();
+    assert_eq!(patched.operations, plain.operations);
+    assert_eq!(patched.faults, plain.faults);
+    assert!(plain.patch_requests.is_empty() && !patched.patch_requests.is_empty());
+}
+
+#[test]
+fn patches_pass_with_basic_faults() {
+    let events = [
+        "parts expired",
+        "patches of the wrong type",
+        "parts hidden by another type",
+    ];
+    assert_pass(1..5, Plan::from_seed, &events);
+}
+
+#[test]
+fn patches_pass_with_lifecycle_faults() {
+    assert_pass(1..4, Plan::with_lifecycle_faults, &["tombstones_collected"]);
+}
+
+#[test]
+fn patches_pass_with_shards_batches_and_clients_that_prefer_availability() {
+    let plan = |seed| {
+        Plan::with_shards(seed)
+            .with_batches()
+            .with_available_clients()
+    };
+    assert_pass(1..3, plan, &["batches answered"]);
+}
+
+#[test]
+fn patches_pass_with_reshards() {
+    assert_pass(1..3, Plan::with_reshards, &["reshards completed"]);
+}
+
+#[test]
+fn patches_pass_with_disks() {
+    assert_pass(1..3, |seed| Plan::from_seed(seed).on_disks(), &["PowerCut"]);
+}
+
+#[test]
+fn patches_pass_with_accidents() {
+    let plan = |seed| Plan::with_lifecycle_faults(seed).with_accidents();
+    assert_pass(1..4, plan, &["writes that returned"]);
+}
+
+#[test]
+fn patches_pass_with_distance_and_outages() {
+    let plan = |seed| Plan::from_seed(seed).at_distance().with_outages();
+    assert_pass(1..3, plan, &["Distance"]);
+}
