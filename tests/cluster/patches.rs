@@ -33,6 +33,7 @@ fn patch_clients_leave_the_other_requests_and_the_faults_of_a_plan_unchanged() {
 fn patches_pass_with_basic_faults() {
     let events = [
         "parts expired",
+        "increments erased by a concurrent reset",
         "patches of the wrong type",
         "parts hidden by another type",
     ];

@@ -3,6 +3,8 @@
 //! Each request accompanies one of the plan's other requests, so it meets the faults that the plan
 //! has aimed at that one. The content of a write identifies it wherever the API allows that.
 
+mod contests;
+
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -14,7 +16,9 @@ use super::{MetadataSource, Plan, Timed};
 /// The prefix of the patch clients' keys. No other key has it.
 pub const PATCH_PREFIX: &str = "p";
 /// The number of the patch clients' keys.
-pub const PATCH_KEYS: u32 = 10;
+pub const PATCH_KEYS: u32 = 16;
+/// The number of keys that random requests use. The others are for contests.
+const RANDOM_KEYS: u32 = 10;
 /// The number of distinct amounts of one counter whose sums fit into 64 bits.
 const DIGITS: u32 = 40;
 /// The approximate number of requests that a plan gains.
@@ -159,6 +163,7 @@ pub(super) fn with_patches(plan: Plan) -> Plan {
             plan.patch_requests.push(Timed { at_ms, event });
         }
     }
+    contests::add_contests(&mut plan, &mut rng);
     plan
 }
 
@@ -189,7 +194,7 @@ impl Generator {
     fn new(seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x9A7C);
         Self {
-            keys: (0..PATCH_KEYS).map(|_| KeyUse::random(&mut rng)).collect(),
+            keys: (0..RANDOM_KEYS).map(|_| KeyUse::random(&mut rng)).collect(),
             rng,
             last_key: 0,
             edits: 0,
@@ -199,7 +204,7 @@ impl Generator {
     fn action(&mut self) -> PatchAction {
         // Runs of requests for one key make its writes concurrent.
         if self.rng.random_bool(0.5) {
-            self.last_key = self.rng.random_range(0..PATCH_KEYS);
+            self.last_key = self.rng.random_range(0..RANDOM_KEYS);
         }
         let key = self.last_key;
         match self.rng.random_range(0..100) {
@@ -207,7 +212,7 @@ impl Generator {
             52..60 => self.batch(key),
             60..82 => PatchAction::Get(key),
             82..96 => {
-                let mut keys: Vec<u32> = (0..PATCH_KEYS).collect();
+                let mut keys: Vec<u32> = (0..RANDOM_KEYS).collect();
                 keys.shuffle(&mut self.rng);
                 keys.truncate(self.rng.random_range(2..=6));
                 PatchAction::Snapshot(keys)
@@ -218,7 +223,7 @@ impl Generator {
 
     /// Some batches write a key twice.
     fn batch(&mut self, first: u32) -> PatchAction {
-        let keys = [0; 3].map(|_| (first + self.rng.random_range(0..4)) % PATCH_KEYS);
+        let keys = [0; 3].map(|_| (first + self.rng.random_range(0..4)) % RANDOM_KEYS);
         let writes: Vec<_> = (keys.into_iter().filter_map(|key| self.write(key, true))).collect();
         if writes.is_empty() {
             return PatchAction::Get(first);
