@@ -33,7 +33,7 @@ use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
 use crate::support::python::python;
-use crate::support::{Cluster, Metadata, Process, Replica, Request, TIMEOUT, slots};
+use crate::support::{Cluster, Metadata, Process, Replica, Request, TIMEOUT, slots, until};
 
 /// A case has the deadline 60 s unless it expects to reach it, so a slow machine does not fail it.
 const DEADLINE_S: f64 = 60.0;
@@ -161,12 +161,19 @@ struct Paths {
     fronts: Vec<TlsFront>,
 }
 
+/// Raises the level, which needs every node, before the cases meet faults and compete for time.
+fn allow_patches(cluster: &Cluster) {
+    let raise = Request::new("PUT", "/level").json(&json!({"level": 2}));
+    let is_raised = || cluster[0].request(&raise).status == 200;
+    until(TIMEOUT, "the level is raised", is_raised);
+}
+
 impl Backends {
     fn start() -> Self {
         let (pair, partition) = Cluster::with_proxy_and_settings(2, &[("key-max-chars", "1024")]);
-        pair.await_links(TIMEOUT);
-        let raise = Request::new("PUT", "/level").json(&json!({"level": 2}));
-        pair[0].request(&raise).expect_status(200);
+        let sharded = Cluster::with_settings(4, &[("shard-count", "2")]);
+        allow_patches(&pair);
+        allow_patches(&sharded);
         let mut blocked = Cluster::start(2);
         blocked[1].kill();
         partition.partition();
@@ -196,7 +203,7 @@ impl Backends {
             pair,
             blocked,
             full: full_replica(),
-            sharded: Cluster::with_settings(4, &[("shard-count", "2")]),
+            sharded,
             _partition: partition,
         }
     }
