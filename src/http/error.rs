@@ -367,7 +367,7 @@ impl ErrorBody {
             ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),
             ServiceError::ValuesTooLarge(limit) => self.limit_bytes = Some(limit as u64),
             ServiceError::OutdatedOwners(nodes) | ServiceError::LevelBlocked(nodes) => {
-                self.nodes = Some(response::strings(nodes))
+                self.nodes = Some(response::strings(nodes));
             }
             ServiceError::ShardDown(shard) => self.shard_id = Some(shard.to_string()),
             ServiceError::DataDoesNotFit(shortfall) => {

@@ -68,6 +68,7 @@ pub struct Timed<T> {
 
 /// The initial configuration of a simulated cluster. Nodes are identified by their index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct ClusterConfig {
     /// The number of nodes.
     pub nodes: u8,

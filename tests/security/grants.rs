@@ -102,8 +102,8 @@ fn check_patches(reader: &Endpoint, writer: &Endpoint) {
         assert_eq!(created.json().get("value").cloned(), shown(7), "{key}");
         assert_eq!(created.member("ttl").is_some(), is_readable, "{key}");
 
-        let create = r#""increment":1,"if-unchanged":null"#;
-        let conflict = send(patch(&encoded(key), create, &created.metadata()));
+        let if_absent = r#""increment":1,"if-unchanged":null"#;
+        let conflict = send(patch(&encoded(key), if_absent, &created.metadata()));
         let conflict = conflict.expect_error(409, "Key has changed");
         assert_eq!(conflict.json().get("value").cloned(), shown(7), "{key}");
 

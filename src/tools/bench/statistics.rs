@@ -37,7 +37,7 @@ impl Statistics {
         match operation {
             Operation::Read => self.reads.record(latency),
             Operation::Write | Operation::Fill { .. } | Operation::Delete => {
-                self.writes.record(latency)
+                self.writes.record(latency);
             }
         }
     }

@@ -320,7 +320,7 @@ fn no_increment_field_or_member_is_lost_or_doubled() {
                     endpoint,
                     load,
                 }
-                .run()
+                .run();
             });
         }
         load.await_progress(&ALL);
