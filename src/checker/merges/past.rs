@@ -1,4 +1,4 @@
-//! What a session has seen of the counters and sets.
+//! The writes to counters and sets that a session has seen.
 
 use fixedbitset::FixedBitSet;
 

@@ -44,7 +44,7 @@ pub(in crate::cli) struct BenchArgs {
     /// The share of reads; the other requests are writes
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100))]
     reads: u32,
-    /// What a write does: put a value, increment a counter, update one field, or add one member to a set
+    /// The kind of write: put a value, increment a counter, update one field, or add one member to a set
     #[arg(long, value_name = "KIND", value_enum, default_value_t = WriteKind::Put)]
     writes: WriteKind,
     /// The number of fields of each object, or members of each set; writes repeat them in turn [default: 10]

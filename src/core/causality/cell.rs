@@ -162,8 +162,8 @@ pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
 pub enum CellChange {
     /// Stores the cell, unless the key has a later one with its name or a later version.
     Set(Arc<Cell>),
-    /// Like `Set`, for a total whose first increment the replica has had. If the replica no longer
-    /// has the total, a version has erased it, and it must not return.
+    /// Like `Set`, for a total whose first increment the replica has had. If the replica lacks the
+    /// total, a version has erased it, and it must not return.
     Continue(Arc<Cell>),
     /// Changes nothing. A full repair lists each cell that the requester already has, by its name
     /// and [first ID](Cell::first_id).

@@ -221,7 +221,7 @@ impl Store {
     }
 
     /// Applies a repair page from a peer. In slots that get a full repair, also removes each
-    /// version and cell that the peer once applied but no longer stores. The caller must first
+    /// version and cell that the peer has applied and does not store. The caller must first
     /// [adapt](RepairPage::adapt) the page to this replica's clock.
     pub fn apply_page(&mut self, mut page: RepairPage) {
         page.retained.sort_unstable();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::core::snapshot::{PartContents, Snapshot};
 use crate::core::store::{KeyOrder, ListQuery};
-use crate::core::testing::write_after;
+use crate::core::testing::{increment, write_after};
 use crate::core::wire::forward::{ForwardedOperation, ListPage, Part, PartKind};
 use crate::messages::causality::ClientRefusal;
 use crate::service::{RequestContext, ServiceError};
@@ -191,4 +191,11 @@ async fn owners_without_snapshots_serve_a_list_and_are_named_for_anything_else()
     assert!(matches!(&calls[..], [(_, it)] if matches!(it.operation, ForwardedOperation::List(_))));
     let error = read(&node, KeyOrder::Descending, None).await.unwrap_err();
     assert_eq!(error, ServiceError::OutdatedOwners(outdated.into()));
+    let patch = KvsOperation::Patch {
+        key: key_in(ShardId(1)),
+        patch: increment(1).into(),
+        ttl_ms: None,
+    };
+    let request = KvsRequest::new(patch, Metadata::default());
+    assert_eq!(node.router.kvs(request).await, Err(error));
 }

@@ -29,7 +29,7 @@ pub(super) struct Request {
     pub(super) outcome: Outcome,
 }
 
-/// What a client knows about its write.
+/// The outcome of a write, as far as its client knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
     Unknown,

@@ -50,7 +50,7 @@ struct Names {
     removals: u64,
 }
 
-/// What the responses to all writers imply for each key.
+/// The contents of each key that the responses to all writers imply.
 #[derive(Debug, Default)]
 struct Ledger {
     counters: BTreeMap<String, Sums>,
