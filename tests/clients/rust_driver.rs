@@ -1,6 +1,8 @@
 //! Runs the scripts of [`super::cases`] with the Rust client. `clients/python/tests/driver.py` does
 //! the same with the Python client.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -9,17 +11,27 @@ use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
-/// Runs all scripts at once, because most of them only wait.
+/// The number of scripts that run at once. Most only wait, but all of them together would time out
+/// on a busy machine.
+const CONCURRENCY: usize = 20;
+
 pub(super) fn run_all(scripts: &[Value]) -> Vec<Vec<Value>> {
-    let block_on = |script| {
+    let next = AtomicUsize::new(0);
+    let run_next = || {
+        let index = next.fetch_add(1, Ordering::Relaxed);
+        let script = scripts.get(index)?;
         let runtime = Builder::new_current_thread().enable_all().build();
-        runtime.expect("a runtime").block_on(run(script))
+        Some((index, runtime.expect("a runtime").block_on(run(script))))
     };
-    thread::scope(|scope| {
-        let spawn = |script| scope.spawn(move || block_on(script));
-        let threads: Vec<_> = scripts.iter().map(spawn).collect();
-        threads.into_iter().map(|it| it.join().unwrap()).collect()
-    })
+    let outcomes: BTreeMap<_, _> = thread::scope(|scope| {
+        let spawn = |_| scope.spawn(|| std::iter::from_fn(run_next).collect::<Vec<_>>());
+        let threads: Vec<_> = (0..CONCURRENCY).map(spawn).collect();
+        threads
+            .into_iter()
+            .flat_map(|it| it.join().unwrap())
+            .collect()
+    });
+    outcomes.into_values().collect()
 }
 
 async fn run(script: &Value) -> Vec<Value> {

@@ -126,8 +126,8 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
 
 def main() -> None:
     scripts = json.loads(pathlib.Path(sys.argv[1]).read_bytes())
-    # All scripts run at once, because most of them only wait.
-    with ThreadPoolExecutor(len(scripts)) as threads:
+    # Most scripts only wait, but all of them at once would time out on a busy machine.
+    with ThreadPoolExecutor(20) as threads:
         print(json.dumps(list(threads.map(run, scripts))))
 
 
