@@ -11,7 +11,7 @@ use crate::core::causality::write::{Version, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::store::{ApplyOutcome, Detail, PatchQuery};
-use crate::messages::causality::ClientOutcome;
+use crate::messages::causality::{ClientOutcome, ClientReply};
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{
     ApplyLocalWrite, CheckCondition, CheckPatch, ConditionConfirmed, PatchChecked, ReadKey,
@@ -30,11 +30,13 @@ impl Store {
         has_changed.then(|| ClientOutcome::Conflict(self.read(key, now, Detail::Value)))
     }
 
-    fn check_patch(&self, check: &CheckPatch) -> Result<PatchPlan, ClientOutcome> {
-        let (pending, now) = (&check.pending, check.pending.reply.now());
+    fn check_patch(&self, check: &mut CheckPatch) -> Result<PatchPlan, ClientOutcome> {
+        let (now, pending) = (check.pending.reply.now(), &mut *check.pending);
         if let Some(conflict) = self.conflict(&pending.key, pending.if_unchanged, now) {
             return Err(conflict);
         }
+        let exists = self.versions.has_value(&pending.key, now);
+        (pending.reply).set_creates_key(!exists && !pending.patch.only_removes());
         let query = PatchQuery {
             patch: &pending.patch,
             ttl_ms: pending.ttl_ms,
@@ -48,11 +50,13 @@ impl Store {
             })
     }
 
-    /// Applies a client's write. The outcome depends on whether the key had a value at `now`.
-    fn apply_local(&mut self, write: Write, now: Timestamp) -> ClientOutcome {
+    /// Applies a client's write. The outcome depends on whether the key had a value at the time of
+    /// the request.
+    fn apply_local(&mut self, write: Write, reply: &ClientReply) -> ClientOutcome {
+        let now = reply.now();
         if write.is_patch() {
-            let (state, is_created) = self.versions.apply_local_patch(write, now);
-            let state = Arc::new(state);
+            let state = Arc::new(self.versions.apply_local_patch(write, now));
+            let is_created = reply.creates_key();
             return ClientOutcome::Patched { state, is_created };
         }
         let version = write.version.clone();
@@ -78,7 +82,7 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
 
     fn handle(&mut self, mail: Mail<ApplyLocalWrite>, _: &mut Context<Self>) {
         let ApplyLocalWrite { write, reply } = self.open_mutation(mail);
-        let outcome = self.apply_local(write, reply.now());
+        let outcome = self.apply_local(write, &reply);
         self.report_sizes();
         self.respond_when_persisted(reply, outcome);
         self.serve_feeds();
@@ -120,8 +124,8 @@ impl Handler<Mail<CheckPatch>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<CheckPatch>, _: &mut Context<Self>) {
-        let check = mail.open();
-        let verdict = self.check_patch(&check);
+        let mut check = mail.open();
+        let verdict = self.check_patch(&mut check);
         self.parts
             .patch_checked
             .tell(PatchChecked { check, verdict });

@@ -54,18 +54,20 @@ impl Store {
         self.cells_or_none(key).plan(query)
     }
 
-    /// Applies a patch that a client has made at this replica. Returns the key's
-    /// [outline](Detail::Outline) afterwards, and whether the key has come into existence.
-    pub fn apply_local_patch(&mut self, write: Write, now: Timestamp) -> (Version, bool) {
-        let (key, id) = (write.key.clone(), write.id());
-        let existed = match self.key_cells(&key) {
+    /// True if the key has a value at `now`.
+    pub fn has_value(&self, key: &Key, now: Timestamp) -> bool {
+        match self.key_cells(key) {
             Some(cells) => now < cells.live_until(),
-            None => (self.version(&key)).is_some_and(|it| it.value_at(now).is_some()),
-        };
+            None => (self.version(key)).is_some_and(|it| it.value_at(now).is_some()),
+        }
+    }
+
+    /// Applies a patch that a client has made at this replica. Returns the key's
+    /// [outline](Detail::Outline) afterwards.
+    pub fn apply_local_patch(&mut self, write: Write, now: Timestamp) -> Version {
+        let (key, id) = (write.key.clone(), write.id());
         self.apply(write);
-        let state = self.merged((&key, &self.cells_or_none(&key)), id, now, Detail::Outline);
-        let is_created = !existed && state.value_at(now).is_some();
-        (state, is_created)
+        self.merged((&key, &self.cells_or_none(&key)), id, now, Detail::Outline)
     }
 
     pub(super) fn key_cells(&self, key: &Key) -> Option<&KeyCells> {

@@ -39,6 +39,7 @@ pub struct ClientReply {
     shard: Option<ShardId>,
     /// If set, a write's response does not wait for the disk, and this channel does.
     persisted: Option<Reply<()>>,
+    creates_key: bool,
 }
 
 /// The response to a [`ClientRequest`].
@@ -63,6 +64,7 @@ impl ClientReply {
             admitted: Admission::default(),
             shard: None,
             persisted: None,
+            creates_key: false,
         }
     }
 
@@ -100,6 +102,17 @@ impl ClientReply {
     /// Moves the time of a request that has waited since its admission.
     pub fn set_now(&mut self, now: Timestamp) {
         self.admitted.now = now;
+    }
+
+    /// Records whether a patch creates its key. The check decides that, as it decides whether the
+    /// `ttl` applies: another replica's patch may arrive before the write.
+    pub fn set_creates_key(&mut self, creates_key: bool) {
+        self.creates_key = creates_key;
+    }
+
+    /// True if the check of a patch has found that it creates its key.
+    pub fn creates_key(&self) -> bool {
+        self.creates_key
     }
 
     /// Sends the response. If the client has disconnected, this drops the response but does not

@@ -4,8 +4,9 @@ use causet::core::causality::metadata::Metadata;
 use causet::core::causality::patch::{Patch, PatchError, PatchPlan};
 use causet::core::causality::write::{Content, Value};
 use causet::core::store::OpenTotals;
-use causet::messages::causality::{ClientOutcome, ClientReply};
-use causet::messages::store::{CheckPatch, PendingPatch};
+use causet::messages::causality::{ClientOutcome, ClientReply, ClientResponse};
+use causet::messages::store::{ApplyLocalWrite, CheckPatch, PatchChecked, PendingPatch};
+use tokio::sync::oneshot;
 
 use super::{Fixture, Outcome};
 use crate::builders::{at, delete, key, put, write_by, writer};
@@ -17,12 +18,12 @@ const INCREMENT: Patch = Patch::Increment {
 };
 
 impl Fixture {
-    async fn check_patch(
+    async fn begin_patch(
         &self,
         patch: Patch,
         if_unchanged: Option<u64>,
-    ) -> Result<PatchPlan, ClientOutcome> {
-        let _response = self.actor.request(|sender| CheckPatch {
+    ) -> (PatchChecked, oneshot::Receiver<ClientResponse>) {
+        let response = self.actor.request(|sender| CheckPatch {
             pending: Box::new(PendingPatch {
                 key: key("k"),
                 patch: patch.into(),
@@ -38,15 +39,34 @@ impl Fixture {
             write_counter: (0, 0),
         });
         pass(1).await;
-        self.checked.take().pop().unwrap().verdict
+        (self.checked.take().pop().unwrap(), response)
+    }
+
+    async fn check_patch(
+        &self,
+        patch: Patch,
+        if_unchanged: Option<u64>,
+    ) -> Result<PatchPlan, ClientOutcome> {
+        self.begin_patch(patch, if_unchanged).await.0.verdict
     }
 
     /// Increments the key `k` at `ms`. Returns the counter, and whether the key was created.
     async fn increment(&self, ms: u64) -> (String, bool) {
-        let plan = self.check_patch(INCREMENT, None).await.unwrap();
-        let content = Content::Patch(INCREMENT.changes(&plan, put("k", ms).id()));
-        let response = self.begin_write(write_by(1, "k", ms, content)).await;
-        match response.unwrap().outcome {
+        let checked = self.begin_patch(INCREMENT, None).await;
+        self.finish_increment(checked, ms).await
+    }
+
+    async fn finish_increment(
+        &self,
+        (checked, response): (PatchChecked, oneshot::Receiver<ClientResponse>),
+        ms: u64,
+    ) -> (String, bool) {
+        let changes = INCREMENT.changes(&checked.verdict.unwrap(), put("k", ms).id());
+        self.actor.tell(ApplyLocalWrite {
+            write: write_by(1, "k", ms, Content::Patch(changes)),
+            reply: checked.check.pending.reply,
+        });
+        match response.await.unwrap().outcome {
             ClientOutcome::Patched { state, is_created } => (
                 state.content.value().map_or("", Value::json).to_owned(),
                 is_created,
@@ -67,6 +87,20 @@ fn an_increment_creates_its_key_and_the_next_continues_its_total() {
         assert_eq!(store.list_all().await, ["k"]);
         assert_eq!(store.write(delete("k", 3)).await, Outcome::Deleted(3));
         assert_eq!(store.metrics.cells.get(), 0);
+    });
+}
+
+/// The patch has the deadline of its own `ttl`, which a 200 would deny.
+#[test]
+fn a_patch_reports_a_creation_even_if_a_peers_patch_arrives_after_its_check() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let checked = store.begin_patch(INCREMENT, None).await;
+        let id = write_by(2, "k", 1, Content::Tombstone).id();
+        let content = Content::Patch(INCREMENT.changes(&PatchPlan::default(), id));
+        store.apply([write_by(2, "k", 1, content)]);
+        let outcome = store.finish_increment(checked, 2).await;
+        assert_eq!(outcome, ("10".to_owned(), true));
     });
 }
 
