@@ -12,7 +12,7 @@ SET_SIZES = 10, 50_000
 
 def loads(seconds: float) -> list[tuple[str, Load]]:
     adds = [(f"add to a set of {it:,}", Load(seconds, keys=1, prefix=f"set-{it}-", writes="add", members=it)) for it in SET_SIZES]
-    return [("PUT", Load(seconds, keys=1)), ("increment", Load(seconds, keys=1, prefix="sum-", writes="increment")), *adds]
+    return [("PUT", Load(seconds, keys=1, prefix="one-")), ("increment", Load(seconds, keys=1, prefix="sum-", writes="increment")), *adds]
 
 
 def measure(plan: Plan) -> Section:
