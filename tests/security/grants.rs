@@ -107,8 +107,8 @@ fn check_patches(reader: &Endpoint, writer: &Endpoint) {
         let conflict = conflict.expect_error(409, "Key has changed");
         assert_eq!(conflict.json().get("value").cloned(), shown(7), "{key}");
 
-        let writes = json!([{"key": key, "increment": 1}]);
-        let batch = send(batch_write(&writes, &created.metadata())).expect_status(200);
+        let batch = json!([{"key": key, "increment": 1}]);
+        let batch = send(batch_write(&batch, &created.metadata())).expect_status(200);
         let result = batch.json()["results"][0].take();
         assert_eq!(result["status"], 200, "{result}");
         assert_eq!(result.get("value").cloned(), shown(8), "{key}");

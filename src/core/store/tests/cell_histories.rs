@@ -47,7 +47,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
         2 => store.expire(Timestamp::from_ms(earlier)),
         3 => drop(store.collect_tombstones(Timestamp::from_ms(ms - 6))),
         4 if ms.is_multiple_of(5) => {
-            drop(store.release(&[slot_of(&key(number))].into_iter().collect()))
+            drop(store.release(&[slot_of(&key(number))].into_iter().collect()));
         }
         kind => {
             let (patch, empty) = (random_patch(rng), Store::default());
