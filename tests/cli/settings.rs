@@ -181,7 +181,7 @@ fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected()
         (
             &["replicate"],
             &[],
-            "causet: unrecognized subcommand 'replicate'; some similar subcommands exist: 'delete', 'replica' (see causet --help)",
+            "causet: unrecognized subcommand 'replicate'; some similar subcommands exist: 'delete', 'update', 'replica' (see causet --help)",
         ),
         (
             &["replica", "--view"],
