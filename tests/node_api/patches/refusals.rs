@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::{INCREMENT, assert_value, patch, value};
+use crate::node_api::batches::column;
+use crate::support::requests::batch_write;
 use crate::support::{Metadata, Replica, Request, Response, slots};
 
 /// Asserts a refusal that explains itself and observes the key.
@@ -128,6 +130,10 @@ fn a_key_takes_no_more_than_8_mib_but_can_still_shrink() {
     set_field("a").expect_status(201);
     set_field("b").expect_status(200);
     expect_rejection(set_field("c"), 507, "Key is full");
+    let writes = json!([{"key": "o", "fields": {"c": "x".repeat(3 << 20)}}]);
+    let batch = replica.request(&batch_write(&writes, &Metadata::none()));
+    assert_eq!(column(&batch, "status"), json!([507]));
+    assert_eq!(column(&batch, "error"), json!(["Key is full"]));
     replica.await_gauge("causet_cells", 2);
     set_field("b").expect_status(200);
     patch(&replica, "o", r#""fields":{"a":null}"#).expect_status(200);
