@@ -131,7 +131,7 @@ pub struct Heartbeat {
     /// compare it with their own to detect divergence.
     pub digest: Option<Digest>,
     /// The latest time at which the sender found that old data had returned; zero if it never has.
-    /// The receiver resets the watches that may have missed that data.
+    /// The receiver resets the watches that may have missed that data, and joins a pending merge.
     pub merge_mark: Timestamp,
     /// The sender's level.
     pub level: Level,

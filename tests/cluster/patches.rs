@@ -76,3 +76,10 @@ fn patches_pass_with_distance_and_outages() {
     let plan = |seed| Plan::from_seed(seed).at_distance().with_outages();
     assert_pass(1..3, plan, &["Distance"]);
 }
+
+/// One node finishes a merge alone. Another returns, and has no write for it to fetch.
+#[test]
+fn an_owner_with_nothing_to_fetch_joins_the_merge_of_a_returning_member() {
+    let plan = |seed| Plan::from_seed(seed).with_accidents();
+    assert_pass(70_100_935..70_100_936, plan, &["merges", "ForgottenShard"]);
+}

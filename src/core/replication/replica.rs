@@ -308,6 +308,7 @@ impl Replica {
         self.clock_vote.record(from, heartbeat.raw_wall_ms, now);
         self.level = self.level.max(heartbeat.level);
         self.watch_history.record_merge_mark(heartbeat.merge_mark);
+        self.adopt_merge_mark(&heartbeat);
         if let Some(digest) = heartbeat.digest {
             self.compare(from, digest, now);
         }

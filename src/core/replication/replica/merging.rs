@@ -7,10 +7,10 @@
 //! this.
 //!
 //! A replica therefore records the time as its *merge mark* when a repair shows that one side has
-//! stopped waiting for a write of the other, or that the replica has missed deletes. Repairs pass
-//! the mark to other replicas. Once the stable watermark has passed the mark, all replicas have
-//! applied the same writes. Each replica that knows the mark then makes one full repair with each
-//! other owner of its slots.
+//! stopped waiting for a write of the other, or that the replica has missed deletes. Repairs
+//! and heartbeats pass the mark to the other owners. Once the stable watermark has passed the mark,
+//! all replicas have applied the same writes. Each replica that knows the mark then makes one full
+//! repair with each other owner of its slots.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::replication::stability::PeerReports;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::wire::{RepairPage, RepairPart};
+use crate::core::wire::{Heartbeat, RepairPage, RepairPart};
 
 /// Records whether a replica still has to compare all its data with the other owners. It must do so
 /// after old data returns to the cluster, for example from a disk. Checkpoints store this record.
@@ -58,6 +58,22 @@ impl Replica {
             mark = mark.max(self.new_merge_mark(page, now));
         }
         self.merge_marks.latest = mark;
+    }
+
+    /// Joins the merge of another owner. A full repair corrects only the replica that requests it, so
+    /// a replica must learn the mark even if it has no write to fetch from that owner.
+    ///
+    /// A heartbeat also has the mark of a completed merge. The stable watermark has passed such a
+    /// mark, unless the replica is too new to have a stable watermark.
+    pub(super) fn adopt_merge_mark(&mut self, heartbeat: &Heartbeat) {
+        let mark = heartbeat.merge_mark;
+        if mark > self.merge_marks.latest
+            && !self.stable.is_empty()
+            && mark > self.stable.highest()
+            && self.shares_slots(&heartbeat.report)
+        {
+            self.merge_marks.latest = mark;
+        }
     }
 
     /// Returns a time that no watermark has reached yet.

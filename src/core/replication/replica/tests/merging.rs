@@ -109,3 +109,39 @@ fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica
     newcomer.repair_from(&mut two, 60);
     assert_eq!(newcomer.replica.pending_merge(), mark);
 }
+
+#[test]
+fn an_owner_with_nothing_to_fetch_joins_a_merge_unless_it_is_over() {
+    for is_over in [false, true] {
+        let mut nodes = [Node::empty(1, &[2]), Node::empty(2, &[1])];
+        nodes[0].put("x", 15);
+        let now = run(&mut nodes, 20);
+        let [stayer, returning] = &mut nodes;
+        let stable = stayer.replica.stable().highest();
+        assert!(stable > Timestamp::ZERO);
+        // Only the returning replica has applied a delete, and it has collected the tombstone.
+        returning.store = Store::default();
+        let mark = if is_over { stable } else { stable.next() };
+        returning.replica.merge_marks.latest = mark;
+        stayer.receive_heartbeat(returning, now);
+        assert_eq!(stayer.replica.pending_merge(), (!is_over).then_some(mark));
+        if !is_over {
+            returning.replica.merge_marks.settled = mark;
+            run(&mut nodes, now);
+            assert_eq!(nodes[0].keys(), set(&[]));
+        }
+    }
+}
+
+#[test]
+fn a_new_replica_does_not_repeat_a_completed_merge() {
+    let mut source = Node::empty(2, &[1]);
+    let mark = Timestamp::from_ms(10);
+    (
+        source.replica.merge_marks.latest,
+        source.replica.merge_marks.settled,
+    ) = (mark, mark);
+    let mut newcomer = newcomer(&[2]);
+    newcomer.repair_from(&mut source, 60);
+    assert_eq!(newcomer.replica.pending_merge(), None);
+}
