@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::tunnel::Tunnel;
 use super::{docker, image};
-use crate::support::waiting::{TIMEOUT, now, within};
+use crate::support::waiting::{TIMEOUT, eventually, now, within};
 use crate::support::{Connection, Metadata, Request, Response, requests};
 
 // Indices of replicas.
@@ -293,6 +293,31 @@ impl ContainerCluster {
             println!("took {took:?} instead of {bound:?}, after a stall: {stall}");
         }
         took
+    }
+
+    /// Returns the response to a read that must need no retry. As in [`Self::within`], the exception
+    /// is a 503 during a stall: the links that were silent must recover, and the read then succeed.
+    #[track_caller]
+    pub(super) fn served_at_once(&self, mut read: impl FnMut() -> Response) -> Response {
+        let start = now();
+        let first = read();
+        if first.status != 503 {
+            return first;
+        }
+        // A link that broke before the read may take this long to become steady again.
+        let since = start.checked_sub(PARTITION_BOUND).unwrap_or(start);
+        let served = eventually(TIMEOUT, "the read is served", || {
+            let response = read();
+            if response.status == 503 {
+                Err(response)
+            } else {
+                Ok(response)
+            }
+        });
+        let stall = self.stall_since(since);
+        let stall = stall.unwrap_or_else(|| panic!("refused without a stall: {first:?}"));
+        println!("repeated a read after a stall: {stall}");
+        served
     }
 
     /// Describes a link that both fell silent and recovered after `start`. No fault of a test does

@@ -29,7 +29,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
         metadata = response.metadata();
     }
     sleep(REPLICATION_TIME);
-    read_all(&mut connections, &metadata);
+    read_all(&cluster, &mut connections, &metadata);
     let counts = key_counts(&cluster, A, 2);
     for at in cluster.all() {
         assert_eq!(key_counts(&cluster, at, 2), counts, "at {at}");
@@ -49,7 +49,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
             .ok_or_else(|| format!("{shard:?}, {ids:?}"))
     });
     let mut at_newcomer = vec![cluster.connect(newcomer)];
-    read_all(&mut at_newcomer, &metadata);
+    read_all(&cluster, &mut at_newcomer, &metadata);
     assert_eq!(key_counts(&cluster, newcomer, 2), counts);
 
     let (coordinator, shard) = (rand::random_range(0..=REPLICAS), "s1");
@@ -73,7 +73,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     }
     let own = cluster.fetch(newcomer, "/shard/node-shard-id");
     assert_eq!(own.json(), json!({ "node-shard-id": shard }));
-    read_all(&mut at_newcomer, &metadata);
+    read_all(&cluster, &mut at_newcomer, &metadata);
 
     println!(
         "metadata before the reshard: {} bytes",
@@ -176,11 +176,11 @@ fn members(cluster: &ContainerCluster, at: usize, shard: &str) -> Vec<String> {
 
 /// Reads each key once, without retries. With one connection per replica, each read goes to the
 /// replica after the one that accepted the key's write.
-fn read_all(connections: &mut [Connection], metadata: &Metadata) {
+fn read_all(cluster: &ContainerCluster, connections: &mut [Connection], metadata: &Metadata) {
     for n in 0..KEYS {
         let at = (n + 1) % connections.len();
-        let response = connections[at].request(&get(&format!("key{n}"), metadata));
-        let response = response.unwrap();
+        let request = get(&format!("key{n}"), metadata);
+        let response = cluster.served_at_once(|| connections[at].request(&request).unwrap());
         assert_eq!(response.status, 200, "key{n}: {response:?}");
         assert_eq!(response.json()["value"], n, "{response:?}");
     }
@@ -192,8 +192,9 @@ fn read_everywhere(cluster: &ContainerCluster, metadata: &Metadata) -> Response 
     for at in cluster.all() {
         // Connect only now: a replica closes a connection that is idle for ten seconds.
         let mut connection = cluster.connect(at);
-        read_all(std::slice::from_mut(&mut connection), metadata);
-        last = Some(connection.request(&get("key0", metadata)).unwrap());
+        read_all(cluster, std::slice::from_mut(&mut connection), metadata);
+        let request = get("key0", metadata);
+        last = Some(cluster.served_at_once(|| connection.request(&request).unwrap()));
     }
     last.expect("the cluster has replicas")
 }
@@ -202,7 +203,7 @@ fn read_everywhere(cluster: &ContainerCluster, metadata: &Metadata) -> Response 
 fn key_counts(cluster: &ContainerCluster, at: usize, shards: usize) -> Vec<u64> {
     let count = |shard| {
         let path = format!("/shard/key-count/s{shard}");
-        let response = cluster.fetch(at, &path);
+        let response = cluster.served_at_once(|| cluster.request(at, &Request::new("GET", &path)));
         let count = response.json()["shard-key-count"].as_u64();
         count.unwrap_or_else(|| panic!("{response:?}"))
     };
