@@ -27,8 +27,8 @@ const ENDED_RUNS_MAX: usize = 1_024;
 pub(super) struct WatchHistory {
     /// The runs that have ended, oldest first, each with this replica's watermark at its end.
     ended_runs: VecDeque<(RunId, Timestamp)>,
-    /// The latest merge mark in a peer's heartbeat. The node that brings old data back has missed
-    /// nothing, so no repair tells it of the merge.
+    /// The latest merge mark in a peer's heartbeat. Watches need it even if this replica takes no
+    /// part in that merge.
     peers_merge_mark: Timestamp,
 }
 

@@ -155,7 +155,8 @@ fn a_bootstrap_copies_the_recent_deletes() {
 #[test]
 fn a_pending_merge_holds_back_the_horizon_and_heartbeats_spread_its_mark() {
     let ([mut first, mut second], now) = pair();
-    let mark = Timestamp::from_ms(now);
+    // The second node does not join a merge that its stable watermark has passed.
+    let mark = second.replica.stable().highest();
     first.replica.merge_marks.latest = mark;
     second.receive_heartbeat(&first, now);
     assert_eq!(first.progress(now).horizon, Timestamp::ZERO);
