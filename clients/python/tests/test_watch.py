@@ -8,7 +8,6 @@ import json
 import pathlib
 import sys
 import tempfile
-import threading
 import time
 import unittest
 import weakref
@@ -182,7 +181,7 @@ class Failover(WatchTest):
     def test_the_time_between_two_calls_of_next_is_not_silence(self) -> None:
         node = self.node(stream(reset()))
         now = [0.0]
-        with mock.patch("causet.event_stream.time") as clock, mock.patch("causet.patience.time", clock):
+        with mock.patch("causet.event_stream.time") as clock, mock.patch("causet.blocking.time", clock):
             clock.monotonic = lambda: now[0]
             watch = self.watch(node)
             take(watch, 1)
@@ -211,12 +210,9 @@ class Unreachable(WatchTest):
     def assert_stays(self, watch: causet.Watch, node: Streamer) -> None:
         """Asserts that the watch is still at `node` after its survey."""
 
-        def is_surveying() -> bool:
-            return any(thread.name == "causet-watch-survey" for thread in threading.enumerate())
-
         self.beat(watch, node, 1)
         self.beat(watch, node, 1)
-        until(lambda: not is_surveying())
+        until(lambda: watch._survey is not None and watch._survey.done())
         node.send(synced(1) * 10, put("stayed", 1))
         self.assertEqual((take(watch, 11)[-1], node.cursors), ("stayed", [None]))
 

@@ -8,6 +8,10 @@
 A `Session` is never shown anything older than what it has seen, whichever node answers.
 """
 
+import importlib
+from types import ModuleType
+from typing import TYPE_CHECKING
+
 from .batch import Incomplete, WriteResult
 from .errors import (
     Denied,
@@ -66,3 +70,12 @@ __all__ = [
     "Written",
     "WrongType",
 ]
+
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> ModuleType:
+        """`causet.aio` and `causet.asgi` need no import of their own, and are loaded only on use."""
+        if name not in ("aio", "asgi"):
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return importlib.import_module(f"{__name__}.{name}")

@@ -37,7 +37,6 @@ class Operation(NamedTuple):
     members: bytes = b""  # JSON fields of the body, each followed by a comma. There is no header for them.
     once: bool = False  # The operation must not be applied twice.
     replicas: int | None = None  # The write concern.
-    may_waive: bool = False  # The operation may be sent with `Prefer: available`.
 
     @property
     def is_read(self) -> bool:
@@ -72,9 +71,8 @@ class Needed:
         self.context = context
 
     def replace(self, covered: list[str], answer: Answer) -> None:
-        token = answer.token
-        self.tokens = self.tokens.difference(covered) | {token}
-        self.context.learn(token, covered, answer.members)
+        self.tokens = self.tokens.difference(covered) | {answer.token}
+        self.context.learn(answer.token, covered, answer.members)
 
 
 class Undeliverable(Exception):
@@ -96,35 +94,35 @@ class Attempt:
         self._limits = limits
         self._needed = needed
 
-    def run(self, operation: Operation) -> Answer:
+    async def run(self, operation: Operation) -> Answer:
         """Executes the operation, or raises `Failure`, `Rejected`, `Undeliverable` or `HandshakeFailed`."""
         while True:
             if self._loses_body(operation):
                 raise Undeliverable(self._route.obstacle())
             envelope = self._route.pack(operation.method, self._needed.tokens)
             if len(envelope.tokens) < len(self._needed.tokens):
-                self._merge(operation)
-            elif answer := self._exchange(operation, envelope):
+                await self._merge(operation)
+            elif answer := await self._exchange(operation, envelope):
                 if str(answer.members.get("error")) in REJECTIONS:
                     raise Rejected(answer)
                 return answer
 
-    def _merge(self, operation: Operation) -> None:
+    async def _merge(self, operation: Operation) -> None:
         """Replaces several tokens by one: the metadata of a response covers every token of its request."""
         try:
             # A PUT is safe even if a proxy drops its body, but a full store takes only removals.
-            self._merge_by(operation.dry_run("PUT"))
+            await self._merge_by(operation.dry_run("PUT"))
         except Rejected as rejected:
             if rejected.answer.status != 507 or operation.method not in ("DELETE", "PATCH"):
                 raise
-            self._merge_by(operation.dry_run("DELETE"))
+            await self._merge_by(operation.dry_run("DELETE"))
 
-    def _merge_by(self, dry_run: Operation) -> None:
+    async def _merge_by(self, dry_run: Operation) -> None:
         envelope = self._route.pack(dry_run.method, self._needed.tokens)
         if len(envelope.tokens) < 2 or self._loses_body(dry_run):
             raise Undeliverable(self._route.obstacle())
         try:
-            self._exchange(dry_run, envelope)
+            await self._exchange(dry_run, envelope)
         except Failure as failure:
             failure.happened = Happened.NO
             raise
@@ -132,10 +130,10 @@ class Attempt:
     def _loses_body(self, operation: Operation) -> bool:
         return bool(operation.members) and operation.method in self._route.bodiless
 
-    def _exchange(self, operation: Operation, envelope: Envelope) -> Answer | None:
+    async def _exchange(self, operation: Operation, envelope: Envelope) -> Answer | None:
         """Returns None if nothing was applied, and more is now known about the route."""
         try:
-            return self._probe_and_send(operation, envelope)
+            return await self._probe_and_send(operation, envelope)
         except Rejected as rejected:
             status = rejected.answer.status
             may_concern_header = status in (431, 494) or (status == 400 and rejected.answer.is_foreign)
@@ -144,18 +142,18 @@ class Attempt:
             self._route.header_rejected(envelope, status)
             return None
 
-    def _probe_and_send(self, operation: Operation, envelope: Envelope) -> Answer | None:
+    async def _probe_and_send(self, operation: Operation, envelope: Envelope) -> Answer | None:
         request = operation.request(envelope)
-        if request.body and request.method not in WITH_BODY and not self._body_arrives(operation):
+        if request.body and request.method not in WITH_BODY and not await self._body_arrives(operation):
             self._route.bodiless.append(request.method)
             return None
         is_read = operation.is_read
         expects_echo = is_read if self._node.echoes is None else self._node.echoes
         probes_header = envelope.header and not expects_echo
-        if probes_header and not self._header_arrives(request):
+        if probes_header and not await self._header_arrives(request):
             self._route.header_removed()
             return None
-        answer = self._send(request)
+        answer = await self._send(request)
         if envelope.header:
             self._node.echoes = answer.has_echo
         if not envelope.header or probes_header or answer.has_echo:
@@ -167,27 +165,27 @@ class Attempt:
             return None
         return answer
 
-    def _header_arrives(self, request: Request) -> bool:
+    async def _header_arrives(self, request: Request) -> bool:
         # A PUT without a value needs the grant to write, and cannot write.
         method = "PUT" if request.method in ("DELETE", "PATCH") else request.method
         probe = Request(method, request.path, b"" if method == "GET" else b"{}", f"{request.metadata},{MALFORMED}")
-        return self._arrives(probe, "causal-metadata is malformed")
+        return await self._arrives(probe, "causal-metadata is malformed")
 
-    def _body_arrives(self, operation: Operation) -> bool:
+    async def _body_arrives(self, operation: Operation) -> bool:
         # Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
         path = operation.path + ("-" * KEY_MAX_CHARS if operation.method == "DELETE" else "")
         probe = Request(operation.method, path, MALFORMED.encode(), "")
         try:
-            return self._arrives(probe, "Request body is not a JSON object")
+            return await self._arrives(probe, "Request body is not a JSON object")
         except Rejected:
             # Some proxies reject a body that others would drop.
             if self._route.prefers_body and not operation.members:
                 return False
             raise
 
-    def _arrives(self, probe: Request, expected_error: str) -> bool:
+    async def _arrives(self, probe: Request, expected_error: str) -> bool:
         try:
-            self._send(probe)
+            await self._send(probe)
         except Failure as failure:
             failure.happened = Happened.NO
             raise
@@ -197,9 +195,9 @@ class Attempt:
             return bool(rejected.answer.members["error"] == expected_error)
         return False
 
-    def _send(self, request: Request) -> Answer:
+    async def _send(self, request: Request) -> Answer:
         try:
-            answer = self._node.ask(request, self._limits)
+            answer = await self._node.ask(request, self._limits)
         except Failure as failure:
             if failure.status is None:
                 self._route.connection_failed()
@@ -208,6 +206,6 @@ class Attempt:
             if Operation(request.method, request.path).is_read:
                 failure.happened = Happened.NO
             raise
-        if "causal-metadata" not in answer.members:
+        if not answer.token:
             raise Rejected(answer)
         return answer

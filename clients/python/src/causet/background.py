@@ -13,6 +13,7 @@ T = TypeVar("T")
 def in_background(name: str, call: Callable[[], T]) -> Future[T]:
     """Starts `call` on a daemon thread. The thread of an executor would delay the program's exit."""
     future: Future[T] = Future()
+    future.set_running_or_notify_cancel()  # From now on, `cancel` has no effect.
 
     def run() -> None:
         try:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import defaultdict
-from typing import Callable, Dict, Iterable, Iterator, List, Optional, TypeVar
+from typing import Awaitable, Callable, Dict, Iterable, List, Optional, TypeVar, Union
 
 from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
 from .credentials import Credentials
@@ -12,7 +11,9 @@ from .failures import Failures
 from .node import Answer, Failure, Node
 from .patience import Limits, Missing
 from .route import Route
+from .runtime import Runtime
 from .tls import HandshakeFailed
+from .waiver import Waiver
 
 SILENCE = 2.0  # An attempt is abandoned after this many silent seconds; doubled whenever all nodes have timed out.
 RETRY_MARGIN = 0.05  # No retry starts this close to the deadline: it would only leave the outcome of a write unknown.
@@ -26,16 +27,22 @@ T = TypeVar("T")
 class Cluster:
     """Asks one node after the other until there is an answer."""
 
-    def __init__(self, addresses: Iterable[str], credentials: Credentials) -> None:
-        self._nodes = [Node(address, credentials) for address in addresses]
+    def __init__(self, addresses: Iterable[str], credentials: Credentials, runtime: Runtime) -> None:
+        self.runtime = runtime
+        self._nodes = [Node(address, credentials, runtime) for address in addresses]
         if not self._nodes:
             raise ValueError("a session needs at least one node")
+        self._names = frozenset(node.name for node in self._nodes)
 
-    def ask(self, operation: Operation, needed: Needed, deadline: float) -> Answer:
-        def attempt(node: Node, route: Route, limits: Limits) -> Answer:
+    def close_idle(self) -> None:
+        for node in self._nodes:
+            node.close_idle()
+
+    async def ask(self, operation: Operation, needed: Needed, deadline: float, waiver: Optional[Waiver] = None) -> Answer:
+        def attempt(node: Node, route: Route, limits: Limits) -> Awaitable[Answer]:
             return Attempt(node, route, limits, needed).run(operation)
 
-        return self.run(operation, attempt, deadline)
+        return await self.run(operation, attempt, deadline, waiver=waiver)
 
     def others(self, node: Node) -> List[Node]:
         """Returns all nodes but this one, the healthy ones first."""
@@ -43,64 +50,81 @@ class Cluster:
         others = (other for other in self._nodes if other is not node)
         return sorted(others, key=lambda other: max(other.rests_until, now))
 
-    def run(
+    async def run(
         self,
         operation: Operation,
-        attempt: Callable[[Node, Route, Limits], T],
+        attempt: Callable[[Node, Route, Limits], Awaitable[T]],
         deadline: float,
         last: Optional[Node] = None,
+        waiver: Optional[Waiver] = None,
     ) -> T:
-        """Returns the result of the first attempt that succeeds. `last` comes after the other healthy nodes."""
-        ends = time.monotonic() + deadline
-        failures = Failures(operation, [node.name for node in self._nodes])
-        routes: Dict[str, Route] = defaultdict(Route)
-        for node in self._turns(ends - min(RETRY_MARGIN, deadline / 2), last):
-            # A call that can do without a write does not wait again for the nodes that had it.
-            silent = {it.name for it in self._nodes if it.is_silent and it.rests_until > time.monotonic()}
-            is_skipped = operation.may_waive and failures.is_unsatisfied and node.name in silent
-            if not failures.may_try(node.name) or (is_skipped and not failures.has_responded(node.name)):
-                continue
-            step = SILENCE * 2 ** min(failures.timeouts // len(self._nodes), 8)
-            limits = Limits(step, ends, failures.has_untried_besides(node.name))
-            if operation.may_waive:
-                limits = limits._replace(missing=Missing.WAIVE if failures.has_tried_all_but(silent) else Missing.REFUSE)
-            try:
-                answer = attempt(node, routes[node.name], limits)
-            except Failure as failure:
-                node.is_silent = failure.answer is None
-                failures.record(node.name, failure, is_late=time.monotonic() >= ends)
-            except (Rejected, Undeliverable, HandshakeFailed) as reason:
-                node.rests_until, node.is_silent = 0.0, False  # A node that refuses the request itself has not failed.
-                failures.exclude(node.name, reason)
-            else:
-                node.rests_until, node.is_silent = 0.0, False
-                # A denial counts only now: a request that all nodes deny must not change their order.
-                for other in self._nodes:
-                    if failures.was_denied_by(other.name):
-                        other.rests_until = time.monotonic() + REST
-                return answer
-            if not failures.was_denied_by(node.name):
-                node.rests_until = time.monotonic() + REST
-            if failures.is_final:
-                break
-        raise failures.error()
+        """Returns the result of the first attempt that succeeds. `last` comes after the other healthy nodes.
 
-    def _turns(self, ends: float, last: Optional[Node]) -> Iterator[Node]:
-        """All nodes, again and again, until the time is over."""
+        With a `waiver`, the call may do without a missing write.
+        """
+        ends = time.monotonic() + deadline
+        last_start = ends - min(RETRY_MARGIN, deadline / 2)
+        failures = Failures(operation, self._names)
+        routes: Dict[str, Route] = {}
         pause = PAUSE
         while True:
             for node in self._in_order(last):
-                if time.monotonic() >= ends:
-                    return
-                yield node
-            time.sleep(max(0.0, min(pause, ends - time.monotonic())))
+                if time.monotonic() >= last_start:
+                    raise failures.error()
+                if not (limits := self._limits(node, failures, ends, waiver)):
+                    continue
+                try:
+                    answer = await attempt(node, routes.setdefault(node.name, Route()), limits)
+                except (Failure, Rejected, Undeliverable, HandshakeFailed) as reason:
+                    record(node, reason, failures, ends)
+                else:
+                    node.rests_until, node.is_silent = 0.0, False
+                    # A denial counts only now: a request that all nodes deny must not change their order.
+                    for other in self._nodes if failures.denials else ():
+                        if other.name in failures.denials:
+                            other.rests_until = time.monotonic() + REST
+                    return answer
+                if failures.is_final:
+                    raise failures.error()
+            now = time.monotonic()
+            due_in = waiver.due_in(failures, now) if waiver else pause
+            await self.runtime.sleep(max(0.0, min(pause, due_in, last_start - now)))
             pause = min(2 * pause, PAUSE_MAX)
+
+    def _limits(self, node: Node, failures: Failures, ends: float, waiver: Optional[Waiver]) -> Optional[Limits]:
+        """Returns None if the call passes over the node."""
+        if not failures.may_try(node.name):
+            return None
+        missing = Missing.WAIT
+        if waiver:
+            # A call that can do without a write does not wait again for the nodes that had it.
+            now = time.monotonic()
+            silent = {it.name for it in self._nodes if it.is_silent and it.rests_until > now}
+            if node.name in silent and failures.is_unsatisfied and not failures.has_responded(node.name):
+                return None
+            missing = waiver.wish(failures, silent, now)
+        step = SILENCE * 2 ** min(failures.timeouts // len(self._nodes), 8)
+        return Limits(step, ends, failures.has_untried_besides(node.name), missing)
 
     def _in_order(self, last: Optional[Node]) -> List[Node]:
         """As the user has put them, but for those that have failed lately: they come last, whoever failed first first."""
+        if last is None and not any([node.rests_until for node in self._nodes]):
+            return self._nodes
         now = time.monotonic()
         order = sorted(self._nodes, key=lambda node: (max(node.rests_until, now), node is last))
         if order[0].rests_until:
             # This call finds out whether it works again. Meanwhile the others keep away from it.
             order[0].rests_until = now + REST
         return order
+
+
+def record(node: Node, reason: Union[Failure, Rejected, Undeliverable, HandshakeFailed], failures: Failures, ends: float) -> None:
+    """Records a failed attempt. Raises `Refused` if no other node could do better."""
+    if isinstance(reason, Failure):
+        node.is_silent = reason.answer is None
+        failures.record(node.name, reason, is_late=time.monotonic() >= ends)
+    else:
+        node.rests_until, node.is_silent = 0.0, False  # A node that refuses the request itself has not failed.
+        failures.exclude(node.name, reason)
+    if node.name not in failures.denials:
+        node.rests_until = time.monotonic() + REST

@@ -8,6 +8,7 @@ request carries it to a node, whose response then covers it.
 from __future__ import annotations
 
 import json
+import math
 import threading
 from collections.abc import Iterable
 from typing import Any, NamedTuple
@@ -42,7 +43,10 @@ class Clocks(NamedTuple):
 
 def parse(token: str) -> Clocks | None:
     """Returns None unless the token has the known shape."""
-    members = json.loads(token)
+    return clocks_of(json.loads(token))
+
+
+def clocks_of(members: Any) -> Clocks | None:
     if not isinstance(members, dict) or not members.keys() <= {"stamp", "base", "read", "clocks"}:
         return None
     ranges = members.get("clocks")
@@ -54,6 +58,12 @@ def parse(token: str) -> Clocks | None:
     return clocks if all(type(number) is int and number >= 0 for number in numbers) else None
 
 
+def newest_timestamp(missing: Any) -> float:
+    """Returns the largest timestamp in the `missing` of a response, or infinity if it has an unknown shape."""
+    clocks = clocks_of({"stamp": 0, "clocks": missing})
+    return max(clocks.entries.values()) if clocks and clocks.entries else math.inf
+
+
 class Context:
     """Any number of threads may use a context at once."""
 
@@ -61,25 +71,45 @@ class Context:
         self._lock = threading.Lock()
         self._known: tuple[str, Clocks] | None = None
         self._opaque: set[str] = set()
+        # Usually a response replaces the only token. It then stays here, and is parsed only if another joins it.
+        self._only: str | None = None
         self.report = Report()
+        self.has_waived = False  # Some call was served without a write that the session depends on.
+        self.waived_until = 0  # The session has stopped waiting for missing writes up to this timestamp.
 
     @property
     def tokens(self) -> frozenset[str]:
         with self._lock:
+            if self._only is not None:
+                return frozenset([self._only])
             return frozenset([*self._opaque, self._known[0]] if self._known else self._opaque)
 
     def add(self, tokens: Iterable[str]) -> None:
         with self._lock:
+            self._parse_only()
             for token in tokens:
                 self._add(token)
 
-    def learn(self, token: str, covered: Iterable[str], members: dict[str, Any]) -> None:
+    def learn(self, token: str, covered: list[str], members: dict[str, Any]) -> None:
         """Records a response, which covers the tokens that its request is proven to have carried."""
         with self._lock:
-            for old in covered:
-                self._remove(old)
-            self._add(token)
+            if self._only not in covered:
+                self._parse_only()
+                for old in covered:
+                    self._remove(old)
+            if self._known or self._opaque:
+                self._add(token)
+            else:
+                self._only = token
             self.report = self.report.after(members)
+            if "missing" in members:
+                clocks = parse(token)
+                self.has_waived, self.waived_until = True, max(self.waived_until, clocks.stamp if clocks else 0)
+
+    def _parse_only(self) -> None:
+        if self._only is not None:
+            self._add(self._only)
+            self._only = None
 
     def _remove(self, token: str) -> None:
         self._opaque.discard(token)

@@ -2,62 +2,49 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import ipaddress
 import os
 import socket
-import threading
+import struct
 import time
+from concurrent.futures import Future
 from typing import Any
 
+from .background import in_background
+from .runtime import Channel, Runtime
 
-class Lookup:
-    """One call of `getaddrinfo`, which cannot be cancelled.
-
-    It runs on a daemon thread, so that it holds up neither the caller nor the exit of the program.
-    """
-
-    def __init__(self, host: str, port: int) -> None:
-        self.process = os.getpid()
-        self.done = threading.Event()
-        self.addresses: list[str] = []
-        self.error: Exception = OSError("the name has no address")
-        threading.Thread(target=self._run, args=(host, port), name="causet-lookup", daemon=True).start()
-
-    def _run(self, host: str, port: int) -> None:
-        try:
-            found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            self.addresses = [ip_text(entry[4]) for entry in found]
-        except (OSError, UnicodeError) as error:
-            self.error = error
-        finally:
-            self.done.set()
+UNSENT_MAX_BYTES = 64 * 1024
 
 
 class Dialer:
     """Opens connections to one host and port.
 
     Attempts share the pending lookup. A silent name server therefore does not make threads pile up, and a lookup that
-    outlasts one attempt serves the next.
+    outlasts one attempt serves the next. A lookup cannot be cancelled, so it runs on a daemon thread, where it holds up
+    neither the caller nor the exit of the program.
     """
 
-    def __init__(self, host: str, port: int) -> None:
+    def __init__(self, host: str, port: int, runtime: Runtime) -> None:
         self._host = host
         self._port = port
-        self._pending: Lookup | None = None
+        self._runtime = runtime
+        self._pending: tuple[int, Future[list[str]]] | None = None  # With the ID of the process that began it.
 
-    def connect(self, timeout: float, deadline: float) -> socket.socket:
+    async def connect(self, timeout: float, deadline: float) -> Channel:
         """Returns a connection to the first address that accepts one, or raises the last error.
 
         The lookup and each address get at most `timeout` seconds. The addresses share the time until `deadline`, which
         is a value of `time.monotonic`.
         """
-        addresses = self._resolve(min(timeout, deadline - time.monotonic()))
+        addresses = await self._resolve(min(timeout, deadline - time.monotonic()))
         for tried, address in enumerate(addresses):
             share = (deadline - time.monotonic()) / (len(addresses) - tried)
             if share <= 0:
                 break
             try:
-                return socket.create_connection((address, self._port), min(timeout, share))
+                return tuned(await self._runtime.connect(address, self._port, min(timeout, share)))
             except OSError:
                 # An error in a variable would form a cycle with this frame, and keep the callers'
                 # sockets open until the next garbage collection.
@@ -65,19 +52,42 @@ class Dialer:
                     raise
         raise TimeoutError("timed out")
 
-    def _resolve(self, timeout: float) -> list[str]:
+    async def _resolve(self, timeout: float) -> list[str]:
         if is_ip_address(self._host):
             return [self._host]
-        lookup = self._pending
+        pending = self._pending
         # A forked child does not inherit the thread of its parent's lookup.
-        if lookup is None or lookup.process != os.getpid():
-            lookup = self._pending = Lookup(self._host, self._port)
-        if not lookup.done.wait(timeout):
+        if pending is None or pending[0] != os.getpid():
+            begin = functools.partial(look_up, self._host, self._port)
+            pending = self._pending = os.getpid(), in_background("causet-lookup", begin)
+        lookup = pending[1]
+        await self._runtime.wait([lookup], timeout)
+        if not lookup.done():
             raise TimeoutError("the name lookup timed out")
         self._pending = None
-        if not lookup.addresses:
-            raise lookup.error
-        return lookup.addresses
+        return lookup.result()
+
+
+def look_up(host: str, port: int) -> list[str]:
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    if not found:
+        raise OSError("the name has no address")
+    return [ip_text(entry[4]) for entry in found]
+
+
+def tuned(channel: Channel) -> Channel:
+    try:
+        channel.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        # Closing resets the connection, so nothing of an abandoned request arrives later.
+        channel.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    except OSError:
+        channel.socket.close()
+        raise
+    # The kernel would otherwise accept megabytes at once, even for a frozen node, and sending would say nothing
+    # about progress. The socket works without the option too.
+    with contextlib.suppress(AttributeError, OSError):
+        channel.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_MAX_BYTES)
+    return channel
 
 
 def ip_text(address: tuple[Any, ...]) -> str:

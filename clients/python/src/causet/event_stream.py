@@ -1,13 +1,12 @@
 """Reads the server-sent events of one open response.
 
-One thread reads. Any thread, signal handler or finalizer may close the stream, so `close` never
+One thread or task reads. Any thread, signal handler or finalizer may close the stream, so `close` never
 waits for a lock: if a read is in progress, `close` interrupts it and the reader frees the socket.
 """
 
 from __future__ import annotations
 
 import contextlib
-import http.client
 import math
 import os
 import socket
@@ -15,9 +14,9 @@ import threading
 import time
 
 from .event_parser import EventParser, Message
-from .patience import Impatience, Limits, Patience, PatientSocket
+from .patience import Limits, Patience
+from .runtime import Connection, Head
 
-READ_BYTES = 64 * 1024
 BATCH_MAX_BYTES = 4 << 20  # One read takes no more of the bytes that have arrived.
 # A node sends something every second, so a node that is silent for this long counts as frozen.
 SILENCE_S = 3.0
@@ -31,15 +30,16 @@ class StreamEnded(Exception):
         self.is_clean = is_clean  # False if the connection broke or the node fell silent.
 
 
-def is_event_stream(response: http.client.HTTPResponse) -> bool:
-    return response.status == 200 and response.headers.get_content_type() == "text/event-stream"
+def is_event_stream(head: Head) -> bool:
+    media_type = head.headers.get("content-type", "").partition(";")[0]
+    return head.status == 200 and media_type.strip() == "text/event-stream"
 
 
 class EventStream:
-    def __init__(self, sock: PatientSocket, response: http.client.HTTPResponse, opening_s: float) -> None:
-        """Takes over the socket. A distant node may be silent for longer, by `opening_s`."""
-        self._socket = sock
-        self._response = response
+    def __init__(self, connection: Connection, opening_s: float) -> None:
+        """Takes over the connection. A distant node may be silent for longer, by `opening_s`."""
+        self._connection = connection
+        self._socket = connection.socket
         self._limits = Limits(SILENCE_S + opening_s, math.inf, has_alternative=False)
         self._parser = EventParser()
         self._reading = threading.Lock()
@@ -47,11 +47,11 @@ class EventStream:
         self._end: StreamEnded | None = None  # An end that followed the messages of the last read.
         self._process = os.getpid()
 
-    def read(self) -> list[Message]:
+    async def read(self) -> list[Message]:
         """Waits for more bytes and returns all messages that have arrived, or raises `StreamEnded`."""
         try:
             with self._reading:
-                return self._parser.feed(self._read_batch())
+                return self._parser.feed(await self._read_batch())
         except BaseException:
             # After a KeyboardInterrupt too, the position in the response is unknown.
             self._is_closed = True
@@ -64,7 +64,6 @@ class EventStream:
         self._is_closed = True
         if self._reading.acquire(blocking=False):
             try:
-                self._response.close()
                 self._socket.close()
             finally:
                 self._reading.release()
@@ -72,32 +71,21 @@ class EventStream:
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
 
-    def _read_batch(self) -> bytes:
+    async def _read_batch(self) -> bytes:
         if self._end:
             raise self._end
-        batch = bytearray(self._read_chunk())
-        try:
-            while len(batch) < BATCH_MAX_BYTES and self._has_input():
-                batch += self._read_chunk()
-        except StreamEnded as end:
-            self._end = end
-        return bytes(batch)
-
-    def _has_input(self) -> bool:
-        """True if more has arrived than the line break that ends the last chunk."""
-        self._socket.patience = Impatience(self._limits, 0.0)
-        try:
-            return not self._response.isclosed() and len(self._response.fp.peek(1)) > len(b"\r\n")
-        except OSError as error:
-            raise StreamEnded(is_clean=False) from error
-
-    def _read_chunk(self) -> bytes:
         # The time that the program spent between two reads is not the node's silence.
-        self._socket.patience = Patience(self._limits, time.monotonic())
+        patience = Patience(self._limits, time.monotonic())
+        batch = bytearray()
         try:
-            chunk = b"" if self._is_closed else self._response.read1(READ_BYTES)
-        except (OSError, http.client.HTTPException) as error:
-            raise StreamEnded(is_clean=False) from error
-        if not chunk:
+            part = b"" if self._is_closed else await self._connection.read_part(patience)
+            while part:
+                batch += part
+                part = await self._connection.read_arrived(patience) if len(batch) < BATCH_MAX_BYTES else b""
+        except OSError as error:
+            if not batch:
+                raise StreamEnded(is_clean=False) from error
+            self._end = StreamEnded(is_clean=False)
+        if not batch:
             raise StreamEnded(is_clean=True)
-        return chunk
+        return bytes(batch)

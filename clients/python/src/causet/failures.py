@@ -5,6 +5,7 @@ from __future__ import annotations
 from urllib.parse import unquote
 
 from .attempt import Operation, Rejected, Undeliverable
+from .context import newest_timestamp
 from .errors import (
     REJECTIONS,
     Denied,
@@ -25,25 +26,28 @@ FOREIGN = "the answer is not that of a causet node"
 
 
 class Failures:
-    def __init__(self, operation: Operation, nodes: list[str]) -> None:
+    def __init__(self, operation: Operation, nodes: frozenset[str]) -> None:
         self._operation = operation
-        self._asked = f"{operation.method} {operation.path}"
-        self._nodes = set(nodes)
+        self._nodes = nodes
         self._happened = Happened.NO
         self._said: dict[str, str] = {}
         self._responses: dict[str, tuple[Answer, str]] = {}  # The latest one of each node, and its description.
         self._excluded: set[str] = set()
         self._full: Answer | None = None
-        self._denials: dict[str, Answer] = {}
+        self.denials: dict[str, Answer] = {}
         self._handshakes: dict[str, str] = {}  # The cause of each failed TLS handshake.
         self._outdated: list[str] = []  # The nodes that do not know patches.
         self.timeouts = 0
+
+    @property
+    def _asked(self) -> str:
+        return f"{self._operation.method} {self._operation.path}"
 
     def may_try(self, node: str) -> bool:
         return node not in self._excluded
 
     def has_untried_besides(self, node: str) -> bool:
-        return any(other != node and other not in self._said for other in self._nodes)
+        return len(self._nodes) - len(self._said) > (node not in self._said)
 
     def has_tried_all_but(self, nodes: set[str]) -> bool:
         return bool(self._said) and self._nodes <= nodes | self._said.keys()
@@ -56,8 +60,11 @@ class Failures:
         """True if the latest response of some node says that it lacks a dependency."""
         return any(answer.is_unsatisfied for answer, _ in self._responses.values())
 
-    def was_denied_by(self, node: str) -> bool:
-        return node in self._denials
+    @property
+    def newest_missing(self) -> float | None:
+        """The largest timestamp among the writes that nodes lack. None: no node has said that it lacks one."""
+        lacking = [answer.members.get("missing") for answer, _ in self._responses.values() if answer.is_unsatisfied]
+        return max(map(newest_timestamp, lacking), default=None)
 
     @property
     def is_final(self) -> bool:
@@ -69,7 +76,7 @@ class Failures:
 
         The call then ends without waiting for nodes that are down.
         """
-        is_rejected = bool(self._denials or self._handshakes)
+        is_rejected = bool(self.denials or self._handshakes)
         return is_rejected and self._said.keys() == self._nodes and not self._responses
 
     @property
@@ -105,7 +112,7 @@ class Failures:
         if not answer.is_foreign and (rejection := REJECTIONS.get(str(answer.members.get("error")))):
             raise self._refused(answer, rejection) from None
         if answer.status in (401, 403):
-            self._denials[node] = answer
+            self.denials[node] = answer
         elif answer.status == 405 and self._operation.method == "PATCH":
             self._outdated.append(node)
         elif answer.status == 404 and self._operation.method == "POST":
@@ -137,8 +144,8 @@ class Failures:
         if refusal and not self._is_in_doubt:
             return self._refused(refusal)
         if self._blames_credentials and not self._is_in_doubt:
-            if self._denials:
-                return self._refused(next(iter(self._denials.values())), Denied)
+            if self.denials:
+                return self._refused(next(iter(self.denials.values())), Denied)
             node, cause = next(iter(self._handshakes.items()))
             return TlsError(node, cause, self._happened)
         if not self._is_in_doubt and (upgrade := self._needed_upgrade(answers)):

@@ -3,8 +3,8 @@
 The watch adds an event's metadata to the session before the mirror applies the event. A write that
 a program makes after reading the mirror therefore depends on the values that it read.
 
-The mirror's thread refers to the `MirrorState` but not to the `Mirror`, so that a mirror which the
-program has dropped is collected, and stops.
+The background task refers to the `MirrorState` but not to the mirror, so that a mirror which the
+program has dropped is collected, and stops. `BaseMirror` has the logic, which `causet.aio` shares.
 """
 
 from __future__ import annotations
@@ -20,17 +20,20 @@ from typing import Any, final
 
 from .errors import Denied, Error, Undecodable, Unsatisfied
 from .events import Event
-from .watch import Watch
+from .runtime import Task, complete
+from .watch import BaseWatch
+from .watch_source import Closed
 
 CURRENT_FOR_S = 3.0  # `synced` comes about once a second. Without one for this long, the copy may be stale.
 RECHECK_S = 0.25  # `is_current` can turn false without an event, so `wait_for` also checks at this interval.
 
 
 class MirrorState:
-    """The contents of a mirror. Every access holds `changed`."""
+    """The contents of a mirror. Every access holds `lock`."""
 
     def __init__(self) -> None:
-        self.changed = threading.Condition()
+        self.lock = threading.RLock()
+        self.waiters: set[Task[None]] = set()  # The signals that the next change sets.
         self.contents: dict[str, Any] = {}  # A value that cannot be decoded is stored as its `Undecodable`.
         self.is_loaded = False
         self.current_until = -math.inf  # By `time.monotonic`.
@@ -38,36 +41,41 @@ class MirrorState:
         self.error: Exception | None = None  # The cause of a stop, or of a denial that lasts.
         self._replacement: dict[str, Any] | None = None  # The new contents between a `reset` and its `synced`.
 
-    def load(self, watch: Watch) -> None:
+    async def load(self, watch: BaseWatch) -> None:
         while not self.is_loaded:
-            self._apply(next_event(watch))
+            self._apply(await next_event(watch))
 
-    def follow(self, watch: Watch) -> None:
+    async def follow(self, watch: BaseWatch) -> None:
         error = None
         try:
             while True:
-                self._follow_one(watch)
-        except StopIteration:
+                await self._follow_one(watch)
+        except Closed:
             pass
         except Exception as cause:  # noqa: BLE001 - The readers of the mirror raise it.
             error = cause
-        watch.close()
-        with self.changed:
-            self.has_stopped, self.error = True, error
-            self.changed.notify_all()
+        finally:
+            watch._close()
+            with self.lock:
+                self.has_stopped, self.error = True, error
+                self._notify()
 
-    def _follow_one(self, watch: Watch) -> None:
+    async def _follow_one(self, watch: BaseWatch) -> None:
         try:
-            self._apply(next_event(watch))
+            self._apply(await next_event(watch))
         except Unsatisfied:
             watch._start_again()
         except Denied as denial:
-            with self.changed:
+            with self.lock:
                 self.error = denial
-                self.changed.notify_all()
+                self._notify()
+
+    def _notify(self) -> None:
+        while self.waiters:
+            self.waiters.pop().cancel()
 
     def _apply(self, event: Event) -> None:
-        with self.changed:
+        with self.lock:
             self.error = None
             target = self.contents if self._replacement is None else self._replacement
             if event.kind == "reset":
@@ -79,12 +87,12 @@ class MirrorState:
                 target[event.key] = event.value
             elif event.key is not None:
                 target.pop(event.key, None)
-            self.changed.notify_all()
+            self._notify()
 
 
-def next_event(watch: Watch) -> Event:
+async def next_event(watch: BaseWatch) -> Event:
     try:
-        return watch._advance()
+        return await watch._advance()
     except Undecodable as error:
         return Event("put", error.key, error.with_traceback(None))
 
@@ -95,21 +103,20 @@ def decoded(value: Any) -> Any:
     return value
 
 
-@final
-class Mirror(Mapping[str, Any]):
-    """The map of `Session.mirror`. Any number of threads may read it; they must not modify its values.
+class BaseMirror(Mapping[str, Any]):
+    _follower: Task[None]
 
-    Iteration, `items` and `values` each use a snapshot. While the nodes deny access, and after an
-    error has ended the watch, every read raises that error. After `close`, the last contents remain.
-    """
-
-    def __init__(self, watch: Watch) -> None:
+    def __init__(self, watch: BaseWatch) -> None:
         self._state = MirrorState()
         self._process = os.getpid()
-        self._stop = weakref.finalize(self, watch.close)
+        self._runtime = watch._source.runtime
+        self._stop = weakref.finalize(self, watch._close)
+
+    async def _start(self, watch: BaseWatch) -> None:
         try:
-            self._state.load(watch)
-            threading.Thread(target=self._state.follow, args=[watch], name="causet-mirror", daemon=True).start()
+            await watch._open()
+            await self._state.load(watch)
+            self._follower = self._runtime.start("causet-mirror", self._state.follow(watch))
         except BaseException:
             self._stop()
             raise
@@ -119,34 +126,24 @@ class Mirror(Mapping[str, Any]):
         """True if the node has reported in the last 3 s that it has sent everything and reaches every owner."""
         if self._process != os.getpid():
             return False
-        with self._state.changed:
+        with self._state.lock:
             return self._is_running and not self._state.error and time.monotonic() < self._state.current_until
 
-    def wait_for(self, predicate: Callable[[Mirror], object], timeout: float | None = None) -> bool:
-        """Waits until `predicate(mirror)` is true. Returns false after `timeout` seconds, or once closed.
-
-        The contents do not change while the predicate runs, so it should be quick.
-        """
+    async def _wait_for(self, predicate: Callable[[Any], object], timeout: float | None) -> bool:
         ends = math.inf if timeout is None else time.monotonic() + timeout
-        with self._lock():
-            while True:
+        while True:
+            with self._lock():
                 self._raise_error()
                 if predicate(self):
                     return True
                 left = ends - time.monotonic()
                 if left <= 0 or not self._is_running:
                     return False
-                self._state.changed.wait(min(left, RECHECK_S))
-
-    def close(self) -> None:
-        """Stops following changes."""
-        self._stop()
-
-    def __enter__(self) -> Mirror:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
+                changed = self._runtime.signal()
+                self._state.waiters.add(changed)
+            await self._runtime.wait([changed], min(left, RECHECK_S))
+            with self._lock():
+                self._state.waiters.discard(changed)
 
     def __getitem__(self, key: str) -> Any:
         with self._lock():
@@ -178,11 +175,11 @@ class Mirror(Mapping[str, Any]):
         with self._lock():
             return {key: decoded(value) for key, value in self._contents().items()}
 
-    def _lock(self) -> threading.Condition:
+    def _lock(self) -> threading.RLock:
         # A forked child has no thread that updates the contents, or that would release the lock.
         if self._process != os.getpid():
             raise Error("a mirror does not survive a fork; create it in the child process")
-        return self._state.changed
+        return self._state.lock
 
     def _contents(self) -> dict[str, Any]:
         self._raise_error()
@@ -192,3 +189,29 @@ class Mirror(Mapping[str, Any]):
         if self._state.error:
             # Each `raise` would otherwise lengthen the traceback of the same exception.
             raise self._state.error.with_traceback(None)
+
+
+@final
+class Mirror(BaseMirror):
+    """The map of `Session.mirror`. Any number of threads may read it; they must not modify its values.
+
+    Iteration, `items` and `values` each use a snapshot. While the nodes deny access, and after an
+    error has ended the watch, every read raises that error. After `close`, the last contents remain.
+    """
+
+    def wait_for(self, predicate: Callable[[Mirror], object], timeout: float | None = None) -> bool:
+        """Waits until `predicate(mirror)` is true. Returns false after `timeout` seconds, or once closed.
+
+        The contents do not change while the predicate runs, so it should be quick.
+        """
+        return complete(self._wait_for(predicate, timeout))
+
+    def close(self) -> None:
+        """Stops following changes."""
+        self._stop()
+
+    def __enter__(self) -> Mirror:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-import contextlib
-import http.client
-import json
 import os
 import re
 import socket
-import struct
 import time
-from typing import Any, Dict, List, NamedTuple, Optional, cast
+from typing import Any, Dict, List, NamedTuple, Optional
 
 from .access_token import Bearer
+from .blocking import BlockingRuntime
 from .credential_file import ACCESS_TOKEN
 from .credentials import Credentials
 from .dialer import Dialer
 from .errors import Happened
 from .event_stream import EventStream, is_event_stream
-from .patience import Limits, Missing, Patience, PatientSocket
-from .values import decode
+from .patience import Limits, Missing, Patience
+from .readiness import is_ready
+from .runtime import Connection, Head, Runtime
+from .values import compact, decode
 
 WAIT_NEEDS = 2.0  # With fewer seconds left, a node is asked not to wait: its reason says more than a timeout.
+KEPT_MAX = 256  # Further idle connections are closed, so that a burst does not keep the node's slots.
 LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level"
 OWNERS_OUTDATED = "Nodes must be upgraded for this request"
 
@@ -42,14 +42,11 @@ class Request(NamedTuple):
 class Answer(NamedTuple):
     status: int
     members: Dict[str, Any]
+    token: str  # The JSON text of `causal-metadata`. Empty: the response has none.
     is_foreign: bool  # The body is not that of a node.
     has_echo: bool  # The response has a `Causal-Metadata` header.
     has_oversized: bool  # A value may contain a `values.Oversized`.
     stream: Optional[EventStream] = None  # The receiver must close it.
-
-    @property
-    def token(self) -> str:
-        return json.dumps(self.members["causal-metadata"], separators=(",", ":"))
 
     @property
     def is_unsatisfied(self) -> bool:
@@ -80,8 +77,9 @@ class Failure(Exception):
 class Node:
     """May be asked by several threads at once: each request has a connection to itself."""
 
-    def __init__(self, address: str, credentials: Credentials = Credentials()) -> None:
-        self._kept: List[http.client.HTTPConnection] = []
+    def __init__(self, address: str, credentials: Credentials = Credentials(), runtime: Runtime = BlockingRuntime()) -> None:
+        self._runtime = runtime
+        self._kept: List[Connection] = []
         self._process = os.getpid()
         if "@" in address or ACCESS_TOKEN.search(address):
             raise ValueError("a node's address has a user name or a token; give the token separately")
@@ -97,22 +95,23 @@ class Node:
         self.name = f"https://{authority}" if parts["tls"] else f"http://{authority}"
         self._tls = credentials.tls if parts["tls"] else None
         self._access_token = credentials.access_token
-        self._dialer = Dialer(self.host, self.port)
+        self._dialer = Dialer(self.host, self.port, runtime)
+        self._authority = authority if authority.isascii() else f"{self.host.encode('idna').decode()}:{self.port}"
         self.rests_until = 0.0  # After a failure, by `time.monotonic`.
         self.is_silent = False  # Whether its latest attempt got no response.
         self.echoes: Optional[bool] = None  # Whether it echoed the latest `Causal-Metadata` header.
 
     def __del__(self) -> None:
-        self._close()
+        self.close_idle()
 
-    def ask(self, request: Request, limits: Limits) -> Answer:
+    async def ask(self, request: Request, limits: Limits) -> Answer:
         """After a 401, which has no effect, sends the request again if there is another access token to try."""
         source = self._access_token
         if source is None:
-            return self._ask_once(request, None, limits)
+            return await self._ask_once(request, None, limits)
         rejected: List[Bearer] = []
         bearer = source.current()
-        while (answer := self._ask_once(request, bearer, limits)).status == 401:
+        while (answer := await self._ask_once(request, bearer, limits)).status == 401:
             rejected.append(bearer)
             if (alternative := source.alternative(rejected)) is None:
                 return answer
@@ -122,92 +121,76 @@ class Node:
             source.confirm(bearer)
         return answer
 
-    def _ask_once(self, request: Request, bearer: Optional[Bearer], limits: Limits) -> Answer:
+    async def _ask_once(self, request: Request, bearer: Optional[Bearer], limits: Limits) -> Answer:
         """One request, which is over at the deadline or after a long silence."""
-        connection = self._connection()
+        connection = self._kept_connection()
         happened = Happened.NO
-        began = time.monotonic()
+        began = now = time.monotonic()
         try:
-            if connection.sock is None:
-                self._connect(connection, limits)
-            sock = cast(PatientSocket, connection.sock)
+            if connection is None:
+                connection = await self._connect(limits)
+                now = time.monotonic()
             # The node's wait for other replicas adds to its silence.
-            sock.patience = Patience(limits._replace(step=limits.step + bool(request.replicas)), time.monotonic())
-            sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
+            patience = Patience(limits._replace(step=limits.step + 1) if request.replicas else limits, now)
+            patience.left(now)  # Nothing is sent after the deadline.
             happened = Happened.MAYBE
-            send(connection, request, bearer, limits)
-            response = connection.getresponse()
-            if request.is_stream and is_event_stream(response):
-                return Answer(200, {}, False, False, False, EventStream(sock, response, time.monotonic() - began))
-            with response:
-                if response.status < 300:
-                    happened = Happened.YES
-                text = response.read()
+            headers = headers_of(self._authority, request, bearer, limits)
+            head = await connection.request(request.method, request.path, headers, request.body, patience)
+            if request.is_stream and is_event_stream(head):
+                return Answer(200, {}, "", False, False, False, EventStream(connection, time.monotonic() - began))
+            if head.status < 300:
+                happened = Happened.YES
+            text = await connection.read_body(patience)
         except BaseException as error:
-            connection.close()
-            if isinstance(error, (OSError, http.client.HTTPException)):
-                raise Failure(getattr(error, "strerror", None) or str(error) or repr(error), happened) from error
+            if connection:
+                connection.socket.close()
+            if isinstance(error, OSError):
+                raise Failure(error.strerror or str(error) or repr(error), happened) from error
             raise
-        if not response.will_close:
+        if connection.is_reusable and len(self._kept) < KEPT_MAX:
             self._kept.append(connection)
-        return judged(request, response, text)
+        else:
+            connection.socket.close()
+        return judged(request, head, text)
 
-    def _connection(self) -> http.client.HTTPConnection:
-        """One that was kept, unless the node has closed it; else a new one."""
+    def _kept_connection(self) -> Optional[Connection]:
+        """One that was kept, unless the node has closed it."""
         if self._process != os.getpid():  # After a fork they are still the parent's.
-            self._close()
+            self.close_idle()
             self._process = os.getpid()
-        with contextlib.suppress(IndexError):
-            while True:
-                kept = self._kept.pop()
-                if is_open(kept.sock):
-                    return kept
-                kept.close()
-        return http.client.HTTPConnection(self.host, self.port)
+        try:
+            while is_ready((kept := self._kept.pop()).socket, 0):  # Nothing is expected on it but its end.
+                kept.socket.close()
+        except IndexError:
+            return None
+        return kept
 
-    def _connect(self, connection: http.client.HTTPConnection, limits: Limits) -> None:
-        connected = self._dialer.connect(limits.step, limits.deadline)
-        with connected:  # The patient socket takes the connection over, unless it cannot be made.
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # To close it is to cut it off: nothing of a request that was given up arrives later.
-            connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            if self._tls is None:
-                connection.sock = PatientSocket(connected)
-                return
-            connection.sock = secured = self._tls.wrap(connected, self.host)
-        secured.patience = Patience(limits, time.monotonic())
-        self._tls.handshake(secured)
+    async def _connect(self, limits: Limits) -> Connection:
+        channel = await self._dialer.connect(limits.step, limits.deadline)
+        try:
+            if self._tls:
+                channel = await self._tls.secure(channel, self.host, Patience(limits, time.monotonic()))
+        except BaseException:
+            channel.socket.close()
+            raise
+        return self._runtime.speak_http(channel)
 
-    def _close(self) -> None:
+    def close_idle(self) -> None:
         while self._kept:
-            self._kept.pop().close()
+            self._kept.pop().socket.close()
 
 
-def is_open(sock: socket.socket) -> bool:
-    """Whether a connection on which nothing is expected still stands."""
-    sock.settimeout(0)
-    try:
-        sock.recv(1, socket.MSG_PEEK)
-    except BlockingIOError:
-        return True
-    except OSError:
-        pass
-    return False
-
-
-def send(connection: http.client.HTTPConnection, request: Request, bearer: Optional[Bearer], limits: Limits) -> None:
-    connection.putrequest(request.method, request.path, skip_accept_encoding=True)
+def headers_of(authority: str, request: Request, bearer: Optional[Bearer], limits: Limits) -> Dict[str, str]:
+    headers = {"Host": authority, "Cache-Control": "no-cache"}
     if bearer:
-        connection.putheader("Authorization", bearer.header)
+        headers["Authorization"] = bearer.header
     if request.body:
-        connection.putheader("Content-Length", str(len(request.body)))
+        headers["Content-Length"] = str(len(request.body))
     if preferred := preferences(request, limits):
-        connection.putheader("Prefer", ", ".join(preferred))
-    connection.putheader("Cache-Control", "no-cache")
+        headers["Prefer"] = ", ".join(preferred)
     if request.metadata:
-        connection.putheader("Causal-Metadata", request.metadata)
-    with contextlib.suppress(ConnectionError):  # A node that takes no more may have said why.
-        connection.endheaders(request.body)
+        headers["Causal-Metadata"] = request.metadata
+    return headers
 
 
 def preferences(request: Request, limits: Limits) -> List[str]:
@@ -231,21 +214,22 @@ def is_from_node(status: int, members: Dict[str, Any]) -> bool:
     return members.get("error") == "No such route" if status == 404 else "error" in members
 
 
-def judged(request: Request, response: http.client.HTTPResponse, text: bytes) -> Answer:
+def judged(request: Request, response: Head, text: bytes) -> Answer:
     """An answer that asking again would not change; else a `Failure`."""
     members, has_oversized = decode(text)
     status = response.status
     is_foreign = not isinstance(members, dict) or not is_from_node(status, members)
     if not isinstance(members, dict):  # Another server has answered, such as a proxy.
         members = {"error": response.reason}
-    answer = Answer(status, members, is_foreign, "Causal-Metadata" in response.headers, has_oversized)
-    age = response.getheader("Age", "").lstrip("0")
+    token = compact(members["causal-metadata"]) if "causal-metadata" in members else ""
+    answer = Answer(status, members, token, is_foreign, "causal-metadata" in response.headers, has_oversized)
+    age = response.headers.get("age", "").lstrip("0")
     if request.method == "GET" and age.isdigit():
         raise Failure(f"{status} from a cache, {age} s old", Happened.NO, answer)
     if status == 507 or (status < 500 and status not in (408, 429)):
         return answer
     # A node that says when to try again has done nothing.
-    is_sure = status < 500 or (status == 503 and response.getheader("Retry-After") is not None)
+    is_sure = status < 500 or (status == 503 and "retry-after" in response.headers)
     happened = Happened.NO if is_sure or answer.needs_upgrade(request.method) else Happened.MAYBE
     nodes = f": {members['nodes']}" if "nodes" in members else ""
     raise Failure(f"{status} {members.get('error', response.reason)}{nodes}", happened, answer)

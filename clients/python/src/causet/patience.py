@@ -5,17 +5,13 @@ A fixed limit would either abandon a large value on a slow link, or wait long fo
 
 from __future__ import annotations
 
-import contextlib
 import enum
-import socket
-import time
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 # Sent bytes may still be in a buffer on the way. They are assumed to leave it at 1 Mbit/s.
 DRAIN_BYTES_PER_S = 125_000
 # A slower response is abandoned if another node is left to try.
 RESPONSE_BYTES_PER_S = 8_000
-UNSENT_MAX_BYTES = 64 * 1024
 
 
 class Missing(enum.Enum):
@@ -60,37 +56,10 @@ class Patience:
 
 
 class Impatience(Patience):
-    """Makes a socket raise `BlockingIOError` instead of waiting."""
+    """Makes a channel raise `BlockingIOError` instead of waiting."""
+
+    def __init__(self) -> None:
+        super().__init__(Limits(0.0, 0.0, has_alternative=False), 0.0)
 
     def left(self, now: float) -> float:
         return 0.0
-
-
-class PatientSocket(socket.socket):
-    """A socket that asks its `patience` before each system call.
-
-    `http.client` makes many system calls for one line or one `read`, and a plain timeout would start anew with each.
-    """
-
-    patience: Patience
-
-    def __init__(self, connected: socket.socket) -> None:
-        super().__init__(fileno=connected.detach())
-        # The kernel would otherwise accept megabytes at once, even for a frozen node, and sending would say nothing
-        # about progress. The socket works without the option too.
-        with contextlib.suppress(AttributeError, OSError):
-            self.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_MAX_BYTES)
-
-    def sendall(self, data: Any, flags: int = 0) -> None:
-        rest = memoryview(data)
-        while rest:
-            self.settimeout(self.patience.left(time.monotonic()))
-            size = self.send(rest, flags)
-            self.patience.sent(size, time.monotonic())
-            rest = rest[size:]
-
-    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
-        self.settimeout(self.patience.left(time.monotonic()))
-        size = super().recv_into(buffer, nbytes, flags)
-        self.patience.received(size, time.monotonic())
-        return size

@@ -18,9 +18,15 @@ class Report:
     snapshot: bool | None = None  # For a page of a list, whether it is a snapshot.
 
     def after(self, members: dict[str, Any]) -> Report:
+        if self.lost is None and FIELDS.isdisjoint(members):
+            return NOTHING
         lost = members.get("lost", self.lost)
         others = map(members.get, ("replicas", "replicas-requested", "snapshot"))
         return Report(members.get("missing"), lost, *others)
+
+
+NOTHING = Report()
+FIELDS = frozenset(["missing", "lost", "replicas", "replicas-requested", "snapshot"])
 
 
 class Written(str):

@@ -42,6 +42,8 @@ class Route:
     def pack(self, method: str, tokens: Iterable[str]) -> Envelope:
         """Packs as many of `tokens` as one request can carry."""
         header = sorted(tokens, key=len)
+        if len(header) == 1 and method not in WITH_BODY and not self.prefers_body and len(header[0]) + 1 < self._header_too_large:
+            return Envelope([], header)
         is_header_enough = self._fitting(header[:2]) == len(header[:2])
         wants_body = method in WITH_BODY or self.prefers_body or not is_header_enough
         body = [header.pop()] if header and wants_body and method not in self.bodiless else []

@@ -10,13 +10,13 @@ import contextlib
 import functools
 import os
 import re
-import socket
 import ssl
 from collections.abc import Callable
 from typing import Any, TypeVar
 
 from .credential_file import CredentialFile, Unusable
-from .patience import PatientSocket
+from .patience import Patience
+from .runtime import Channel
 
 CHUNK_BYTES = 64 * 1024
 CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[\s\w+/=]+-----END CERTIFICATE-----", re.ASCII)
@@ -45,22 +45,20 @@ class TlsConnector:
         self._file = None if ca_file is None else CredentialFile("CA file", ca_file, context_for_pem)
         self._context = context
 
-    def wrap(self, connected: socket.socket, host: str) -> TlsSocket:
-        """Takes over a TCP connection. The handshake is left to `handshake`."""
+    async def secure(self, plain: Channel, host: str, patience: Patience) -> Channel:
+        """Performs the handshake. Raises `HandshakeFailed`, or an `OSError` if another attempt may succeed."""
         if self._file:
             self._file.reread()
-        return TlsSocket(connected, self._file.value if self._file else self._context or self._system, host)
-
-    def handshake(self, sock: TlsSocket) -> None:
-        """Raises `HandshakeFailed`, or an `OSError` if another attempt may succeed."""
+        channel = TlsChannel(plain, self._file.value if self._file else self._context or self._system, host)
         try:
-            sock.handshake()
+            await channel.handshake(patience)
         except (ConnectionError, ssl.SSLEOFError) as error:
             raise ConnectionError(f"the node closed the connection in the TLS handshake; {PLAIN_NODE}") from error
         except ssl.SSLCertVerificationError as error:
-            raise HandshakeFailed(f"the node's certificate {self._describe(error, sock.host)}") from error
+            raise HandshakeFailed(f"the node's certificate {self._describe(error, host)}") from error
         except ssl.SSLError as error:
             raise HandshakeFailed(protocol_failure(error.reason or str(error))) from error
+        return channel
 
     @functools.cached_property
     def _system(self) -> ssl.SSLContext:
@@ -114,49 +112,44 @@ def context_for_pem(text: str) -> ssl.SSLContext:
     raise Unusable("has an incomplete or damaged certificate")
 
 
-class TlsSocket(PatientSocket):
-    """A patient socket whose `sendall` and `recv_into` go through TLS.
+class TlsChannel:
+    """TLS on a channel.
 
     `ssl.SSLSocket` makes its system calls out of sight. Here each of them asks the patience, so that the deadline
     holds, and a part of a record counts as progress.
     """
 
-    def __init__(self, connected: socket.socket, context: ssl.SSLContext, host: str) -> None:
-        self.host = host
+    def __init__(self, plain: Channel, context: ssl.SSLContext, host: str) -> None:
+        self.socket = plain.socket
+        self._plain = plain
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
-        self._chunk = memoryview(bytearray(CHUNK_BYTES))
-        super().__init__(connected)
 
-    def handshake(self) -> None:
-        self._complete(self._tls.do_handshake)
-        self._flush()
+    async def handshake(self, patience: Patience) -> None:
+        await self._complete(patience, self._tls.do_handshake)
+        await self._flush(patience)
 
-    def sendall(self, data: Any, flags: int = 0) -> None:
+    async def send(self, data: bytes, patience: Patience) -> None:
         rest = memoryview(data)
         while rest:
-            rest = rest[self._complete(self._tls.write, rest[:CHUNK_BYTES]) :]
-            self._flush()
+            rest = rest[await self._complete(patience, self._tls.write, rest[:CHUNK_BYTES]) :]
+            await self._flush(patience)
 
-    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
+    async def receive(self, patience: Patience) -> bytes:
         try:
-            data = self._complete(self._tls.read, min(nbytes or len(buffer), CHUNK_BYTES))
+            return await self._complete(patience, self._tls.read, CHUNK_BYTES)
         except (ssl.SSLEOFError, ssl.SSLZeroReturnError):
-            return 0  # HTTP notices a response that is cut short.
-        buffer[: len(data)] = data
-        return len(data)
+            return b""  # HTTP notices a response that is cut short.
 
-    def _complete(self, step: Callable[..., T], *arguments: Any) -> T:
+    async def _complete(self, patience: Patience, step: Callable[..., T], *arguments: Any) -> T:
         """Repeats a step of TLS until it has received enough."""
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):
                 return step(*arguments)
-            self._flush()
-            if size := super().recv_into(self._chunk):
-                self._incoming.write(self._chunk[:size])
-            else:
+            await self._flush(patience)
+            if not self._incoming.write(await self._plain.receive(patience)):
                 raise ssl.SSLEOFError("the node closed the connection")
 
-    def _flush(self) -> None:
-        super().sendall(self._outgoing.read())
+    async def _flush(self, patience: Patience) -> None:
+        await self._plain.send(self._outgoing.read(), patience)

@@ -5,6 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
+# These save the setup that `json.dumps` and `json.loads` repeat for each call.
+compact = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+parse = json.JSONDecoder().decode
+
 
 class Oversized:
     """Stands for an integer with more digits than `sys.get_int_max_str_digits` allows."""
@@ -16,7 +20,7 @@ class Oversized:
 def decode(text: bytes) -> tuple[Any, bool]:
     """Returns the JSON in `text`, or None if there is none, and whether it may contain an `Oversized`."""
     try:
-        return json.loads(text), False
+        return parse(text.decode()), False
     except (ValueError, RecursionError):
         pass
     # The hook makes decoding several times slower, so only a second pass uses it.

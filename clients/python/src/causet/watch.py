@@ -3,22 +3,19 @@
 The cursor and the session advance only when an event is handed to the program. Messages that were
 received but not handed over can therefore be dropped with their stream: the next one repeats them.
 
-The iterating thread reads the stream. Reconnecting runs on another thread, because `close` could
-not interrupt a name lookup or a TCP handshake.
+Reconnecting runs in the background, because `close` could not interrupt a name lookup or a TCP
+handshake. `BaseWatch` has the logic, which `causet.aio` shares.
 """
 
 from __future__ import annotations
 
 import contextlib
-import functools
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
-from concurrent.futures import FIRST_COMPLETED, Future, wait
+from collections.abc import Coroutine, Iterator
 from typing import Any, final
 
 from .attempt import Needed
-from .background import in_background
 from .backlog import Decoded, without_superseded
 from .cluster import PAUSE, PAUSE_MAX, REST
 from .errors import Error, Undecodable
@@ -27,6 +24,7 @@ from .event_stream import StreamEnded
 from .events import Event, decode_event
 from .node import Node
 from .node_choice import NodeChoice
+from .runtime import Task, complete
 from .watch_metadata import WatchMetadata
 from .watch_source import Closed, Connection, WatchSource
 
@@ -34,14 +32,7 @@ from .watch_source import Closed, Connection, WatchSource
 STEADY_AFTER_S = 1.0
 
 
-@final
-class Watch(Iterator[Event]):
-    """The events of `Session.watch`. One thread iterates, and any thread may close the watch.
-
-    After an `Undecodable`, the iteration can go on with the next event. Any other `Error` closes
-    the watch. It is `Unsatisfied` if the nodes have lacked the write of a delivered event for 10 s.
-    """
-
+class BaseWatch:
     def __init__(self, source: WatchSource, needed: Needed, cursor: str | None) -> None:
         self._source = source
         self._connection: Connection | None = None
@@ -58,50 +49,59 @@ class Watch(Iterator[Event]):
         self._last_node: Node | None = None  # The node of the last stream that ended.
         self._pause_s = PAUSE
         self._choice = NodeChoice()
-        self._survey: Future[dict[Node, int]] | None = None
+        self._survey: Task[dict[Node, int]] | None = None
         self._better_nodes: list[Node] = []  # The nodes to try before the next event.
-        self._connection = source.open(self._resume_from)
 
     @property
     def cursor(self) -> str | None:
         """The position after the last event that was returned, or else the cursor that the watch began with."""
         return self._cursor
 
-    def close(self) -> None:
-        """Ends the iteration, also for a thread that is waiting for an event."""
+    def __del__(self) -> None:
+        self._close()
+
+    async def _open(self) -> None:
+        self._connection = await self._source.open(self._resume_from)
+
+    def _close(self) -> None:
         self._source.close()
         if connection := self._connection:
             connection.stream.close()
-
-    def __enter__(self) -> Watch:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def __del__(self) -> None:
-        self.close()
-
-    def __next__(self) -> Event:
-        try:
-            return self._advance()
-        except Undecodable:
-            raise
-        except Error:
-            self.close()
-            raise
 
     def _start_again(self) -> None:
         """Gives up the cursor and all dependencies, after an `Unsatisfied`. A `reset` follows."""
         self._resume_from = Needed(frozenset(), self._context)
 
-    def _advance(self) -> Event:
-        """Like `next`, but a failure to reconnect leaves the watch open."""
-        try:
-            event, undecodable = self._next_event()
-        except Closed:
-            self.close()  # A connection may have been opened during the first `close`.
-            raise StopIteration from None
+    async def _advance(self) -> Event:
+        """Returns the next event, or raises `Closed`. A failure to reconnect leaves the watch open."""
+        await self._fill()
+        return self._take()
+
+    @property
+    def _has_event(self) -> bool:
+        return bool(self._received) and not self._is_moving and not self._source.closed.done()
+
+    @property
+    def _is_moving(self) -> bool:
+        return bool(self._better_nodes and self._cursor)
+
+    async def _fill(self) -> None:
+        """Waits until there is an event to take. Neither the cursor nor the session changes."""
+        while not self._has_event:
+            if self._source.closed.done():
+                self._close()  # A connection may have been opened during the first `close`.
+                raise Closed
+            if self._connection is None:
+                await self._reconnect()
+            elif self._is_moving:
+                await self._move(self._connection, self._cursor or "")
+            else:
+                await self._receive(self._connection)
+
+    def _take(self) -> Event:
+        event, undecodable = self._received.popleft()
+        if event.kind == "synced" and self._connection:
+            self._review_node(self._connection.node, event)
         if event.version is not None:
             self._metadata.add(event.version)
         self._metadata.merge_if_due()
@@ -112,26 +112,11 @@ class Watch(Iterator[Event]):
             raise undecodable
         return event
 
-    def _next_event(self) -> Decoded:
-        while not self._source.closed.done():
-            if self._connection is None:
-                self._reconnect()
-            elif self._better_nodes and self._cursor:
-                self._move(self._connection, self._cursor)
-            elif not self._received:
-                self._receive(self._connection)
-            else:
-                event, undecodable = self._received.popleft()
-                if event.kind == "synced":
-                    self._review_node(self._connection.node, event)
-                return event, undecodable
-        raise Closed
-
-    def _receive(self, connection: Connection) -> None:
+    async def _receive(self, connection: Connection) -> None:
         if self._malformed:
             raise self._malformed
         try:
-            self._received.extend(without_superseded(self._decoded(connection.stream.read())))
+            self._received.extend(without_superseded(self._decoded(await connection.stream.read())))
         except StreamEnded as end:
             now = time.monotonic()
             is_steady = now - connection.opened_at >= STEADY_AFTER_S
@@ -150,39 +135,40 @@ class Watch(Iterator[Event]):
         except Error as error:
             self._malformed = error
 
-    def _reconnect(self) -> None:
+    async def _reconnect(self) -> None:
         """Pauses, and then tries the nodes for the length of one call."""
-        wait([self._source.closed], self._pause_s)
+        await self._source.runtime.wait([self._source.closed], self._pause_s)
         self._pause_s = min(2 * self._pause_s, PAUSE_MAX)
-        self._connect(functools.partial(self._source.reopen, self._resume_from, self._last_node))
+        await self._connect(self._source.reopen(self._resume_from, self._last_node))
 
     def _review_node(self, node: Node, synced: Event) -> None:
         """Starts a survey or takes its result. The stream is read while a survey runs."""
         if self._survey is None:
             if self._choice.observe(synced.unreachable, time.monotonic()):
-                survey = functools.partial(self._source.survey, node, synced.cursor)
-                self._survey = in_background("causet-watch-survey", survey)
+                survey = self._source.survey(node, synced.cursor)
+                self._survey = self._source.runtime.start("causet-watch-survey", survey)
         elif self._survey.done():
             counts, self._survey = self._survey.result(), None
             counts.pop(node, None)  # The watch may have reconnected during the survey.
             self._better_nodes = self._choice.better_nodes(synced.unreachable, counts)
 
-    def _move(self, old: Connection, cursor: str) -> None:
+    async def _move(self, old: Connection, cursor: str) -> None:
         """Leaves the working stream only once a better node has opened another."""
         nodes, self._better_nodes = self._better_nodes, []
-        self._connect(functools.partial(self._source.open_at, nodes, cursor))
+        await self._connect(self._source.open_at(nodes, cursor))
         if self._connection is not old:
             old.stream.close()
             old.node.rests_until = time.monotonic() + REST
 
-    def _connect(self, open_stream: Callable[[], Connection | None]) -> None:
+    async def _connect(self, open_stream: Coroutine[Any, Any, Connection | None]) -> None:
         """Switches to the connection that `open_stream` returns, if any, or raises `Closed`."""
-        opening = in_background("causet-watch-open", open_stream)
-        awaited: list[Future[Any]] = [opening, self._source.closed]
+        opening = self._source.runtime.start("causet-watch-open", open_stream)
         try:
-            if opening not in wait(awaited, return_when=FIRST_COMPLETED).done:
+            await self._source.runtime.wait([opening, self._source.closed])
+            if not opening.done():
                 raise Closed
         except BaseException:
+            opening.cancel()
             opening.add_done_callback(discard)
             raise
         if connection := opening.result():
@@ -190,7 +176,38 @@ class Watch(Iterator[Event]):
             self._connection, self._malformed = connection, None
 
 
-def discard(opening: Future[Connection | None]) -> None:
+def discard(opening: Task[Connection | None]) -> None:
     with contextlib.suppress(Error, Closed):
-        if connection := opening.result():
+        if not opening.cancelled() and (connection := opening.result()):
             connection.stream.close()
+
+
+@final
+class Watch(BaseWatch, Iterator[Event]):
+    """The events of `Session.watch`. One thread iterates, and any thread may close the watch.
+
+    After an `Undecodable`, the iteration can go on with the next event. Any other `Error` closes
+    the watch. It is `Unsatisfied` if the nodes have lacked the write of a delivered event for 10 s.
+    """
+
+    def close(self) -> None:
+        """Ends the iteration, also for a thread that is waiting for an event."""
+        self._close()
+
+    def __enter__(self) -> Watch:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._close()
+
+    def __next__(self) -> Event:
+        try:
+            return complete(self._advance())
+        except Closed:
+            self._close()
+            raise StopIteration from None
+        except Undecodable:
+            raise
+        except Error:
+            self._close()
+            raise

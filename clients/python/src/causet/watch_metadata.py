@@ -7,11 +7,9 @@ carries only the watch's tokens: the session's others may name a write that no n
 
 from __future__ import annotations
 
-from concurrent.futures import Future
-
 from .attempt import Needed
-from .background import in_background
 from .context import Context, parse
+from .runtime import Task
 from .watch_source import WatchSource
 
 MERGE_AFTER_TOKENS = 128  # A smaller batch means more requests, and a larger one a larger session.
@@ -22,7 +20,7 @@ class WatchMetadata:
         self._source = source
         self._context = context
         self._fresh: set[str] = set()  # The tokens since the last merge began.
-        self._merge: Future[frozenset[str]] | None = None  # Its result is the tokens that the last merge left.
+        self._merge: Task[frozenset[str]] | None = None  # Its result is the tokens that the last merge left.
 
     def add(self, token: str) -> None:
         self._context.add([token])
@@ -35,4 +33,4 @@ class WatchMetadata:
         left = self._merge.result() if self._merge else frozenset()
         needed = Needed(left | self._fresh, self._context)
         self._fresh = set()
-        self._merge = in_background("causet-watch-merge", lambda: self._source.merge(needed))
+        self._merge = self._source.runtime.start("causet-watch-merge", self._source.merge(needed))

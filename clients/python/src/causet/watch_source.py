@@ -1,7 +1,7 @@
 """The requests of a watch: they open its streams, survey other nodes and merge its metadata.
 
-All of them use the session's nodes, credentials and health marks. Several threads may make them at
-once.
+All of them use the session's nodes, credentials and health marks. Several threads or tasks may make
+them at once.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import contextlib
 import json
 import math
 import time
-from concurrent.futures import Future, InvalidStateError
 from typing import NamedTuple
 from urllib.parse import quote, urlencode
 
@@ -60,40 +59,40 @@ class WatchSource:
         self._has_opened = False
         # By `time.monotonic`, the first such refusal since a stream last opened.
         self._unsatisfied_since = self._denied_since = math.inf
-        self.closed: Future[None] = Future()  # A future, so that it can be awaited together with others.
+        self.runtime = cluster.runtime
+        self.closed = self.runtime.signal()
 
     def close(self) -> None:
         """Makes the requests in progress end after their current step."""
-        with contextlib.suppress(InvalidStateError):
-            self.closed.set_result(None)
+        self.closed.cancel()
 
-    def open(self, start: str | Needed, last: Node | None = None) -> Connection:
+    async def open(self, start: str | Needed, last: Node | None = None) -> Connection:
         """Opens a stream from a cursor or from the session's metadata, and fails like any other call.
 
         `last` is tried after the other healthy nodes.
         """
 
-        def attempt(node: Node, route: Route, limits: Limits) -> Connection:
+        async def attempt(node: Node, route: Route, limits: Limits) -> Connection:
             if self.closed.done():
                 raise Closed
             try:
                 if isinstance(start, str):
-                    return self._request(node, self._resumption(start), limits)
-                header = self._metadata_header(Attempt(node, route, limits, start), route, start)
-                return self._request(node, Request("GET", self._watch.path, b"", header, is_stream=True), limits)
+                    return await self._request(node, self._resumption(start), limits)
+                header = await self._metadata_header(Attempt(node, route, limits, start), route, start)
+                return await self._request(node, Request("GET", self._watch.path, b"", header, is_stream=True), limits)
             except Failure as failure:
                 self._check_not_stuck(node, failure)
                 raise
 
-        connection = self._cluster.run(self._watch, attempt, self._deadline, last)
+        connection = await self._cluster.run(self._watch, attempt, self._deadline, last)
         self._has_opened = True
         self._unsatisfied_since = self._denied_since = math.inf
         return connection
 
-    def reopen(self, start: str | Needed, last: Node | None) -> Connection | None:
+    async def reopen(self, start: str | Needed, last: Node | None) -> Connection | None:
         """Like `open`, but returns None after a failure that may pass."""
         try:
-            return self.open(start, last)
+            return await self.open(start, last)
         except Stuck as stuck:
             raise stuck.error from None
         except (Unavailable, TlsError):
@@ -117,7 +116,7 @@ class WatchSource:
             error.status = failure.status
             raise Stuck(error)
 
-    def open_at(self, nodes: list[Node], cursor: str) -> Connection | None:
+    async def open_at(self, nodes: list[Node], cursor: str) -> Connection | None:
         """Tries each of the nodes once. Returns None if all refuse, for any reason."""
         for node in nodes:
             if self.closed.done():
@@ -125,10 +124,10 @@ class WatchSource:
             # The watch has a working stream meanwhile, so a distant node can be given more time.
             limits = Limits(2 * SILENCE, time.monotonic() + self._deadline, has_alternative=False)
             with contextlib.suppress(Failure, Rejected, HandshakeFailed):
-                return self._request(node, self._resumption(cursor), limits)
+                return await self._request(node, self._resumption(cursor), limits)
         return None
 
-    def survey(self, current: Node, cursor: str) -> dict[Node, int]:
+    async def survey(self, current: Node, cursor: str) -> dict[Node, int]:
         """Returns the `unreachable` count of the other nodes that accept the cursor, up to the first 0.
 
         Their events are discarded. A write that only an isolated node has would otherwise enter the
@@ -136,31 +135,31 @@ class WatchSource:
         """
         counts = {}
         for node in self._cluster.others(current):
-            if connection := self.open_at([node], cursor):
+            if connection := await self.open_at([node], cursor):
                 with contextlib.closing(connection.stream), contextlib.suppress(StreamEnded, Error, Closed):
-                    counts[node] = self._first_count(connection.stream)
+                    counts[node] = await self._first_count(connection.stream)
             if counts.get(node) == 0:
                 break
         return counts
 
-    def merge(self, needed: Needed) -> frozenset[str]:
+    async def merge(self, needed: Needed) -> frozenset[str]:
         """Has a node replace metadata tokens by one. Returns the tokens that remain."""
         with contextlib.suppress(Error):
-            self._cluster.ask(self._short_list, needed, self._deadline)
+            await self._cluster.ask(self._short_list, needed, self._deadline)
         return needed.tokens
 
-    def _first_count(self, stream: EventStream) -> int:
+    async def _first_count(self, stream: EventStream) -> int:
         while not self.closed.done():
-            for message in stream.read():
+            for message in await stream.read():
                 if message.name == "synced" and (event := decode_event(message)[0]):
                     return event.unreachable
         raise Closed
 
-    def _metadata_header(self, attempt: Attempt, route: Route, needed: Needed) -> str:
+    async def _metadata_header(self, attempt: Attempt, route: Route, needed: Needed) -> str:
         """Reduces the metadata to one token by a list, which also proves that the header arrives."""
         if not needed.tokens:
             return ""
-        attempt.run(self._short_list)
+        await attempt.run(self._short_list)
         (token,) = needed.tokens
         if not route.fits_header(token):
             raise Undeliverable(route.obstacle())
@@ -169,9 +168,9 @@ class WatchSource:
     def _resumption(self, cursor: str) -> Request:
         return Request("GET", f"{self._watch.path}&cursor={quote(cursor, safe='')}", b"", "", is_stream=True)
 
-    def _request(self, node: Node, request: Request, limits: Limits) -> Connection:
+    async def _request(self, node: Node, request: Request, limits: Limits) -> Connection:
         try:
-            answer = node.ask(request, limits)
+            answer = await node.ask(request, limits)
         except Failure as failure:
             failure.happened = Happened.NO
             raise

@@ -1,0 +1,116 @@
+"""The state of a session, and the path by which all its calls reach the nodes."""
+
+from __future__ import annotations
+
+import copy
+import os
+import ssl
+import time
+from collections.abc import Iterable
+from typing import Any, ClassVar, TypeVar
+
+from .access_token import token_source
+from .attempt import Needed, Operation
+from .cluster import Cluster
+from .context import Context
+from .credentials import Credentials
+from .encoding import compared, count, entry, path, pieces, utf8
+from .errors import KeyChanged
+from .node import Answer
+from .patch import may_count_twice
+from .report import Report
+from .runtime import Runtime
+from .waiver import Waiver
+from .watch_source import WatchSource
+from .writes import ANYHOW, Known, Patch, content_of
+
+S = TypeVar("S", bound="BaseSession")
+
+
+class BaseSession:
+    """The common part of `causet.Session` and `causet.aio.Session`."""
+
+    _runtime: ClassVar[Runtime]
+
+    def __init__(
+        self,
+        nodes: str | Iterable[str],
+        deadline: float = 10.0,
+        *,
+        token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        ssl_context: ssl.SSLContext | None = None,
+        prefer_available: bool = False,
+    ) -> None:
+        credentials = Credentials(token_source(token, token_file), ca_file, ssl_context)
+        del token  # Error reporters show the variables of a traceback.
+        if not deadline > 0:
+            raise ValueError(f"deadline is a number of seconds above 0, not {deadline!r}")
+        self.deadline = deadline
+        self._cluster = Cluster([nodes] if isinstance(nodes, str) else nodes, credentials, self._runtime)
+        self.prefer_available = prefer_available
+        self._context = Context()
+        self._wait_s = 0.0  # With `prefer_available`, a call first waits this long for a missing write.
+
+    @property
+    def report(self) -> Report:
+        """The facts of the latest response besides its result: missing and lost writes, and the count of replicas."""
+        return self._context.report
+
+    @property
+    def may_be_stale(self) -> bool:
+        """True once a call has been served without a write that the session had seen. See `prefer_available`."""
+        return self._context.has_waived
+
+    def merge(self, other: BaseSession) -> None:
+        """From now on this session is shown nothing older than what the other one has seen until now, either."""
+        self._context.add(other._context.tokens)
+
+    def save(self) -> str:
+        """What this session has seen, as text, for `restore`: in a file or a message, but never unsigned in a cookie."""
+        return f"[{','.join(sorted(self._context.tokens))}]"
+
+    def restore(self, saved: str) -> None:
+        """The same as `merge`, with a session that was saved."""
+        self._context.add(pieces(saved))
+
+    def another(self: S) -> S:  # noqa: PYI019 - Python 3.9 has no `Self`.
+        """A session that has seen nothing, over the same connections: a server can afford one for each of its users."""
+        session = copy.copy(self)
+        session._context = Context()
+        return session
+
+    def _needed(self) -> Needed:
+        return Needed(self._context.tokens, self._context)
+
+    def _watch_source(self, prefix: str, values: bool) -> WatchSource:
+        return WatchSource(self._cluster, prefix, values, self.deadline)
+
+    async def _ask(self, method: str, target: str, replicas: int | None = None, **members: Any) -> Answer:
+        if not members:
+            return await self._send(
+                Operation(method, target, b"", False, replicas), self.prefer_available, self.deadline
+            )
+        fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
+        writes = members.get("writes", [members])
+        is_conditional = any("if-unchanged" in write for write in writes)
+        operation = Operation(method, target, fields, is_conditional or any(map(may_count_twice, writes)), replicas)
+        return await self._send(operation, self.prefer_available and not is_conditional, self.deadline)
+
+    async def _send(self, operation: Operation, may_waive: bool, deadline: float) -> Answer:
+        # The wait leaves half of the deadline for the call itself.
+        waiver = Waiver(self._context, min(self._wait_s, deadline / 2), time.monotonic()) if may_waive else None
+        return await self._cluster.ask(operation, self._needed(), deadline, waiver)
+
+    async def _patch(self, patch: Patch, replicas: int | None) -> Answer:
+        return await self._write("PATCH", patch.key, content_of(patch), (patch.if_unchanged, replicas))
+
+    async def _write(self, method: str, key: str, members: dict[str, Any], options: tuple[Known, int | None]) -> Answer:
+        known, replicas = options
+        if known is not ANYHOW:
+            members["if-unchanged"] = compared(known)
+        answer = await self._ask(method, path(key), count("replicas", replicas), **members)
+        if answer.status == 409:
+            raise KeyChanged(key, entry(key, answer), answer.token)
+        return answer

@@ -1,0 +1,126 @@
+"""HTTP/1.1 for the blocking client.
+
+`http.client` takes more CPU for a response's headers than the rest of a call. A plain response that
+arrives in one piece, as nearly all do, is therefore split here. `http.client` reads all others.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import io
+import re
+from collections.abc import Iterator
+from typing import Any, cast
+
+from .patience import Impatience, Patience
+from .runtime import RECEIVE_BYTES, Channel, Head, complete
+
+JOINED_MAX_BYTES = 16 * 1024  # A larger body is sent after its head, which saves a copy.
+STATUS_LINE = re.compile(r"HTTP/1\.1 ([24]\d\d) ?([^\r]*)", re.ASCII)
+USED_HEADERS = re.compile(
+    r"\n(age|causal-metadata|connection|content-length|content-type|retry-after|transfer-encoding): *([^\r]*)"
+)
+
+
+def split_plain(data: bytes) -> tuple[Head, bytes] | None:
+    """Returns the head and the body, if `data` is one whole response that keeps its connection open."""
+    head, is_complete, body = data.partition(b"\r\n\r\n")
+    text = head.decode("latin-1")
+    if not is_complete or not (status_line := STATUS_LINE.match(text)):
+        return None
+    headers = dict(USED_HEADERS.findall(text.lower()))
+    if headers.get("content-length") != str(len(body)) or "transfer-encoding" in headers:
+        return None
+    return (
+        None if "close" in headers.get("connection", "") else (Head(int(status_line[1]), status_line[2], headers), body)
+    )
+
+
+class ChannelFile(io.RawIOBase):
+    """The channel as `http.client` wants a socket, with the bytes that were already received."""
+
+    def __init__(self, channel: Channel, received: bytes, patience: Patience) -> None:
+        self._channel = channel
+        self._unread = memoryview(received)
+        self.patience = patience
+
+    def makefile(self, _mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self, RECEIVE_BYTES)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int | None:
+        try:
+            data = self._unread or memoryview(complete(self._channel.receive(self.patience)))
+        except BlockingIOError:
+            return None
+        size = min(len(data), len(buffer))
+        buffer[:size], self._unread = data[:size], data[size:]
+        return size
+
+
+@contextlib.contextmanager
+def as_os_error() -> Iterator[None]:
+    try:
+        yield
+    except http.client.HTTPException as error:
+        raise ConnectionError(str(error) or repr(error)) from error
+
+
+class BlockingConnection:
+    _file: ChannelFile
+    _response: http.client.HTTPResponse
+
+    def __init__(self, channel: Channel) -> None:
+        self.socket = channel.socket
+        self.is_reusable = True
+        self._channel = channel
+        self._plain_body: bytes | None = None
+
+    async def request(self, method: str, target: str, headers: dict[str, str], body: bytes, patience: Patience) -> Head:
+        fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        head = f"{method} {target} HTTP/1.1\r\n{fields}\r\n".encode("ascii")
+        try:
+            for part in [head + body] if len(body) <= JOINED_MAX_BYTES else [head, body]:
+                await self._channel.send(part, patience)
+        except ConnectionError:
+            self.is_reusable = False
+        data = await self._channel.receive(patience)
+        if plain := split_plain(data):
+            self._plain_body = plain[1]
+            return plain[0]
+        self._plain_body = None
+        return self._begin_response(data, patience)
+
+    def _begin_response(self, data: bytes, patience: Patience) -> Head:
+        self._file = ChannelFile(self._channel, data, patience)
+        response = self._response = http.client.HTTPResponse(cast(Any, self._file))
+        with as_os_error():
+            response.begin()
+        self.is_reusable &= not response.will_close
+        headers = {name.lower(): value.strip().lower() for name, value in response.getheaders()}
+        return Head(response.status, response.reason, headers)
+
+    async def read_body(self, patience: Patience) -> bytes:
+        if self._plain_body is not None:
+            return await self.read_part(patience)
+        self._file.patience = patience
+        with as_os_error(), self._response:
+            return self._response.read()
+
+    async def read_part(self, patience: Patience) -> bytes:
+        if (body := self._plain_body) is not None:
+            self._plain_body = b""
+            return body
+        self._file.patience = patience
+        with as_os_error():
+            return self._response.read1(RECEIVE_BYTES)
+
+    async def read_arrived(self, patience: Patience) -> bytes:
+        if self._plain_body is not None or self._response.isclosed():
+            return b""
+        self._file.patience = Impatience()
+        # The line break that ends the last chunk may still be unread.
+        return await self.read_part(patience) if len(self._response.fp.peek(1)) > len(b"\r\n") else b""
