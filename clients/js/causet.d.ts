@@ -31,6 +31,14 @@ export interface SessionOptions {
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 
+/** The wait of a session with `preferAvailable`. The middleware of "causet/web" sets both. */
+export interface WaiverOptions {
+  /** A call first waits this long for a missing write, but at most half of its deadline. */
+  waitForMissing?: number;
+  /** The `waivedUntil` of the session that this one continues. */
+  waivedUntil?: number;
+}
+
 export interface CallOptions {
   /** Ends the call, which throws the signal's `reason`. An aborted write may have been applied. */
   signal?: AbortSignal;
@@ -270,6 +278,10 @@ export class Session {
   get metadata(): object[];
   /** The facts of the latest response besides its result. */
   get report(): Report;
+  /** True once a call has been served without a write that the session had seen. */
+  get mayBeStale(): boolean;
+  /** The session has stopped waiting for missing writes up to this timestamp. */
+  get waivedUntil(): number;
   /** The option of the same name, for later calls. */
   preferAvailable: boolean;
   /** Returns null if the key does not exist. */
@@ -327,7 +339,7 @@ export class Session {
   /** Adds what another session has seen so far. */
   merge(other: Session): void;
   /** Returns a session that has seen nothing, with the same nodes and options. */
-  another(): Session;
+  another(options?: WaiverOptions): Session;
 }
 
 /** A call has failed. */

@@ -510,7 +510,7 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {boolean} [once] The operation must not be applied twice.
  * @property {boolean} [isConditional]
  * @property {number} [replicas]
- * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
+ * @property {Waiver} [waiver] Present if the operation may be sent with `Prefer: available`.
  */
 
 const BATCH_GET = "/batch/get";
@@ -914,6 +914,142 @@ class TokenSource {
 }
 
 // ------------------------------------------------------------------------------------------------
+// src/context.js
+//
+// A session's causal context: the metadata tokens that describe what it has seen.
+//
+// Tokens of the shape that nodes issue today are merged here, by the maximum of each entry, so the
+// context grows only with the number of writers. A token of any other shape is kept as it is, until
+// a request carries it to a node, whose response then covers it.
+// ------------------------------------------------------------------------------------------------
+
+/**
+ * @typedef {object} Clocks A token of the known shape.
+ * @property {number} stamp
+ * @property {number} base
+ * @property {Map<string, number>} entries The key is the JSON of a shard range and a writer.
+ */
+
+const KNOWN_MEMBERS = ["stamp", "base", "read", "clocks"];
+
+/**
+ * Returns null unless the token has the known shape.
+ * @param {string} token @returns {Clocks | null}
+ */
+function parseClocks(token) {
+  const members = parseObject(token) ?? {};
+  const { stamp, base = 0, clocks } = members;
+  if (!isObject(clocks) || Object.keys(members).some((it) => !KNOWN_MEMBERS.includes(it))) {
+    return null;
+  }
+  const entries = new Map();
+  for (const [range, writers] of Object.entries(clocks)) {
+    if (!isObject(writers) || Object.keys(writers).length === 0) return null;
+    for (const [writer, last] of Object.entries(writers)) {
+      entries.set(JSON.stringify([range, writer]), last);
+    }
+  }
+  const numbers = [stamp, base, ...entries.values()];
+  const isValid = numbers.every((it) => Number.isSafeInteger(it) && it >= 0);
+  return isValid ? { stamp, base, entries } : null;
+}
+
+/** @param {Clocks} clocks */
+function tokenOfClocks({ stamp, base, entries }) {
+  const clocks = Object.create(null);
+  for (const key of [...entries.keys()].sort()) {
+    const [range, writer] = JSON.parse(key);
+    (clocks[range] ??= Object.create(null))[writer] = entries.get(key);
+  }
+  return tokenOf(base ? { stamp, base, clocks } : { stamp, clocks });
+}
+
+/**
+ * Returns the entries of `clocks` that are later than those of `other`.
+ * @param {Clocks} clocks @param {Clocks} other
+ */
+function laterEntries(clocks, other) {
+  return [...clocks.entries].filter(([key, last]) => last > (other.entries.get(key) ?? 0));
+}
+
+/** @param {Clocks} clocks @param {Clocks} other */
+function dominates(clocks, other) {
+  const hasEntries = laterEntries(other, clocks).length === 0;
+  return hasEntries && other.stamp <= clocks.stamp && other.base <= clocks.base;
+}
+
+/**
+ * Returns the largest timestamp in the `missing` of a response, or infinity for an unknown shape.
+ * @param {unknown} missing
+ */
+function newestTimestamp(missing) {
+  const entries = parseClocks(JSON.stringify({ stamp: 0, clocks: missing }))?.entries;
+  return entries?.size ? Math.max(...entries.values()) : Infinity;
+}
+
+class Context {
+  /** @type {{token: string, clocks: Clocks} | null} */
+  #known = null;
+  /** @type {Set<string>} */
+  #opaque = new Set();
+  /** @type {Report} */
+  report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
+  /** Some call was served without a write that the session depends on. */
+  hasWaived = false;
+  /** The session has stopped waiting for missing writes up to this timestamp. */
+  waivedUntil = 0;
+
+  get tokens() {
+    return this.#known ? [...this.#opaque, this.#known.token] : [...this.#opaque];
+  }
+
+  /** @param {string} token */
+  add(token) {
+    const [clocks, old] = [parseClocks(token), this.#known?.clocks];
+    if (!clocks) {
+      this.#opaque.add(token);
+    } else if (!old || dominates(clocks, old)) {
+      this.#known = { token, clocks };
+    } else {
+      const entries = new Map([...clocks.entries, ...laterEntries(old, clocks)]);
+      const [stamp, base] = [Math.max(old.stamp, clocks.stamp), Math.max(old.base, clocks.base)];
+      this.#set({ stamp, base, entries });
+    }
+  }
+
+  /**
+   * Records a response, which covers the tokens that its request is proven to have carried.
+   * @param {Answer} answer @param {string[]} covered
+   */
+  learn({ token, members }, covered) {
+    for (const old of covered) this.#remove(old);
+    this.add(token);
+    const { missing = null, lost = this.report.lost, replicas = null, snapshot = null } = members;
+    const replicasRequested = members["replicas-requested"] ?? null;
+    this.report = { missing, lost, replicas, replicasRequested, snapshot };
+    if (missing === null) return;
+    this.hasWaived = true;
+    this.waivedUntil = Math.max(this.waivedUntil, this.#known?.clocks.stamp ?? 0);
+  }
+
+  /** @param {string} token */
+  #remove(token) {
+    this.#opaque.delete(token);
+    if (this.#known?.token === token) this.#known = null;
+    const covered = this.#known && parseClocks(token);
+    if (!this.#known || !covered) return;
+    // The response may have dropped these entries, because they are stable or lost.
+    const { clocks } = this.#known;
+    this.#set({ ...clocks, entries: new Map(laterEntries(clocks, covered)) });
+  }
+
+  /** @param {Clocks} clocks */
+  #set(clocks) {
+    this.#known = { token: tokenOfClocks(clocks), clocks };
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
 // src/failures.js
 //
 // Collects the failed attempts of one call, and chooses the error that the program sees.
@@ -966,7 +1102,7 @@ class Failures {
    */
   mayTry(node, silent) {
     const isSkipped = silent.includes(node) && !this.#responses.has(node);
-    if (isSkipped && this.#operation.mayWaive && this.#isUnsatisfied) return false;
+    if (isSkipped && this.#operation.waiver && this.#isUnsatisfied) return false;
     return !this.excluded.has(node);
   }
 
@@ -974,6 +1110,13 @@ class Failures {
   hasTriedAllBut(silent) {
     const untried = this.#nodes.filter((node) => !this.#said.has(node));
     return this.#said.size > 0 && untried.every((node) => silent.includes(node));
+  }
+
+  /** The largest timestamp among the writes that nodes lack, or null if none has said so. */
+  get newestMissing() {
+    const refusals = [...this.#responses.values()].filter(({ answer }) => answer.isUnsatisfied);
+    const timestamps = refusals.map(({ answer }) => newestTimestamp(answer.members.missing));
+    return timestamps.length > 0 ? Math.max(...timestamps) : null;
   }
 
   /** @param {Peer} node */
@@ -1946,13 +2089,14 @@ class Cluster {
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const failures = new Failures(operation, this.#nodes);
     const routes = this.#nodes.map(() => new Route(this.#transport));
-    for await (const node of this.#turns(lastStart, signal, last)) {
+    const dueIn = () => operation.waiver?.dueIn(failures) ?? Infinity;
+    for await (const node of this.#turns(lastStart, { signal, last, dueIn })) {
       const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
       if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
       /** @type {Limits} */
       const limits = { step, deadline, hasAlternative: failures.hasUntriedBesides(node), signal };
-      if (operation.mayWaive) limits.missing = failures.hasTriedAllBut(silent) ? "waive" : "refuse";
+      limits.missing = operation.waiver?.wish(failures, silent);
       try {
         const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
         [node.restsUntil, node.isSilent] = [0, false];
@@ -1990,9 +2134,10 @@ class Cluster {
 
   /**
    * Yields all nodes, again and again, until the time is over.
-   * @param {number} end @param {AbortSignal} [signal] @param {Peer} [last]
+   * @param {number} end
+   * @param {{signal?: AbortSignal, last?: Peer, dueIn: () => number}} options `dueIn` caps pauses.
    */
-  async *#turns(end, signal, last) {
+  async *#turns(end, { signal, last, dueIn }) {
     for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
       const order = this.inOrder(last);
       // This call finds out whether the node works again. Other calls avoid it meanwhile.
@@ -2001,128 +2146,8 @@ class Cluster {
         if (now() >= end) return;
         yield node;
       }
-      await sleep(Math.min(pause, end - now()), signal);
+      await sleep(Math.min(pause, end - now(), dueIn()), signal);
     }
-  }
-}
-
-// ------------------------------------------------------------------------------------------------
-// src/context.js
-//
-// A session's causal context: the metadata tokens that describe what it has seen.
-//
-// Tokens of the shape that nodes issue today are merged here, by the maximum of each entry, so the
-// context grows only with the number of writers. A token of any other shape is kept as it is, until
-// a request carries it to a node, whose response then covers it.
-// ------------------------------------------------------------------------------------------------
-
-/**
- * @typedef {object} Clocks A token of the known shape.
- * @property {number} stamp
- * @property {number} base
- * @property {Map<string, number>} entries The key is the JSON of a shard range and a writer.
- */
-
-const KNOWN_MEMBERS = ["stamp", "base", "read", "clocks"];
-
-/**
- * Returns null unless the token has the known shape.
- * @param {string} token @returns {Clocks | null}
- */
-function parseClocks(token) {
-  const members = parseObject(token) ?? {};
-  const { stamp, base = 0, clocks } = members;
-  if (!isObject(clocks) || Object.keys(members).some((it) => !KNOWN_MEMBERS.includes(it))) {
-    return null;
-  }
-  const entries = new Map();
-  for (const [range, writers] of Object.entries(clocks)) {
-    if (!isObject(writers) || Object.keys(writers).length === 0) return null;
-    for (const [writer, last] of Object.entries(writers)) {
-      entries.set(JSON.stringify([range, writer]), last);
-    }
-  }
-  const numbers = [stamp, base, ...entries.values()];
-  const isValid = numbers.every((it) => Number.isSafeInteger(it) && it >= 0);
-  return isValid ? { stamp, base, entries } : null;
-}
-
-/** @param {Clocks} clocks */
-function tokenOfClocks({ stamp, base, entries }) {
-  const clocks = Object.create(null);
-  for (const key of [...entries.keys()].sort()) {
-    const [range, writer] = JSON.parse(key);
-    (clocks[range] ??= Object.create(null))[writer] = entries.get(key);
-  }
-  return tokenOf(base ? { stamp, base, clocks } : { stamp, clocks });
-}
-
-/**
- * Returns the entries of `clocks` that are later than those of `other`.
- * @param {Clocks} clocks @param {Clocks} other
- */
-function laterEntries(clocks, other) {
-  return [...clocks.entries].filter(([key, last]) => last > (other.entries.get(key) ?? 0));
-}
-
-/** @param {Clocks} clocks @param {Clocks} other */
-function dominates(clocks, other) {
-  const hasEntries = laterEntries(other, clocks).length === 0;
-  return hasEntries && other.stamp <= clocks.stamp && other.base <= clocks.base;
-}
-
-class Context {
-  /** @type {{token: string, clocks: Clocks} | null} */
-  #known = null;
-  /** @type {Set<string>} */
-  #opaque = new Set();
-  /** @type {Report} */
-  report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
-
-  get tokens() {
-    return this.#known ? [...this.#opaque, this.#known.token] : [...this.#opaque];
-  }
-
-  /** @param {string} token */
-  add(token) {
-    const [clocks, old] = [parseClocks(token), this.#known?.clocks];
-    if (!clocks) {
-      this.#opaque.add(token);
-    } else if (!old || dominates(clocks, old)) {
-      this.#known = { token, clocks };
-    } else {
-      const entries = new Map([...clocks.entries, ...laterEntries(old, clocks)]);
-      const [stamp, base] = [Math.max(old.stamp, clocks.stamp), Math.max(old.base, clocks.base)];
-      this.#set({ stamp, base, entries });
-    }
-  }
-
-  /**
-   * Records a response, which covers the tokens that its request is proven to have carried.
-   * @param {Answer} answer @param {string[]} covered
-   */
-  learn({ token, members }, covered) {
-    for (const old of covered) this.#remove(old);
-    this.add(token);
-    const { missing = null, lost = this.report.lost, replicas = null, snapshot = null } = members;
-    const replicasRequested = members["replicas-requested"] ?? null;
-    this.report = { missing, lost, replicas, replicasRequested, snapshot };
-  }
-
-  /** @param {string} token */
-  #remove(token) {
-    this.#opaque.delete(token);
-    if (this.#known?.token === token) this.#known = null;
-    const covered = this.#known && parseClocks(token);
-    if (!this.#known || !covered) return;
-    // The response may have dropped these entries, because they are stable or lost.
-    const { clocks } = this.#known;
-    this.#set({ ...clocks, entries: new Map(laterEntries(clocks, covered)) });
-  }
-
-  /** @param {Clocks} clocks */
-  #set(clocks) {
-    this.#known = { token: tokenOfClocks(clocks), clocks };
   }
 }
 
@@ -2373,6 +2398,59 @@ class Turnstile {
     const [next] = this.#waiting;
     if (this.#waiting.delete(next)) next();
     else this.#inFlight--;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/waiver.js
+//
+// Decides when a call that prefers availability does without a missing write.
+//
+// The call first tries every node, and waits for the session's `waitForMissing`. A session pays
+// that wait once: after a waiver, it does not wait again for any write that it had seen by then.
+// ------------------------------------------------------------------------------------------------
+
+/** A node holds a request that asks it to wait for this long. */
+const NODE_WAIT = 1;
+
+/** The state of one call. */
+class Waiver {
+  #context;
+  #waitEnds;
+  #hasAsked = false;
+
+  /** @param {Context} context @param {number} wait */
+  constructor(context, wait) {
+    this.#context = context;
+    this.#waitEnds = now() + wait;
+  }
+
+  /**
+   * Returns the `missing` of the next attempt's limits.
+   * @param {Failures} failures @param {Peer[]} silent The nodes that have lately not responded.
+   * @returns {"refuse" | "waive" | undefined}
+   */
+  wish(failures, silent) {
+    const left = this.#waitLeft(failures);
+    // Only a refusal tells whether the session has waited for the write before.
+    if (left >= NODE_WAIT && failures.newestMissing !== null) return undefined;
+    if (left > 0 || !failures.hasTriedAllBut(silent)) return "refuse";
+    this.#hasAsked = true;
+    return "waive";
+  }
+
+  /**
+   * Returns the time until the first request for a waiver, which no pause may delay.
+   * @param {Failures} failures
+   */
+  dueIn(failures) {
+    return failures.newestMissing === null || this.#hasAsked ? Infinity : this.#waitLeft(failures);
+  }
+
+  /** @param {Failures} failures */
+  #waitLeft({ newestMissing }) {
+    const isKnown = newestMissing !== null && newestMissing <= this.#context.waivedUntil;
+    return isKnown ? 0 : Math.max(0, this.#waitEnds - now());
   }
 }
 
@@ -2919,6 +2997,7 @@ class Session {
   #cluster;
   #context = new Context();
   #turnstile = new Turnstile();
+  #waitForMissing = 0;
 
   /**
    * @param {string | URL | Iterable<string | URL> | Cluster} nodes
@@ -2933,6 +3012,14 @@ class Session {
 
   get report() {
     return this.#context.report;
+  }
+
+  get mayBeStale() {
+    return this.#context.hasWaived;
+  }
+
+  get waivedUntil() {
+    return this.#context.waivedUntil;
   }
 
   /** @returns {object[]} */
@@ -3111,9 +3198,15 @@ class Session {
     this.restore(other.save());
   }
 
-  /** @returns {import("./causet.js").Session} */
-  another() {
-    return new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+  /**
+   * @param {import("./causet.js").WaiverOptions} options
+   * @returns {import("./causet.js").Session}
+   */
+  another({ waitForMissing = this.#waitForMissing, waivedUntil = 0 } = {}) {
+    const session = new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+    session.#waitForMissing = waitForMissing;
+    session.#context.waivedUntil = waivedUntil;
+    return session;
   }
 
   /**
@@ -3138,7 +3231,10 @@ class Session {
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
   #ask(operation, signal) {
     const [needed, options] = [this.#needed(), { signal, began: now() }];
-    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.isConditional };
+    // The wait leaves half of the deadline for the call itself.
+    const wait = Math.min(this.#waitForMissing, this.#cluster.deadline / 2);
+    const mayWaive = this.preferAvailable && !operation.isConditional;
+    const asked = { ...operation, waiver: mayWaive ? new Waiver(this.#context, wait) : undefined };
     return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
   }
 

@@ -22,6 +22,7 @@ import { WITH_BODY } from "./route.js";
 /** @typedef {import("./peer.js").Peer} Peer */
 /** @typedef {import("./route.js").Envelope} Envelope */
 /** @typedef {import("./route.js").Route} Route */
+/** @typedef {import("./waiver.js").Waiver} Waiver */
 
 /** No node accepts a longer key, whatever its settings. */
 const KEY_MAX_CHARS = 1024;
@@ -38,7 +39,7 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {boolean} [once] The operation must not be applied twice.
  * @property {boolean} [isConditional]
  * @property {number} [replicas]
- * @property {boolean} [mayWaive] The operation may be sent with `Prefer: available`.
+ * @property {Waiver} [waiver] Present if the operation may be sent with `Prefer: available`.
  */
 
 export const BATCH_GET = "/batch/get";

@@ -94,13 +94,14 @@ export class Cluster {
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const failures = new Failures(operation, this.#nodes);
     const routes = this.#nodes.map(() => new Route(this.#transport));
-    for await (const node of this.#turns(lastStart, signal, last)) {
+    const dueIn = () => operation.waiver?.dueIn(failures) ?? Infinity;
+    for await (const node of this.#turns(lastStart, { signal, last, dueIn })) {
       const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
       if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
       /** @type {Limits} */
       const limits = { step, deadline, hasAlternative: failures.hasUntriedBesides(node), signal };
-      if (operation.mayWaive) limits.missing = failures.hasTriedAllBut(silent) ? "waive" : "refuse";
+      limits.missing = operation.waiver?.wish(failures, silent);
       try {
         const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
         [node.restsUntil, node.isSilent] = [0, false];
@@ -138,9 +139,10 @@ export class Cluster {
 
   /**
    * Yields all nodes, again and again, until the time is over.
-   * @param {number} end @param {AbortSignal} [signal] @param {Peer} [last]
+   * @param {number} end
+   * @param {{signal?: AbortSignal, last?: Peer, dueIn: () => number}} options `dueIn` caps pauses.
    */
-  async *#turns(end, signal, last) {
+  async *#turns(end, { signal, last, dueIn }) {
     for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
       const order = this.inOrder(last);
       // This call finds out whether the node works again. Other calls avoid it meanwhile.
@@ -149,7 +151,7 @@ export class Cluster {
         if (now() >= end) return;
         yield node;
       }
-      await sleep(Math.min(pause, end - now()), signal);
+      await sleep(Math.min(pause, end - now(), dueIn()), signal);
     }
   }
 }

@@ -64,6 +64,15 @@ function dominates(clocks, other) {
   return hasEntries && other.stamp <= clocks.stamp && other.base <= clocks.base;
 }
 
+/**
+ * Returns the largest timestamp in the `missing` of a response, or infinity for an unknown shape.
+ * @param {unknown} missing
+ */
+export function newestTimestamp(missing) {
+  const entries = parseClocks(JSON.stringify({ stamp: 0, clocks: missing }))?.entries;
+  return entries?.size ? Math.max(...entries.values()) : Infinity;
+}
+
 export class Context {
   /** @type {{token: string, clocks: Clocks} | null} */
   #known = null;
@@ -71,6 +80,10 @@ export class Context {
   #opaque = new Set();
   /** @type {Report} */
   report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
+  /** Some call was served without a write that the session depends on. */
+  hasWaived = false;
+  /** The session has stopped waiting for missing writes up to this timestamp. */
+  waivedUntil = 0;
 
   get tokens() {
     return this.#known ? [...this.#opaque, this.#known.token] : [...this.#opaque];
@@ -100,6 +113,9 @@ export class Context {
     const { missing = null, lost = this.report.lost, replicas = null, snapshot = null } = members;
     const replicasRequested = members["replicas-requested"] ?? null;
     this.report = { missing, lost, replicas, replicasRequested, snapshot };
+    if (missing === null) return;
+    this.hasWaived = true;
+    this.waivedUntil = Math.max(this.waivedUntil, this.#known?.clocks.stamp ?? 0);
   }
 
   /** @param {string} token */

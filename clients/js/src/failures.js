@@ -2,6 +2,7 @@
 
 import { Failure, HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
 import { isRead } from "./attempt.js";
+import { newestTimestamp } from "./context.js";
 import { Denied, NeedsUpgrade, REJECTIONS, Refused, TlsError } from "./errors.js";
 import { Unavailable, Unsatisfied, earlierAttempt } from "./errors.js";
 
@@ -57,7 +58,7 @@ export class Failures {
    */
   mayTry(node, silent) {
     const isSkipped = silent.includes(node) && !this.#responses.has(node);
-    if (isSkipped && this.#operation.mayWaive && this.#isUnsatisfied) return false;
+    if (isSkipped && this.#operation.waiver && this.#isUnsatisfied) return false;
     return !this.excluded.has(node);
   }
 
@@ -65,6 +66,13 @@ export class Failures {
   hasTriedAllBut(silent) {
     const untried = this.#nodes.filter((node) => !this.#said.has(node));
     return this.#said.size > 0 && untried.every((node) => silent.includes(node));
+  }
+
+  /** The largest timestamp among the writes that nodes lack, or null if none has said so. */
+  get newestMissing() {
+    const refusals = [...this.#responses.values()].filter(({ answer }) => answer.isUnsatisfied);
+    const timestamps = refusals.map(({ answer }) => newestTimestamp(answer.members.missing));
+    return timestamps.length > 0 ? Math.max(...timestamps) : null;
   }
 
   /** @param {Peer} node */

@@ -13,6 +13,7 @@ import { checkPatchOptions, checkWriteOptions, checkedOptions } from "./options.
 import { incrementFields, mayCountTwice, memberFields, objectFields } from "./patch.js";
 import { now } from "./time.js";
 import { Turnstile } from "./turnstile.js";
+import { Waiver } from "./waiver.js";
 import { Watch } from "./watch.js";
 
 /** @typedef {import("../causet.js").Entry} Entry */
@@ -58,6 +59,7 @@ export class Session {
   #cluster;
   #context = new Context();
   #turnstile = new Turnstile();
+  #waitForMissing = 0;
 
   /**
    * @param {string | URL | Iterable<string | URL> | Cluster} nodes
@@ -72,6 +74,14 @@ export class Session {
 
   get report() {
     return this.#context.report;
+  }
+
+  get mayBeStale() {
+    return this.#context.hasWaived;
+  }
+
+  get waivedUntil() {
+    return this.#context.waivedUntil;
   }
 
   /** @returns {object[]} */
@@ -250,9 +260,15 @@ export class Session {
     this.restore(other.save());
   }
 
-  /** @returns {import("../causet.js").Session} */
-  another() {
-    return new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+  /**
+   * @param {import("../causet.js").WaiverOptions} options
+   * @returns {import("../causet.js").Session}
+   */
+  another({ waitForMissing = this.#waitForMissing, waivedUntil = 0 } = {}) {
+    const session = new Session(this.#cluster, { preferAvailable: this.preferAvailable });
+    session.#waitForMissing = waitForMissing;
+    session.#context.waivedUntil = waivedUntil;
+    return session;
   }
 
   /**
@@ -277,7 +293,10 @@ export class Session {
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
   #ask(operation, signal) {
     const [needed, options] = [this.#needed(), { signal, began: now() }];
-    const asked = { ...operation, mayWaive: this.preferAvailable && !operation.isConditional };
+    // The wait leaves half of the deadline for the call itself.
+    const wait = Math.min(this.#waitForMissing, this.#cluster.deadline / 2);
+    const mayWaive = this.preferAvailable && !operation.isConditional;
+    const asked = { ...operation, waiver: mayWaive ? new Waiver(this.#context, wait) : undefined };
     return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
   }
 

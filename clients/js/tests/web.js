@@ -1,0 +1,206 @@
+// The middleware of "causet/web". Both kinds pass the same tests.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { describe, test } from "node:test";
+
+import { Session, Unsatisfied } from "../causet.js";
+import { causalHandler, causalMiddleware } from "../web/index.js";
+import { pretender } from "./pretender.js";
+
+const FIXTURE = JSON.parse(
+  readFileSync(new URL("../../../tests/fixtures/cookie-1.json", import.meta.url)),
+);
+const DEFAULTS = { session: new Session("127.0.0.1:1"), secret: "secret" };
+
+function seen(writers, stamp = 5) {
+  return { stamp, clocks: { "0/1": Object.fromEntries([...writers].map((it) => [it, stamp])) } };
+}
+
+/** Each returns a function that serves one request by `act`, and returns the `Set-Cookie`s. */
+const KINDS = {
+  express(options) {
+    const middleware = causalMiddleware({ ...DEFAULTS, ...options });
+    return async (headers, act) => {
+      const [req, set] = [{ headers }, {}];
+      const setHeader = (name, value) => (set[name] = value);
+      const res = { writeHead() {}, getHeader: (name) => set[name], setHeader };
+      await new Promise((next) => middleware(req, res, next));
+      await act(req.causet);
+      res.writeHead(200);
+      return set["Set-Cookie"] ?? [];
+    };
+  },
+  fetch(options) {
+    const handler = causalHandler({ ...DEFAULTS, ...options }, async (_, causet, act) => {
+      await act(causet);
+      return Response.redirect("http://localhost/next");
+    });
+    return async (headers, act) => {
+      const response = await handler(new Request("http://localhost/", { headers }), act);
+      assert.equal(response.headers.get("location"), "http://localhost/next");
+      return response.headers.getSetCookie();
+    };
+  },
+};
+
+class Jar extends Map {
+  send(server, act, headers = {}) {
+    const cookie = [...this].map((pair) => pair.join("=")).join("; ");
+    const learn = (causet) => causet.restore(JSON.stringify({ ...act, read: Math.random() }));
+    return server({ cookie, ...headers }, typeof act === "function" ? act : learn);
+  }
+
+  apply(headers) {
+    for (const header of headers) {
+      const [name, value] = header.split(";")[0].split("=");
+      if (header.includes("Max-Age=0")) this.delete(name);
+      else this.set(name, value);
+    }
+    return this;
+  }
+
+  async visit(server, act) {
+    return this.apply(await this.send(server, act));
+  }
+
+  async writers(server) {
+    let found;
+    await this.send(server, ({ metadata }) => (found = metadata[0]?.clocks["0/1"] ?? {}));
+    return Object.keys(found).sort().join("");
+  }
+}
+
+for (const [kind, server] of Object.entries(KINDS)) {
+  describe(kind, () => {
+    test("the cookie of the fixture is read", async () => {
+      const jar = new Jar([[FIXTURE.name, FIXTURE.value]]);
+      await jar.send(server({ secret: FIXTURE.secret }), ({ metadata, waivedUntil }) => {
+        assert.deepEqual([metadata, waivedUntil], [FIXTURE.saved, FIXTURE.waived]);
+      });
+    });
+
+    test("a cookie with any altered character counts as none", async () => {
+      const one = server();
+      const pair = [...(await new Jar().visit(one, seen("a")))][0].join("=");
+      for (let at = 0; at < pair.length; at++) {
+        const altered = pair.slice(0, at) + (pair[at] === "1" ? "2" : "1") + pair.slice(at + 1);
+        assert.equal(await new Jar([["other", `1; ${altered}`]]).writers(one), "", altered);
+      }
+      assert.equal(await new Jar([["other", `"%; ; =; ${pair}`]]).writers(one), "a");
+    });
+
+    test("the first secret signs, and all are accepted", async () => {
+      const jar = await new Jar().visit(server({ secret: "old" }), seen("a"));
+      assert.equal(await jar.writers(server({ secret: "new" })), "");
+      await jar.visit(server({ secret: ["new", "old"] }), seen("b"));
+      assert.equal(await jar.writers(server({ secret: "new" })), "ab");
+    });
+
+    test("the cookie is secure on HTTPS", async () => {
+      const attributes = async (options, headers) => {
+        return (await new Jar().send(server(options), seen("a"), headers))[0].split("Path=/; ")[1];
+      };
+      assert.equal(await attributes(), "HttpOnly; SameSite=Lax");
+      const forwarded = await attributes({}, { "x-forwarded-proto": "https, http" });
+      assert.equal(forwarded, "HttpOnly; SameSite=Lax; Secure");
+      const configured = await attributes({ secure: true, sameSite: "None", cookieDomain: "a.b" });
+      assert.equal(configured, "HttpOnly; SameSite=None; Domain=a.b; Secure");
+    });
+
+    test("a bad option is named", () => {
+      const bad = { secret: undefined, wait: "5", strict: "no", cookieName: "a;", wiat: 1 };
+      for (const [name, value] of Object.entries({ ...bad, session: [], sameSite: "x" })) {
+        assert.throws(() => server({ [name]: value }), new RegExp(name));
+      }
+    });
+
+    test("an unchanged session sets no cookie", async () => {
+      const one = server();
+      assert.deepEqual(await new Jar().send(one, () => {}), []);
+      assert.deepEqual(await (await new Jar().visit(one, seen("ab"))).send(one, seen("ba")), []);
+    });
+
+    test("parallel responses lose nothing, and leave one cookie for each process", async () => {
+      const servers = [server(), server()];
+      const jar = await new Jar().visit(servers[0], seen("a"));
+      const send = (writer, at) => jar.send(servers[at % 2], seen(writer));
+      const responses = await Promise.all([..."bcdefg"].map(send));
+      const reversed = new Jar(jar).apply([...responses].reverse().flat());
+      assert.equal(await reversed.writers(servers[0]), "abcdefg");
+      assert.equal(await jar.apply(responses.flat()).writers(servers[0]), "abcdefg");
+      const sequential = await new Jar().visit(servers[0], seen("a"));
+      const burst = [];
+      for (const it of "bcdefg") burst.push(...(await sequential.send(servers[0], seen(it))));
+      assert.equal(sequential.apply(burst).size, 1);
+    });
+
+    test("visitors without a cookie share nothing", async () => {
+      const one = server();
+      await new Jar().visit(one, seen("a"));
+      assert.equal(await (await new Jar().visit(one, seen("b"))).writers(one), "b");
+    });
+
+    test("a cookie stays small, and keeps the newest writes", async (t) => {
+      const warn = t.mock.method(console, "warn", () => {});
+      const writers = Array.from({ length: 300 }, (_, at) => [`node-${at}.example.org`, at + 1]);
+      const [one, clocks] = [server(), { "0/1": Object.fromEntries(writers) }];
+      const headers = await new Jar().send(one, { stamp: 300, clocks });
+      assert.ok(headers[0].length < 3200);
+      assert.match(await new Jar().apply(headers).writers(one), /node-299/);
+      assert.equal(warn.mock.callCount(), 1);
+    });
+
+    test("only the first request waits for a missing write, unless it is strict", async (t) => {
+      let stamp = 7;
+      const node = await pretender(t, ({ headers }, response) => {
+        const [metadata, missing] = [seen("a", stamp), seen("a", stamp).clocks];
+        const error = "Causal dependencies not satisfied; try again later";
+        const isWaived = headers.prefer?.includes("available");
+        response.writeHead(isWaived ? 200 : 503, { "Retry-After": "1", "Causal-Metadata": "{}" });
+        const members = isWaived ? { value: 1, "causal-metadata": metadata } : { error };
+        response.end(JSON.stringify({ ...members, missing }));
+      });
+      const jar = new Jar();
+      const read = async (options, deadline = 60) => {
+        node.requests.length = 0;
+        const session = new Session(node.url, { deadline });
+        await jar.visit(server({ session, ...options }), async (causet) => {
+          causet.restore(JSON.stringify(seen("a", stamp)));
+          await causet.get("a");
+          assert.ok(causet.mayBeStale);
+        });
+        return node.requests.map(({ headers }) => headers.prefer);
+      };
+      assert.ok((await read({ wait: 2 })).length > 2);
+      assert.deepEqual(await read({ wait: 20 }), [undefined, "wait=1, available"]);
+      await assert.rejects(read({ strict: true }, 1), Unsatisfied);
+      stamp++;
+      assert.ok((await read({ wait: 2 })).length > 2, "a later write gets a wait of its own");
+    });
+  });
+}
+
+test("the application's own cookies and headers stay, however it sets them", async (t) => {
+  const ways = [
+    (res) => res.setHeader("Set-Cookie", ["a=1", "b=2"]).setHeader("X-Own", "1"),
+    (res) => res.writeHead(200, { "Set-Cookie": ["a=1", "b=2"], "X-Own": 1 }),
+    (res) => res.writeHead(200, "Fine", ["Set-Cookie", "a=1", "set-cookie", "b=2", "X-Own", "1"]),
+  ];
+  const middleware = causalMiddleware(DEFAULTS);
+  const server = createServer((req, res) => {
+    middleware(req, res, () => {
+      req.causet.restore(JSON.stringify(seen("a")));
+      ways[req.url.slice(1)](res).end();
+    });
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  for (const way of ways.keys()) {
+    const { headers } = await fetch(`http://127.0.0.1:${server.address().port}/${way}`);
+    const names = headers.getSetCookie().map((it) => it.split(/[=.]/)[0]);
+    assert.deepEqual([names, headers.get("x-own")], [["a", "b", "causet"], "1"]);
+  }
+});

@@ -1,0 +1,58 @@
+"""When a request's session does without a missing write."""
+
+import unittest
+
+import causet
+from causet.cookie_sessions import CookieSessions, Options
+from pretender import Pretender, reply
+
+
+def seen(stamp):
+    return {"stamp": stamp, "clocks": {"0/1": {"far": stamp}}}
+
+
+class Waiting(unittest.TestCase):
+    def setUp(self):
+        self.stamp = 7  # That of the write which the node lacks.
+        self.node = Pretender(self.answer)
+        self.addCleanup(self.node.__exit__)
+        self.cookie = ""
+
+    def answer(self, asked):
+        missing = seen(self.stamp)["clocks"]
+        if "available" in asked.headers.get("prefer", ""):
+            return reply(200, value=1, missing=missing, v=seen(self.stamp))
+        return reply(503, "Retry-After: 1", error="Causal dependencies not satisfied; try again later", missing=missing)
+
+    def visit(self, deadline=60, **options):
+        """Makes a read in a new request, and returns the preferences that it sent."""
+        shared = causet.Session(self.node.address, deadline)
+        sessions = CookieSessions(getattr(shared, "inner", shared), "secret", Options(**options))
+        visit = sessions.open(self.cookie)
+        visit.session.restore(f'{{"stamp":{self.stamp},"clocks":{{"0/1":{{"far":{self.stamp}}}}}}}')
+        self.node.asked.clear()
+        self.assertFalse(visit.session.may_be_stale)
+        (type(shared)(visit.session) if hasattr(shared, "inner") else visit.session).get("a")
+        self.assertTrue(visit.session.may_be_stale)
+        self.cookie = "; ".join(f"{it.name}={it.value}" for it in sessions.close(visit, False)[:1]) or self.cookie
+        return [asked.headers.get("prefer", "") for asked in self.node.asked]
+
+    def test_only_the_first_request_waits_for_a_write(self):
+        first = self.visit(wait=2)
+        self.assertEqual((first[0], first[-1]), ("", "wait=1, available"))
+        self.assertGreater(len(first), 2)
+        self.assertEqual(self.visit(wait=20), ["", "wait=1, available"])
+
+    def test_a_later_write_gets_a_wait_of_its_own(self):
+        self.visit(wait=0)
+        self.stamp += 1
+        self.assertGreater(len(self.visit(wait=2)), 2)
+
+    def test_a_wait_beyond_the_deadline_leaves_time_for_the_call(self):
+        self.assertIn("available", self.visit(deadline=3, wait=60)[-1])
+
+    def test_a_strict_session_fails_also_for_a_write_that_it_once_did_without(self):
+        self.visit(wait=0)
+        with self.assertRaises(causet.Unsatisfied):
+            self.visit(deadline=1, wait=0, strict=True)
+        self.assertFalse(any("available" in asked.headers.get("prefer", "") for asked in self.node.asked))
