@@ -19,3 +19,4 @@ mod openapi;
 mod security;
 mod support;
 mod verify;
+mod web;

@@ -32,7 +32,7 @@ use crate::support::files::temp_dir;
 use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
-use crate::support::python::python;
+use crate::support::python::{python, web_python};
 use crate::support::{Cluster, Metadata, Process, Replica, Request, TIMEOUT, slots, until};
 
 /// A case has the deadline 60 s unless it expects to reach it, so a slow machine does not fail it.
@@ -386,6 +386,14 @@ fn the_rust_client_passes_the_shared_cases() {
 fn the_python_client_passes_the_shared_cases() {
     if let Some(python) = python() {
         assert_all_pass(&cases(), |scripts| run_in_python(python, scripts));
+    }
+}
+
+#[test]
+fn the_asyncio_client_passes_the_shared_cases() {
+    if let Some(mut python) = web_python() {
+        python.arg("tests/driver_aio.py");
+        assert_all_pass(&cases(), |scripts| run_driver(python, scripts));
     }
 }
 

@@ -13,7 +13,7 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Returns a Node.js command that runs in `clients/js`, or `None` if the test must be skipped.
 #[track_caller]
-pub(super) fn node_js() -> Option<Command> {
+pub(crate) fn node_js() -> Option<Command> {
     let is_recent = "process.exitCode = process.getBuiltinModule ? 0 : 1";
     let found = tools::succeeds("node", &["--eval", is_recent]);
     let mut node = tools::require("Node.js 20.18", found.then(|| Command::new("node")))?;
@@ -68,6 +68,7 @@ fn the_unit_tests_pass() {
             "patch.js",
             "transport.js",
             "watch.js",
+            "web.js",
         ];
         assert_passes(node, &files);
     }

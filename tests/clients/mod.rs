@@ -1,7 +1,7 @@
 //! The client libraries, against replicas that are killed and frozen, and behind faulty proxies.
 
 mod cases;
-mod javascript;
+pub(crate) mod javascript;
 mod lost_site;
 mod mirror_program;
 mod mirrors;

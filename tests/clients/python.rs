@@ -5,26 +5,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::support::name_server::{BlackHole, Mode, NameServer};
-use crate::support::python::{RoamingClients, python};
+use crate::support::python::{RUN_TIMEOUT, RoamingClients, assert_passes, python, web_python};
 use crate::support::{Cluster, Process, Replica, run, slots};
 
-/// The deadline for a Python test suite or example to finish.
-const RUN_TIMEOUT: Duration = Duration::from_secs(240);
 /// The deadline for clients to make progress after a replica fails.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn addresses(cluster: &Cluster) -> Vec<String> {
     let addresses = cluster.iter().map(Replica::client_address);
     addresses.map(|address| address.to_string()).collect()
-}
-
-/// Asserts that a `unittest` command runs at least one test and passes.
-#[track_caller]
-pub(super) fn assert_passes(tests: Command) {
-    let output = Process::spawn(tests).finish_within(RUN_TIMEOUT);
-    let report = output.expect_code(0).stderr;
-    let ran_tests = report.contains("\nRan ") && !report.contains("\nRan 0 tests");
-    assert!(ran_tests, "{report}");
 }
 
 /// Returns a command that writes one key at `nodes`, within `deadline` seconds.
@@ -87,6 +76,35 @@ fn the_tests_against_real_nodes_pass() {
     python.env("NODES", addresses(&cluster).join(","));
     python.args(["-m", "unittest", "tests.real_nodes", "tests.real_patches"]);
     assert_passes(python);
+}
+
+#[test]
+fn the_tests_of_the_asyncio_client_pass() {
+    let Some(mut python) = web_python() else {
+        return;
+    };
+    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
+    python.env("NODES", addresses(&cluster).join(","));
+    python.args([
+        "-m", "unittest", "discover", "-s", "tests", "-p", "aio_*.py",
+    ]);
+    assert_passes(python);
+}
+
+#[test]
+fn an_asyncio_program_exits_although_the_lookup_never_returns() {
+    let Some((mut python, server)) = web_python().zip(NameServer::new(Mode::Silent)) else {
+        return;
+    };
+    let call = "causet.aio.Session('node.test:1', 3).put('k', 1)";
+    python.args([
+        "-c",
+        &format!("import asyncio, causet; asyncio.run({call})"),
+    ]);
+    let output = run(server.attach_command(python)).expect_code(1);
+    let error = output.last_stderr_line();
+    assert!(error.contains("the name lookup timed out"), "{output:?}");
+    assert_eq!(server.lookups("node.test"), 1, "retries share a lookup");
 }
 
 #[test]

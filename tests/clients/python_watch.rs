@@ -8,10 +8,10 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::mirror_program::Mirror;
-use super::python::{addresses, assert_passes};
+use super::python::addresses;
 use crate::support::contents::{Contents, assert_lists};
 use crate::support::process::{Signal, send_signal};
-use crate::support::python::python;
+use crate::support::python::{assert_passes, python};
 use crate::support::{Cluster, Metadata, Replica, Request, requests, slots};
 
 /// The pause between two rounds of a writer.

@@ -1,8 +1,8 @@
 //! The console of a cluster that requires tokens.
 
-use super::browser::{Browser, ENTER};
 use super::six_nodes;
 use crate::support::Credentials;
+use crate::support::browser::{Browser, ENTER};
 
 #[test]
 fn a_token_is_asked_for_kept_and_forgotten() {

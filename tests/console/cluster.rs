@@ -1,7 +1,7 @@
 //! The cluster and causality views, while nodes fail and return.
 
-use super::browser::Browser;
 use super::{node, six_nodes};
+use crate::support::browser::Browser;
 use crate::support::{Cluster, Request};
 
 #[test]

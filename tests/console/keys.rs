@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use serde_json::json;
 
-use super::browser::{Browser, ENTER};
 use super::six_nodes;
+use crate::support::browser::{Browser, ENTER};
 use crate::support::{
     Metadata, Replica, Request, TIMEOUT, eventually, requests, run, secured_mode, tools,
 };

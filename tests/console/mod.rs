@@ -1,10 +1,9 @@
 //! The web console in headless Chromium, against the files that are embedded in the binary.
 //!
 //! A browser takes seconds to start, so each test is one visit with several steps. Every test ends
-//! by checking the browser's log; see [`browser::Browser::expect_no_errors`].
+//! by checking the browser's log; see `Browser::expect_no_errors`.
 
 mod access;
-mod browser;
 mod cluster;
 mod keys;
 mod proxy;

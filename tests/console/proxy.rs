@@ -1,6 +1,6 @@
 //! The console behind nginx: under a path prefix, over HTTP/1.1, on an origin that is not secure.
 
-use super::browser::{Browser, INSECURE_HOST};
+use crate::support::browser::{Browser, INSECURE_HOST};
 use crate::support::files::temp_dir;
 use crate::support::nginx::Nginx;
 use crate::support::{Metadata, Replica, ports, secured_mode};

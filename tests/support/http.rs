@@ -312,8 +312,13 @@ impl Response {
 
     /// Returns the first header called `name`, which must be in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let mut headers = self.headers.iter();
-        headers.find(|(n, _)| n == name).map(|(_, v)| v.as_str())
+        self.headers(name).first().copied()
+    }
+
+    /// Like [`Response::header`], for a header that may be repeated.
+    pub(crate) fn headers(&self, name: &str) -> Vec<&str> {
+        let named = self.headers.iter().filter(|(n, _)| n == name);
+        named.map(|(_, value)| value.as_str()).collect()
     }
 
     #[track_caller]

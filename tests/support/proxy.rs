@@ -6,7 +6,7 @@
 //! replicas must tolerate the delay. A reset discards the data that is held for its connection.
 //!
 //! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one. [`Proxy::record`]
-//! captures the traffic.
+//! captures the traffic, and [`Proxy::delay`] slows it.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -20,7 +20,7 @@ use socket2::SockRef;
 
 use super::replica::Replica;
 use super::sockets;
-use super::waiting::pause;
+use super::waiting::{pause, sleep};
 
 const CONNECTED: u8 = 0;
 const PARTITIONED: u8 = 1;
@@ -39,6 +39,7 @@ pub(crate) struct Proxy {
     state: Arc<AtomicU8>,
     isolated: Arc<Mutex<Option<Endpoint>>>,
     recording: Arc<Mutex<Recording>>,
+    delay: Arc<OnceLock<Duration>>,
 }
 
 /// Identifies the traffic of one replica. The proxy recognizes its incoming connections by `port`,
@@ -74,6 +75,7 @@ impl Proxy {
         let state = Arc::new(AtomicU8::new(CONNECTED));
         let isolated = Arc::new(Mutex::new(None));
         let recording = Arc::new(Mutex::new(None));
+        let delay = Arc::new(OnceLock::new());
         for port in ports {
             let (from, to) = (SocketAddr::new(outer, port), SocketAddr::new(inner, port));
             let listener = TcpListener::bind(from).expect("the proxy's TCP port");
@@ -82,6 +84,7 @@ impl Proxy {
                 state: state.clone(),
                 isolated: isolated.clone(),
                 recording: recording.clone(),
+                delay: delay.clone(),
             };
             thread::spawn(move || relay.accept(&listener));
         }
@@ -89,7 +92,13 @@ impl Proxy {
             state,
             isolated,
             recording,
+            delay,
         }
+    }
+
+    /// From now on, delays all bytes by between one and two times `one_way`.
+    pub(crate) fn delay(&self, one_way: Duration) {
+        self.delay.set(one_way).expect("the delay is set once");
     }
 
     /// Starts to keep a copy of every byte that the proxy relays.
@@ -135,6 +144,7 @@ struct Relay {
     state: Arc<AtomicU8>,
     isolated: Arc<Mutex<Option<Endpoint>>>,
     recording: Arc<Mutex<Recording>>,
+    delay: Arc<OnceLock<Duration>>,
 }
 
 impl Relay {
@@ -216,6 +226,9 @@ impl Relay {
                 Err(error) if is_transient(error.kind()) => continue,
                 read => read,
             };
+            if let Some(&delay) = self.delay.get() {
+                sleep(delay);
+            }
             if !self.may_deliver(from, dialer) {
                 return Err(ErrorKind::ConnectionReset.into());
             }

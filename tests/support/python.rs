@@ -1,6 +1,7 @@
 //! Runs programs that use the Python client.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -9,17 +10,43 @@ use super::tools;
 use super::waiting::eventually;
 
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python");
+/// The virtual environment that `scripts/web-tools` creates.
+const WEB_TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/web-tools");
+/// The deadline for a Python test suite or example to finish.
+pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Returns a Python command that runs in `clients/python` and can import the client, or `None` if
 /// the test must be skipped.
 #[track_caller]
 pub(crate) fn python() -> Option<Command> {
-    let mut python = tools::require_program("python3", &["--version"])?;
+    tools::require_program("python3", &["--version"]).map(with_client)
+}
+
+/// Like [`python`], with the packages that the asyncio client, the middleware and the board need.
+#[track_caller]
+pub(crate) fn web_python() -> Option<Command> {
+    let program = format!("{WEB_TOOLS}/bin/python");
+    let found = Path::new(WEB_TOOLS).join("installed").exists();
+    let python = found.then(|| Command::new(program));
+    tools::require("`scripts/web-tools`", python).map(with_client)
+}
+
+fn with_client(mut python: Command) -> Command {
     python.args(["-W", "error"]).current_dir(PACKAGE);
     python.env("PYTHONPATH", format!("{PACKAGE}/src"));
     python.env("PYTHONDONTWRITEBYTECODE", "1");
     python.stdin(Stdio::null());
-    Some(python)
+    python
+}
+
+/// Asserts that a `unittest` command runs at least one test and passes. Returns its report.
+#[track_caller]
+pub(crate) fn assert_passes(tests: Command) -> String {
+    let output = Process::spawn(tests).finish_within(RUN_TIMEOUT);
+    let report = output.expect_code(0).stderr;
+    let ran_tests = report.contains("\nRan ") && !report.contains("\nRan 0 tests");
+    assert!(ran_tests, "{report}");
+    report
 }
 
 /// A running `tests/roaming.py`. Its clients write at one replica and read at the others, and print

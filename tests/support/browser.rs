@@ -4,20 +4,20 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::{Connection, Process, TIMEOUT, eventually, ports, slots, tools};
+use super::files::{TempDir, path_in, temp_dir};
+use super::{Connection, Process, TIMEOUT, eventually, ports, slots, tools};
 
 /// A name for 127.0.0.1 that the browser does not treat as a secure origin, unlike that address.
-pub(super) const INSECURE_HOST: &str = "console.test";
+pub(crate) const INSECURE_HOST: &str = "console.test";
 /// `WebDriver`'s code for the Enter key.
-pub(super) const ENTER: &str = "\u{e007}";
+pub(crate) const ENTER: &str = "\u{e007}";
 /// Ctrl-A, the release of Ctrl, and Backspace.
 const ERASE: &str = "\u{e009}a\u{e000}\u{e003}";
 
 const FLAGS: &[&str] = &[
     "--headless",
     "--window-size=1280,900",
-    // The sandbox needs privileges that containers lack. The browser loads only the console.
+    // The sandbox needs privileges that containers lack. The browser loads only our pages.
     "--no-sandbox",
     "--disable-dev-shm-usage",
     "--disable-gpu",
@@ -29,7 +29,7 @@ const FLAGS: &[&str] = &[
 ];
 
 /// A browser with one or more windows. Dropping it ends its processes.
-pub(super) struct Browser {
+pub(crate) struct Browser {
     address: SocketAddr,
     /// The path of the `WebDriver` session.
     session: String,
@@ -40,7 +40,7 @@ pub(super) struct Browser {
 impl Browser {
     /// Returns `None` if chromedriver is missing, and the test must then be skipped. Call it before
     /// anything else that takes a [slot](slots).
-    pub(super) fn start() -> Option<Self> {
+    pub(crate) fn start() -> Option<Self> {
         let mut command = tools::require_program("chromedriver", &["--version"])?;
         // Chromium aborts its requests when a network interface changes, as each container causes.
         slots::CONTAINERS.take_all_slots();
@@ -91,18 +91,18 @@ impl Browser {
     }
 
     #[track_caller]
-    pub(super) fn open(&self, url: &str) {
+    pub(crate) fn open(&self, url: &str) {
         self.post("/url", &json!({"url": url}));
     }
 
     #[track_caller]
-    pub(super) fn reload(&self) {
+    pub(crate) fn reload(&self) {
         self.post("/refresh", &json!({}));
     }
 
     /// Opens `url` in another window, which leaves the others visible. Returns its handle.
     #[track_caller]
-    pub(super) fn open_window(&self, url: &str) -> Value {
+    pub(crate) fn open_window(&self, url: &str) -> Value {
         let handle = self.post("/window/new", &json!({"type": "window"}))["handle"].take();
         self.switch_to(&handle);
         self.open(url);
@@ -110,20 +110,35 @@ impl Browser {
     }
 
     #[track_caller]
-    pub(super) fn switch_to(&self, handle: &Value) {
+    pub(crate) fn switch_to(&self, handle: &Value) {
         self.post("/window", &json!({"handle": handle}));
     }
 
-    /// Returns the value of a JavaScript expression in the page.
+    /// Returns the value of a JavaScript expression in the page. A promise is awaited.
     #[track_caller]
-    pub(super) fn evaluate(&self, expression: &str) -> Value {
+    pub(crate) fn evaluate(&self, expression: &str) -> Value {
         let script = format!("return {expression}");
         self.post("/execute/sync", &json!({"script": script, "args": []}))
     }
 
+    /// Returns the page's cookies as `WebDriver` describes them, also those that scripts cannot see.
+    #[track_caller]
+    pub(crate) fn cookies(&self) -> Vec<Value> {
+        serde_json::from_value(self.call("GET", "/cookie", &json!({})).unwrap()).unwrap()
+    }
+
+    /// Replaces all of the page's cookies.
+    #[track_caller]
+    pub(crate) fn set_cookies(&self, cookies: &[Value]) {
+        self.call("DELETE", "/cookie", &json!({})).unwrap();
+        for cookie in cookies {
+            self.post("/cookie", &json!({"cookie": cookie}));
+        }
+    }
+
     /// Returns the text of each element that matches; for a field, its value.
     #[track_caller]
-    pub(super) fn texts(&self, selector: &str) -> Vec<String> {
+    pub(crate) fn texts(&self, selector: &str) -> Vec<String> {
         let elements = format!("[...document.querySelectorAll({})]", json!(selector));
         let texts = self.evaluate(&format!("{elements}.map(it => it.value ?? it.textContent)"));
         serde_json::from_value(texts).unwrap()
@@ -131,21 +146,21 @@ impl Browser {
 
     /// Waits until the texts of the elements that match are exactly `expected`.
     #[track_caller]
-    pub(super) fn await_texts(&self, selector: &str, expected: &[&str]) {
+    pub(crate) fn await_texts(&self, selector: &str, expected: &[&str]) {
         let what = format!("{selector} shows exactly {expected:?}");
         self.await_page(&what, || self.texts(selector) == expected);
     }
 
     /// Waits until an element that matches contains `part`.
     #[track_caller]
-    pub(super) fn await_text(&self, selector: &str, part: &str) {
+    pub(crate) fn await_text(&self, selector: &str, part: &str) {
         self.await_page(&format!("{selector} shows {part:?}"), || {
             self.texts(selector).iter().any(|it| it.contains(part))
         });
     }
 
     #[track_caller]
-    pub(super) fn await_page(&self, what: &str, holds: impl Fn() -> bool) {
+    pub(crate) fn await_page(&self, what: &str, holds: impl Fn() -> bool) {
         eventually(2 * TIMEOUT, what, || {
             let page = || self.evaluate("document.body.innerText");
             holds().then_some(()).ok_or_else(page)
@@ -166,19 +181,19 @@ impl Browser {
     }
 
     #[track_caller]
-    pub(super) fn click(&self, selector: &str) {
+    pub(crate) fn click(&self, selector: &str) {
         self.act(selector, "click", &json!({}));
     }
 
     /// Focuses an element and presses keys.
     #[track_caller]
-    pub(super) fn press(&self, selector: &str, keys: &str) {
+    pub(crate) fn press(&self, selector: &str, keys: &str) {
         self.act(selector, "value", &json!({"text": keys}));
     }
 
     /// Replaces the text of a field by typing.
     #[track_caller]
-    pub(super) fn fill(&self, selector: &str, text: &str) {
+    pub(crate) fn fill(&self, selector: &str, text: &str) {
         self.press(selector, &format!("{ERASE}{text}"));
     }
 
@@ -188,7 +203,7 @@ impl Browser {
     /// that. `provoked` lists those that the test has caused, each as a part of the URL and a
     /// status or network error.
     #[track_caller]
-    pub(super) fn expect_no_errors(&self, provoked: &[(&str, &str)]) {
+    pub(crate) fn expect_no_errors(&self, provoked: &[(&str, &str)]) {
         let mut log = self.post("/se/log", &json!({"type": "browser"}));
         let log = log.as_array_mut().unwrap();
         log.retain(|entry| {

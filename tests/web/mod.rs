@@ -1,0 +1,9 @@
+//! Web applications at two sites: the middleware, Django's backends, and the example board.
+//!
+//! A browser takes seconds to start, so each test with one is a visit with several steps.
+
+mod board;
+mod cookies;
+mod django;
+mod outage;
+mod servers;
