@@ -6,6 +6,7 @@
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
+  python      CPU time of a read in a Python program, beside redis-py
 
 Each section makes two runs, and extends both until they agree within a tenth. That takes 15 to 45
 minutes after the build, and needs Linux and a quiet machine. Peers that are not installed
@@ -36,6 +37,7 @@ from . import (
     machine,
     page,
     patches,
+    python_client,
     results,
     scale_out,
     visibility,
@@ -50,6 +52,7 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "scale-out": scale_out.measure,
     "visibility": visibility.measure,
     "footprint": footprint.measure,
+    "python": python_client.measure,
 }
 
 

@@ -36,7 +36,7 @@ class Section(TypedDict):
 
 Results = dict[str, Section]
 
-SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint"
+SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint", "python"
 
 
 def record(run: Run, subject: str, column: str, *values: float) -> None:
