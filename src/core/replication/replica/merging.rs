@@ -60,8 +60,8 @@ impl Replica {
         self.merge_marks.latest = mark;
     }
 
-    /// Joins the merge of another owner. A full repair corrects only the replica that requests it, so
-    /// a replica must learn the mark even if it has no write to fetch from that owner.
+    /// Joins the merge of another owner. A full repair corrects only the replica that requests it,
+    /// so a replica must learn the mark even if it has no write to fetch from that owner.
     ///
     /// A heartbeat also has the mark of a completed merge. The stable watermark has passed such a
     /// mark, unless the replica is too new to have a stable watermark.
