@@ -295,8 +295,8 @@ impl ContainerCluster {
         took
     }
 
-    /// Returns the response to a read that must need no retry. As in [`Self::within`], the exception
-    /// is a 503 during a stall: the links that were silent must recover, and the read then succeed.
+    /// Returns the response to a read that must need no retry. As in [`Self::within`], the
+    /// exception is a stall: after a 503, a silent link must recover and the read must succeed.
     #[track_caller]
     pub(super) fn served_at_once(&self, mut read: impl FnMut() -> Response) -> Response {
         let start = now();

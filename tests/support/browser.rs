@@ -121,7 +121,7 @@ impl Browser {
         self.post("/execute/sync", &json!({"script": script, "args": []}))
     }
 
-    /// Returns the page's cookies as `WebDriver` describes them, also those that scripts cannot see.
+    /// Returns the page's cookies as `WebDriver` describes them, also those hidden from scripts.
     #[track_caller]
     pub(crate) fn cookies(&self) -> Vec<Value> {
         serde_json::from_value(self.call("GET", "/cookie", &json!({})).unwrap()).unwrap()
