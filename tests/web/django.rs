@@ -6,7 +6,7 @@ use super::servers::{Middleware, Policy, Server, Visitor, two_sites};
 use crate::support::full_replica::full_replica;
 use crate::support::python::{assert_passes, web_python};
 use crate::support::waiting::sleep;
-use crate::support::{Cluster, TIMEOUT, secured_mode};
+use crate::support::{Cluster, TIMEOUT, http, secured_mode};
 
 /// Runs a test module of `clients/python/tests` against a sharded cluster with default settings.
 fn assert_module_passes(module: &str) {
@@ -56,7 +56,9 @@ fn a_logout_is_final_although_the_other_site_extends_the_session() {
     for visitor in racing {
         visitor.clone().call(&here, "POST", "/logout");
         sleep(Duration::from_millis(10));
-        is_logged_in(visitor, &there);
+        let racing = http::request(there.address, &visitor.request("GET", "/me")).unwrap();
+        // Django responds with 400 if the logout arrives between its load and its save.
+        assert!([200, 400].contains(&racing.status), "{racing:?}");
     }
     // On a busy machine, those logouts may have arrived first. These cannot.
     link.partition();
