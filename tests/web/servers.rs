@@ -37,7 +37,7 @@ impl Middleware {
     pub(super) const ALL: [Self; 4] = [Self::Asgi, Self::Django, Self::Express, Self::Fetch];
 }
 
-/// What a server does about a missing write.
+/// The reaction of a server to a missing write.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Policy {
     Default,

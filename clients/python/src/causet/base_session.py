@@ -88,10 +88,9 @@ class BaseSession:
         return WatchSource(self._cluster, prefix, values, self.deadline)
 
     async def _ask(self, method: str, target: str, replicas: int | None = None, **members: Any) -> Answer:
-        if not members:
-            return await self._send(
-                Operation(method, target, b"", False, replicas), self.prefer_available, self.deadline
-            )
+        if not members:  # A read or a plain delete has nothing to encode or to inspect.
+            operation = Operation(method, target, replicas=replicas)
+            return await self._send(operation, self.prefer_available, self.deadline)
         fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
         writes = members.get("writes", [members])
         is_conditional = any("if-unchanged" in write for write in writes)

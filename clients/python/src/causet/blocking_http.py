@@ -32,9 +32,9 @@ def split_plain(data: bytes) -> tuple[Head, bytes] | None:
     headers = dict(USED_HEADERS.findall(text.lower()))
     if headers.get("content-length") != str(len(body)) or "transfer-encoding" in headers:
         return None
-    return (
-        None if "close" in headers.get("connection", "") else (Head(int(status_line[1]), status_line[2], headers), body)
-    )
+    if "close" in headers.get("connection", ""):
+        return None
+    return Head(int(status_line[1]), status_line[2], headers), body
 
 
 class ChannelFile(io.RawIOBase):

@@ -1,7 +1,7 @@
 """Reads the server-sent events of one open response.
 
-One thread or task reads. Any thread, signal handler or finalizer may close the stream, so `close` never
-waits for a lock: if a read is in progress, `close` interrupts it and the reader frees the socket.
+One thread or task reads. Any thread, signal handler or finalizer may close the stream, so `close`
+never waits for a lock: it interrupts a read in progress, and the reader then frees the socket.
 """
 
 from __future__ import annotations
