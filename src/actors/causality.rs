@@ -187,7 +187,7 @@ pub struct Causality {
     awaiting_time: Vec<ClientRequest>,
     /// The patches that wait for an earlier one of their key.
     turns: Turns<Box<PendingPatch>>,
-    /// The level that the metrics, the heartbeats and the next checkpoint show.
+    /// The level that the metrics and the next checkpoint show.
     reported_level: Level,
     /// The peers that have applied the same writes as this node but hold different values, as last
     /// reported in the metrics.

@@ -176,6 +176,8 @@ pub struct DigestComputed(pub Digest);
 pub struct Persisted {
     /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
     pub report: Arc<ProgressReport>,
+    /// The checkpoint's level. Its format is synced, even if the checkpoint is not.
+    pub level: Level,
     /// The room that the disk has for further values.
     pub room: DiskRoom,
     /// True if log compaction needs another checkpoint, even if no data changes.
@@ -231,7 +233,7 @@ pub enum ClusterCondition {
     MapActive(MapId),
     /// Every peer has all of the writes that this node has, for the keys that both nodes store.
     WritesReplicated,
-    /// Every member has at least this level.
+    /// Every member has at least this level, and has persisted it if it has a disk.
     LevelReached(Level),
 }
 

@@ -74,8 +74,8 @@ pub async fn remove_from_view(
     }
 }
 
-/// Raises the cluster to the highest level, and waits until every node that is up has it. Returns
-/// the level from before.
+/// Raises the cluster to the highest level, and waits until every node that is up has persisted it.
+/// Returns the level from before.
 ///
 /// # Errors
 /// [`ServiceError::LevelBlocked`], or the reason why this node does not serve.

@@ -33,7 +33,18 @@ impl Causality {
             log::info!("the cluster is at level {number}; nodes without PATCH cannot join it");
             self.parts.metrics.level.set(number.into());
             self.schedule_persist();
+            if self.replica.announced_level() == level {
+                self.send_heartbeat();
+            }
+        }
+    }
+
+    /// Tells the links and the waiting operators if the data directory has reached a higher level.
+    pub(super) fn announce_persisted_level(&mut self, level: Level) {
+        if level > self.replica.announced_level() {
+            self.replica.mark_level_persisted(level);
             self.send_heartbeat();
+            self.answer_waiters();
         }
     }
 }

@@ -144,6 +144,7 @@ impl Causality {
         if is_durable {
             self.replica.mark_persisted(persisted.report);
         }
+        self.announce_persisted_level(persisted.level);
         if is_dirty || persisted.is_compacting {
             self.schedule_persist();
         }

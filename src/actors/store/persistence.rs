@@ -79,7 +79,8 @@ impl Store {
             return;
         };
         let awaiting = std::mem::take(&mut self.awaiting_persist);
-        let (report, started_at) = (checkpoint.report.clone(), Instant::now());
+        let (report, level) = (checkpoint.report.clone(), checkpoint.level);
+        let started_at = Instant::now();
         let outcome = disk.persist(PersistBatch {
             changes: self.versions.take_changes(),
             checkpoint,
@@ -100,6 +101,7 @@ impl Store {
                     awaiting.release();
                     store.parts.persisted.tell(Persisted {
                         report,
+                        level,
                         room,
                         is_compacting,
                     });

@@ -154,6 +154,8 @@ pub struct Replica {
     /// Increments do not continue the totals that began at or below this timestamp.
     totals_ended: Timestamp,
     level: Level,
+    /// The level whose format the data directory has. Unused without a directory.
+    persisted_level: Level,
     /// A cache of the slots of recently used shard ranges.
     range_slots: BTreeMap<ShardRange, Arc<SlotSet>>,
     /// True once a peer's heartbeat has listed this node's current generation (run), or the node
@@ -214,6 +216,7 @@ impl Replica {
             last_written: Timestamp::ZERO,
             totals_ended: Timestamp::ZERO,
             level: Level::Plain,
+            persisted_level: Level::Plain,
             range_slots: BTreeMap::new(),
             is_acknowledged: false,
             bootstrap: Bootstrap::default(),

@@ -52,10 +52,7 @@ fn a_member_that_is_down_blocks_the_rise_but_no_patch_after_it() {
     let raised = cluster[0].request(&raise_level());
     raised.expect_result(200, "raised");
     assert!(cluster.iter().all(|replica| replica.level() == 2));
-    // The response does not wait for the disks.
-    until(TIMEOUT, "all directories have format 3", || {
-        formats() == [3; 3]
-    });
+    assert_eq!(formats(), [3; 3]);
 
     cluster.stop_all();
     cluster[1].restart();

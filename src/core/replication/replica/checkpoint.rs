@@ -85,7 +85,7 @@ impl Replica {
         replica.stable = checkpoint.stable.clone();
         replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
         replica.merge_marks = checkpoint.merge_marks;
-        replica.level = checkpoint.level;
+        (replica.level, replica.persisted_level) = (checkpoint.level, checkpoint.level);
         replica.persisted_report = Some(checkpoint.report.clone());
         replica.record_ended_run(checkpoint.generation);
         replica

@@ -2,7 +2,8 @@
 //!
 //! Repairs relay writes, so a patch can reach any member. A node therefore raises the level only
 //! while it has a link in a new version to all of them. It adopts a higher level from any heartbeat
-//! or patch that it receives.
+//! or patch that it receives. With a data directory, it announces a level only once that has the
+//! level's format, so no restart takes an announcement back.
 
 use super::Replica;
 use crate::core::causality::write::Write;
@@ -35,9 +36,23 @@ impl Replica {
         Ok(())
     }
 
-    /// True if this node and all peers that are up have reached `level`.
+    /// Returns the level that heartbeats carry, and by which the links refuse older nodes.
+    pub fn announced_level(&self) -> Level {
+        match self.persisted_report {
+            Some(_) => self.persisted_level,
+            None => self.level,
+        }
+    }
+
+    /// Records that the data directory has the format of `level`.
+    pub fn mark_level_persisted(&mut self, level: Level) {
+        debug_assert!((self.persisted_level..=self.level).contains(&level));
+        self.persisted_level = level;
+    }
+
+    /// True if this node and all peers that are up have announced `level`.
     pub fn is_level_everywhere(&self, level: Level) -> bool {
-        self.level >= level && self.all_up_and_linked(|peer| peer.latest.level >= level)
+        self.announced_level() >= level && self.all_up_and_linked(|peer| peer.latest.level >= level)
     }
 
     /// Adopts the level that a peer's writes need. They may overtake the peer's heartbeat.

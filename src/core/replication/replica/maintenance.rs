@@ -288,7 +288,7 @@ impl Replica {
             raw_wall_ms: wall.raw_ms,
             digest: self.comparisons.own_digest(),
             merge_mark: self.merge_marks.latest,
-            level: self.level,
+            level: self.announced_level(),
         }
     }
 
