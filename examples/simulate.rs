@@ -139,7 +139,7 @@ impl PlanKind {
             plan.with_watchers()
         };
         if self.patches {
-            return plan.with_patches();
+            return plan.with_patches().with_increment_bursts();
         }
         plan
     }

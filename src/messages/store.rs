@@ -123,6 +123,8 @@ pub struct CheckPatch {
     pub totals: OpenTotals,
     /// The slot's write counter, as in [`CheckCondition`]. It matters only with a condition.
     pub write_counter: (u32, u32),
+    /// The number of patches behind this one that may share its check.
+    pub followers: usize,
 }
 
 /// `Store` → `Causality`: the result of a [`CheckPatch`].

@@ -430,10 +430,16 @@ impl Plan {
     }
 
     /// Adds clients that patch, read and reset keys of their own, and a watcher of those keys if
-    /// the plan has watchers. Call it last.
+    /// the plan has watchers. Call it after adding all faults and other clients.
     #[must_use]
     pub fn with_patches(self) -> Self {
         patches::with_patches(self)
+    }
+
+    /// Adds simultaneous increments of one key to a plan with patches.
+    #[must_use]
+    pub fn with_increment_bursts(self) -> Self {
+        patches::with_bursts(self)
     }
 }
 

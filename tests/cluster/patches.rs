@@ -16,7 +16,8 @@ const JUDGED: [&str; 6] = [
 
 #[track_caller]
 fn assert_pass(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan, events: &[&str]) {
-    let batch = run_all(seeds, |seed| plan(seed).with_watchers().with_patches());
+    let patched = |seed| plan(seed).with_watchers().with_patches();
+    let batch = run_all(seeds, |seed| patched(seed).with_increment_bursts());
     assert_occur(&batch, &[&JUDGED[..], events].concat());
 }
 
@@ -81,5 +82,7 @@ fn patches_pass_with_distance_and_outages() {
 #[test]
 fn an_owner_with_nothing_to_fetch_joins_the_merge_of_a_returning_member() {
     let plan = |seed| Plan::from_seed(seed).with_accidents();
-    assert_pass(70_100_935..70_100_936, plan, &["merges", "ForgottenShard"]);
+    let patched = |seed| plan(seed).with_watchers().with_patches();
+    let events = [&JUDGED[..], &["merges", "ForgottenShard"]].concat();
+    assert_occur(&run_all(70_100_935..70_100_936, patched), &events);
 }

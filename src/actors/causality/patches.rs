@@ -40,6 +40,7 @@ impl Causality {
                     pending,
                     totals,
                     write_counter,
+                    followers: self.turns.followers(key),
                 });
                 break;
             }
@@ -67,10 +68,7 @@ impl Causality {
                 self.turns.pass(&key)
             }
             (Ok(_), None) if is_outdated => Some(pending),
-            (Ok(plan), None) => {
-                self.write_patch(*pending, &plan, wall);
-                self.turns.pass(&key)
-            }
+            (Ok(plan), None) => self.write_patches(*pending, plan, check.followers, wall),
         };
         if let Some(next) = &mut next {
             let now = self.replica.time_for(&next.metadata, wall);
@@ -96,11 +94,40 @@ impl Causality {
         (self.status_refusal()).or_else(|| admit().err().map(ClientRefusal::from))
     }
 
-    fn write_patch(&mut self, pending: PendingPatch, plan: &PatchPlan, wall: WallTime) {
+    /// Writes a checked patch, and then as many of its `followers` as its plan serves. Returns the
+    /// patch whose turn is next.
+    fn write_patches(
+        &mut self,
+        first: PendingPatch,
+        mut plan: PatchPlan,
+        followers: usize,
+        wall: WallTime,
+    ) -> Option<Box<PendingPatch>> {
+        let key = first.key.clone();
+        self.write_patch(first, &mut plan, wall);
+        for _ in 0..followers {
+            let mut next = self.turns.pass(&key)?;
+            let now = self.replica.time_for(&next.metadata, wall);
+            if next.if_unchanged.is_some()
+                || !plan.also_serves(&next.patch, now)
+                || next.reply.is_closed()
+                || self.patch_refusal(&next).is_some()
+            {
+                return Some(next);
+            }
+            next.reply.set_now(now);
+            self.write_patch(*next, &mut plan, wall);
+        }
+        self.turns.pass(&key)
+    }
+
+    fn write_patch(&mut self, pending: PendingPatch, plan: &mut PatchPlan, wall: WallTime) {
         let content = |id| {
             #[cfg(feature = "sim")]
             super::write_tap::announce(&pending.patch);
-            Content::Patch(pending.patch.changes(plan, id))
+            let changes = pending.patch.changes(plan, id);
+            plan.advance(&pending.patch);
+            Content::Patch(changes)
         };
         self.commit(
             (pending.key, content),

@@ -65,7 +65,12 @@ impl<K: Copy + Ord> TimestampMap<K> {
 
     /// Raises each entry to the corresponding entry of `other` (the pointwise maximum).
     pub fn merge(&mut self, other: &Self) {
-        if !self.dominates(other) {
+        let is_same_key = |(ours, theirs): (&(K, Timestamp), &(K, Timestamp))| ours.0 == theirs.0;
+        if self.len() == other.len() && self.0.iter().zip(&other.0).all(is_same_key) {
+            for (ours, theirs) in self.0.iter_mut().zip(&other.0) {
+                ours.1 = ours.1.max(theirs.1);
+            }
+        } else if !self.dominates(other) {
             *self = self.combine(other, Timestamp::max);
         }
     }
@@ -185,11 +190,14 @@ mod tests {
         let a = clock(&[(1, 3), (4, 1), (6, 2)]);
         let b = clock(&[(2, 5), (4, 7), (6, 1), (9, 1)]);
         let both = clock(&[(1, 3), (2, 5), (4, 7), (6, 2), (9, 1)]);
+        let low = clock(&[(1, 1), (2, 5), (4, 1), (6, 2), (9, 1)]);
+        let high = clock(&[(1, 3), (2, 1), (4, 7), (6, 1), (9, 1)]);
         let empty = Clock::default();
         for (one, other) in [
             (&a, &b),
             (&b, &a),
             (&both, &a),
+            (&low, &high),
             (&empty, &both),
             (&both, &empty),
         ] {

@@ -1,6 +1,7 @@
 //! A client's patch, and the cells that it writes (protocol §22).
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -49,7 +50,40 @@ pub struct PatchPlan {
     /// The key's deadline, which the new cells copy.
     pub deadline: Option<Timestamp>,
     /// The writer's total that an increment without an ID continues.
-    pub total: Option<Arc<Cell>>,
+    pub total: Option<RunningTotal>,
+}
+
+/// A total that its writer may continue, and the counter to which it belongs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunningTotal {
+    /// The first increment, which names the cell.
+    pub first: WriteId,
+    /// The amount of the cell.
+    pub amount: i128,
+    /// The value of the whole counter.
+    pub counter: i128,
+    /// The times from the check up to the next deadline of any part of the key.
+    pub valid: Range<Timestamp>,
+}
+
+impl PatchPlan {
+    /// Updates the plan after `patch` was written under it.
+    pub fn advance(&mut self, patch: &Patch) {
+        if let (Some(total), Patch::Increment { amount, .. }) = (&mut self.total, patch) {
+            total.amount = total.amount.saturating_add((*amount).into());
+            total.counter = total.counter.saturating_add((*amount).into());
+        }
+    }
+
+    /// True if a check of `patch` at `now` would accept it and continue this plan's total, given
+    /// that nothing but the patches of this plan has changed the key.
+    pub fn also_serves(&self, patch: &Patch, now: Timestamp) -> bool {
+        let (Some(total), Patch::Increment { amount, id: None }) = (&self.total, patch) else {
+            return false;
+        };
+        let counter = total.counter.saturating_add((*amount).into());
+        total.valid.contains(&now) && i64::try_from(counter).is_ok()
+    }
 }
 
 impl Patch {
@@ -123,8 +157,8 @@ impl Patch {
         };
         let amount = i128::from(*amount);
         let change = if let Some(total) = &plan.total {
-            let sum = CellContent::Amount(total.amount().saturating_add(amount));
-            CellChange::Continue(cell(total.name.clone(), sum))
+            let sum = CellContent::Amount(total.amount.saturating_add(amount));
+            CellChange::Continue(cell(CellName::Total(total.first), sum))
         } else {
             let name = (label.clone()).map_or(CellName::Total(id), CellName::Increment);
             CellChange::Set(cell(name, CellContent::Amount(amount)))

@@ -3,10 +3,17 @@
 //! A patch first has the store check its key, and then builds on the result. Two increments that
 //! were checked together would both build on the same total, and one would be lost. Repeating the
 //! check, as a conditional write does, would cost a hot key one check for each waiting patch.
+//!
+//! Increments that continue one total can share a check, because each follows from the one before.
+//! Only those that already waited when the check began may do so: a later one may depend on writes
+//! that the check has not seen.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::core::id::Key;
+
+/// The most patches that share another's check. A longer run would delay other keys' requests.
+const FOLLOWERS_MAX: usize = 64;
 
 #[derive(Debug)]
 struct Turn<T> {
@@ -60,6 +67,12 @@ impl<T> Turns<T> {
         next
     }
 
+    /// Returns how many of the key's waiting patches may share a check that begins now.
+    pub fn followers(&self, key: &Key) -> usize {
+        let turn = self.keys.get(key);
+        turn.map_or(0, |turn| turn.waiting.len().min(FOLLOWERS_MAX))
+    }
+
     /// Records that a key gets a new version, which may erase the total that a check has found.
     pub fn outdate(&mut self, key: &Key) {
         if let Some(turn) = self.keys.get_mut(key) {
@@ -105,6 +118,7 @@ mod tests {
             (joined, turns.waiting()),
             ([Some(1), None, Some(3), None], 2)
         );
+        assert_eq!([&one, &other].map(|key| turns.followers(key)), [2, 0]);
         let passed = [&one, &other, &one, &one].map(|key| turns.pass(key));
         assert_eq!(passed, [Some(2), None, Some(4), None]);
         assert!(turns.is_empty());

@@ -83,8 +83,8 @@ async fn change(
     } = outcome
     {
         // The key's owner does not know the token, so the value is withheld here.
-        let key = target::key(request.http.uri()).decode_utf8_lossy();
-        stored.take_if(|_| !request.caller.may(|grants| grants.may_read(&key)));
+        let key = || target::key(request.http.uri()).decode_utf8_lossy();
+        stored.take_if(|_| !request.caller.may(|grants| grants.may_read(&key())));
     }
     Ok(print(&served, wanted, request.has_metadata_header()))
 }

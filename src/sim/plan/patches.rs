@@ -3,6 +3,7 @@
 //! Each request accompanies one of the plan's other requests, so it meets the faults that the plan
 //! has aimed at that one. The content of a write identifies it wherever the API allows that.
 
+mod bursts;
 mod contests;
 
 use rand::rngs::ChaCha8Rng;
@@ -10,6 +11,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
+pub(super) use self::bursts::with_bursts;
 use super::builder::PlanBuilder;
 use super::{MetadataSource, Plan, Timed};
 

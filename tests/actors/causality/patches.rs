@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::patch::{Patch, PatchError, PatchPlan};
+use causet::core::causality::patch::{Patch, PatchError, PatchPlan, RunningTotal};
 use causet::core::causality::write::Content;
+use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::wire::Level;
 use causet::messages::causality::{
@@ -55,6 +56,22 @@ impl Harness {
         self.send(PatchChecked { check, verdict }).await;
         take!(self.store, ToStore::ApplyLocalWrite).len()
     }
+
+    /// Approves the one check with a total of `amount`, and returns the totals that are written.
+    async fn approve_total(&self, amount: i128) -> Vec<i128> {
+        let total = Some(RunningTotal {
+            first: id(1, 1),
+            amount,
+            counter: amount,
+            valid: Timestamp::ZERO..Timestamp::MAX,
+        });
+        let deadline = None;
+        let (check, verdict) = (only(self.checks()), Ok(PatchPlan { deadline, total }));
+        self.send(PatchChecked { check, verdict }).await;
+        let written = take!(self.store, ToStore::ApplyLocalWrite);
+        let changes = (written.iter()).map(|it| it.write.version.content.cell_changes().unwrap());
+        changes.map(|it| it[0].cell().unwrap().amount()).collect()
+    }
 }
 
 #[test]
@@ -67,6 +84,52 @@ fn patches_of_one_key_take_turns_from_check_to_write() {
         assert_eq!([node.approve().await, node.approve().await], [1, 1]);
         assert!(node.checks().is_empty());
         assert_eq!(node.metrics.patches_waiting.get(), 0);
+    });
+}
+
+#[test]
+fn increments_share_a_check_only_if_they_waited_when_it_began() {
+    in_virtual_time(async {
+        let (node, mut responses) = (Harness::upgraded().await, Vec::new());
+        for _ in 0..4 {
+            responses.push(node.submit(increment(), &[]).await);
+        }
+        assert_eq!(node.approve_total(0).await, [1]);
+        responses.push(node.submit(increment(), &[]).await);
+        assert_eq!(node.approve_total(1).await, [2, 3, 4]);
+        assert_eq!(node.approve_total(4).await, [5]);
+        assert!(node.checks().is_empty());
+    });
+}
+
+#[test]
+fn a_patch_that_the_plan_does_not_serve_gets_its_own_check() {
+    in_virtual_time(async {
+        let by = |amount, id: Option<&str>| {
+            let id = id.map(Arc::from);
+            patch(Patch::Increment { amount, id })
+        };
+        let conditional = ClientWrite {
+            if_unchanged: Some(7),
+            ..by(1, None)
+        };
+        for (third, is_abandoned) in [
+            (conditional, false),
+            (by(1, Some("order")), false),
+            (by(i64::MAX, None), false),
+            (patch(Patch::Members(vec![("a".into(), true)])), false),
+            (by(1, None), true),
+        ] {
+            let node = Harness::upgraded().await;
+            let _first = node.submit(increment(), &[]).await;
+            let _second = node.submit(increment(), &[]).await;
+            let response = node.submit(Operation::Write(third), &[]).await;
+            let _kept = (!is_abandoned).then_some(response);
+            let _fourth = node.submit(increment(), &[]).await;
+            assert_eq!(node.approve_total(0).await, [1]);
+            assert_eq!(node.approve_total(1).await, [2]);
+            assert_eq!(only(node.checks()).followers, 1);
+        }
     });
 }
 

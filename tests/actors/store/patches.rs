@@ -37,6 +37,7 @@ impl Fixture {
                 ended_upto: at(0),
             },
             write_counter: (0, 0),
+            followers: 0,
         });
         pass(1).await;
         (self.checked.take().pop().unwrap(), response)

@@ -1,6 +1,7 @@
 //! Patches at several replicas, and merged values in every kind of read.
 
 use std::collections::BTreeSet;
+use std::thread;
 
 use serde_json::{Value, json};
 
@@ -15,6 +16,25 @@ use crate::support::{Cluster, Metadata, Replica, TIMEOUT};
 
 /// The number of keys of each type in a sharded cluster. They spread over both shards.
 const KEYS: usize = 6;
+
+#[test]
+fn simultaneous_increments_at_one_replica_each_return_another_value() {
+    let cluster = Cluster::start(2);
+    cluster.await_links(TIMEOUT);
+    let increment = |_| {
+        let value = patch(&cluster[0], "n", INCREMENT).json()["value"].take();
+        value.as_u64().expect("an increment returns the counter")
+    };
+    let mut values: Vec<u64> = thread::scope(|scope| {
+        let client = || (0..25).map(increment).collect::<Vec<_>>();
+        let clients: Vec<_> = (0..16).map(|_| scope.spawn(client)).collect();
+        (clients.into_iter().flat_map(|it| it.join().unwrap())).collect()
+    });
+    values.sort_unstable();
+    assert_eq!(values, (1..=400).collect::<Vec<_>>());
+    cluster.await_convergence(TIMEOUT);
+    assert_value(&cluster[1], "n", "400");
+}
 
 #[test]
 fn patches_on_both_sides_of_a_partition_merge() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::KeyCells;
 use crate::core::causality::cell::{Cell, CellContent, CellName};
-use crate::core::causality::patch::{KEY_BYTES_MAX, Patch, PatchError, PatchPlan};
+use crate::core::causality::patch::{KEY_BYTES_MAX, Patch, PatchError, PatchPlan, RunningTotal};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 
@@ -46,7 +46,7 @@ impl KeyCells {
             Patch::Increment { amount, id } => {
                 let repeated = (id.clone()).and_then(|id| self.get(&CellName::Increment(id)));
                 self.check_range(*amount, repeated, now)?;
-                let total = || self.open_total(query.totals, deadline).cloned();
+                let total = || self.open_total(query, deadline);
                 plan.total = id.is_none().then(total).flatten();
                 let is_new = repeated.is_none() && plan.total.is_none();
                 (usize::from(is_new) * patch.bytes(), 0)
@@ -76,13 +76,20 @@ impl KeyCells {
         is_allowed.then_some(()).ok_or(PatchError::Overflow)
     }
 
-    fn open_total(&self, open: OpenTotals, deadline: Option<Timestamp>) -> Option<&Arc<Cell>> {
+    fn open_total(&self, query: PatchQuery, deadline: Option<Timestamp>) -> Option<RunningTotal> {
+        let (open, now) = (query.totals, query.now);
         // Totals sort last, and by their first write.
         let totals = self.iter().rev().take_while(
             |cell| matches!(cell.name, CellName::Total(first) if first.timestamp > open.ended_upto),
         );
         let mut own = totals.filter(|cell| cell.id.writer == open.writer);
-        own.find(|cell| cell.deadline == deadline && !cell.is_tombstone())
+        let cell = own.find(|cell| cell.deadline == deadline && !cell.is_tombstone())?;
+        Some(RunningTotal {
+            first: cell.first_id(),
+            amount: cell.amount(),
+            counter: self.sum(now),
+            valid: now..self.ends().filter(|end| now < *end).min().unwrap_or(now),
+        })
     }
 
     /// Returns the bytes that a patch of fields or members adds, and those that it frees. The

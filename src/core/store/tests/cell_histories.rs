@@ -4,7 +4,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::core::causality::patch::Patch;
+use crate::core::causality::patch::{Patch, PatchPlan};
 use crate::core::testing::{fields, increment, members, patch_write, text_at};
 
 const KEYS: u64 = 3;
@@ -123,4 +123,52 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
             (StoreSummary::default(), 0)
         );
     }
+}
+
+/// Returns the plan of an increment of `key` by writer 1 at `ms`.
+fn plan_increment(store: &Store, key: &Key, patch: &Patch, ms: u64) -> Option<PatchPlan> {
+    let query = PatchQuery {
+        patch,
+        ttl_ms: Some(7),
+        now: Timestamp::from_ms(ms),
+        totals: OpenTotals {
+            writer: write_id(1, ms).writer,
+            ended_upto: Timestamp::ZERO,
+        },
+    };
+    store.plan_patch(key, query).ok()
+}
+
+#[test]
+fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_give() {
+    let (key, mut shared, mut ended) = (key(0), 0, 0);
+    for seed in 0..200 {
+        let (mut rng, mut store) = (ChaCha8Rng::seed_from_u64(seed), Store::default());
+        let mut plan = PatchPlan::default();
+        for ms in 10..200 {
+            if rng.random_bool(0.4) {
+                step(&mut store, &mut rng, ms);
+                plan = PatchPlan::default();
+                continue;
+            }
+            let (amount, id) = (rng.random::<i64>() / 2, write_id(1, ms));
+            let patch = increment(amount);
+            let checked = plan_increment(&store, &key, &patch, ms);
+            if plan.also_serves(&patch, id.timestamp) {
+                let expected = checked.map(|it| patch.changes(&it, id));
+                assert_eq!(Some(patch.changes(&plan, id)), expected, "seed {seed}");
+                assert!(store.has_value(&key, id.timestamp), "seed {seed}");
+                shared += 1;
+            } else {
+                ended += usize::from(plan.total.is_some());
+                plan = checked.unwrap_or_default();
+            }
+            match patch_write(&store, (&key, &patch), id, Some(7)) {
+                Ok(write) => drop(store.apply(write)),
+                Err(_) => continue,
+            }
+            plan.advance(&patch);
+        }
+    }
+    assert!(shared > 1_000 && ended > 100, "{shared} and {ended}");
 }
