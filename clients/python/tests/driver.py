@@ -26,6 +26,11 @@ PATCH_CALLS = ("increment", "increment_if_absent", "update_fields", "add", "remo
 
 
 def run(script: dict[str, Any]) -> list[dict[str, Any]]:
+    session = start(script)
+    return [{**outcome(session, call), "session": json.loads(session.save())} for call in script["calls"]]
+
+
+def start(script: dict[str, Any]) -> causet.Session:
     files = script["files"]
     session = causet.Session(
         script["nodes"],
@@ -39,7 +44,7 @@ def run(script: dict[str, Any]) -> list[dict[str, Any]]:
         other = session.another()
         other.restore(json.dumps(token))
         session.merge(other)
-    return [{**outcome(session, call), "session": json.loads(session.save())} for call in script["calls"]]
+    return session
 
 
 def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
