@@ -108,8 +108,7 @@ impl Causality {
         for _ in 0..followers {
             let mut next = self.turns.pass(&key)?;
             let now = self.replica.time_for(&next.metadata, wall);
-            if next.if_unchanged.is_some()
-                || !plan.also_serves(&next.patch, now)
+            if !plan.also_serves(&next.patch, next.if_unchanged, now)
                 || next.reply.is_closed()
                 || self.patch_refusal(&next).is_some()
             {

@@ -76,9 +76,12 @@ impl PatchPlan {
     }
 
     /// True if a check of `patch` at `now` would accept it and continue this plan's total, given
-    /// that nothing but the patches of this plan has changed the key.
-    pub fn also_serves(&self, patch: &Patch, now: Timestamp) -> bool {
-        let (Some(total), Patch::Increment { amount, id: None }) = (&self.total, patch) else {
+    /// that nothing but the patches of this plan has changed the key. A condition needs its own
+    /// check.
+    pub fn also_serves(&self, patch: &Patch, if_unchanged: Option<u64>, now: Timestamp) -> bool {
+        let (Some(total), Patch::Increment { amount, id: None }, None) =
+            (&self.total, patch, if_unchanged)
+        else {
             return false;
         };
         let counter = total.counter.saturating_add((*amount).into());

@@ -154,7 +154,7 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
             let (amount, id) = (rng.random::<i64>() / 2, write_id(1, ms));
             let patch = increment(amount);
             let checked = plan_increment(&store, &key, &patch, ms);
-            if plan.also_serves(&patch, id.timestamp) {
+            if plan.also_serves(&patch, None, id.timestamp) {
                 let expected = checked.map(|it| patch.changes(&it, id));
                 assert_eq!(Some(patch.changes(&plan, id)), expected, "seed {seed}");
                 assert!(store.has_value(&key, id.timestamp), "seed {seed}");
