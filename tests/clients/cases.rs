@@ -43,6 +43,9 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {
+    /// The position in the file, which keeps the case's keys and files apart from others.
+    #[serde(skip)]
+    index: usize,
     name: String,
     nodes: Vec<Node>,
     /// The JSON text of keys that exist at the start. The session has seen them.
@@ -123,7 +126,8 @@ fn cases() -> Vec<Case> {
         let text = case.to_string().replace('$', &format!("{index}/"));
         let mut case: Value = serde_json::from_str(&text).unwrap();
         expand(&mut case);
-        serde_json::from_value(case).unwrap()
+        let case = serde_json::from_value(case).unwrap();
+        Case { index, ..case }
     };
     cases.into_iter().enumerate().map(parse).collect()
 }
@@ -241,9 +245,9 @@ impl Backends {
         }
     }
 
-    /// Prepares the keys and files of the case with this index, and returns its script.
-    fn script(&self, index: usize, case: &Case, paths: &Paths) -> Value {
-        let path = |name: &str| self.credentials[0].path(&format!("{index}.{name}"));
+    /// Prepares the keys and files of the case, and returns its script.
+    fn script(&self, case: &Case, paths: &Paths) -> Value {
+        let path = |name: &str| self.credentials[0].path(&format!("{}.{name}", case.index));
         let mut values = self.placeholders.clone();
         values.extend(["token", "ca"].map(|name| (format!("<{name} file>"), path(name))));
         let certificate = paths.fronts.first().map(|it| it.certificate_pem.clone());
@@ -292,22 +296,30 @@ impl Backends {
     }
 }
 
-/// Runs all cases. `driver` gets one script for each, and returns the outcomes of each script.
-fn assert_all_pass(cases: &[Case], driver: impl FnOnce(&[Value]) -> Vec<Vec<Value>>) {
+/// Runs all cases. Those with a short deadline do not compete with the others' large values.
+fn assert_all_pass(driver: Driver) {
     slots::HEAVY.take_slot();
     let backends = Backends::start();
+    let is_short = |case: &Case| case.deadline.is_some_and(|it| it < DEADLINE_S);
+    let (short, long): (Vec<Case>, Vec<Case>) = cases().into_iter().partition(is_short);
+    let failures = [short, long].map(|cases| failures(&backends, &cases, driver));
+    let failures = failures.concat();
+    assert!(failures.is_empty(), "\n{}\n", failures.join("\n"));
+}
+
+/// Runs the cases together, and describes those that fail.
+fn failures(backends: &Backends, cases: &[Case], driver: Driver) -> Vec<String> {
     let paths: Vec<Paths> = cases.iter().map(|case| backends.paths(case)).collect();
-    let script = |at| backends.script(at, &cases[at], &paths[at]);
+    let script = |at: usize| backends.script(&cases[at], &paths[at]);
     let scripts: Vec<Value> = (0..cases.len()).map(script).collect();
     let outcomes = driver(&scripts);
-    let failures: Vec<String> = (0..cases.len())
+    (0..cases.len())
         .filter_map(|at| {
             let failure =
                 judge(&cases[at], &scripts[at], &outcomes[at], &paths[at].gateways).err()?;
             Some(format!("{}: {failure:.400}", cases[at].name))
         })
-        .collect();
-    assert!(failures.is_empty(), "\n{}\n", failures.join("\n"));
+        .collect()
 }
 
 fn judge(
@@ -379,28 +391,27 @@ fn token_set(tokens: &Value) -> BTreeSet<String> {
 
 #[test]
 fn the_rust_client_passes_the_shared_cases() {
-    assert_all_pass(&cases(), rust_driver::run_all);
+    assert_all_pass(rust_driver::run_all);
 }
 
 #[test]
 fn the_python_client_passes_the_shared_cases() {
-    if let Some(python) = python() {
-        assert_all_pass(&cases(), |scripts| run_in_python(python, scripts));
+    if python().is_some() {
+        assert_all_pass(run_in_python);
     }
 }
 
 #[test]
 fn the_asyncio_client_passes_the_shared_cases() {
-    if let Some(mut python) = web_python() {
-        python.arg("tests/driver_aio.py");
-        assert_all_pass(&cases(), |scripts| run_driver(python, scripts));
+    if web_python().is_some() {
+        assert_all_pass(run_in_asyncio);
     }
 }
 
 #[test]
 fn the_javascript_client_passes_the_shared_cases() {
-    if let Some(node) = node_js() {
-        assert_all_pass(&cases(), |scripts| run_in_javascript(node, scripts));
+    if node_js().is_some() {
+        assert_all_pass(run_in_javascript);
     }
 }
 
@@ -409,30 +420,30 @@ pub(super) type Driver = fn(&[Value]) -> Vec<Vec<Value>>;
 
 /// Returns the name and driver of each library that this machine can run.
 pub(super) fn drivers() -> Vec<(&'static str, Driver)> {
-    let in_python: Driver = |scripts| run_in_python(python().unwrap(), scripts);
-    let in_javascript: Driver = |scripts| run_in_javascript(node_js().unwrap(), scripts);
     let mut drivers: Vec<(_, Driver)> = vec![("Rust", rust_driver::run_all)];
-    drivers.extend(python().map(|_| ("Python", in_python)));
-    drivers.extend(node_js().map(|_| ("JavaScript", in_javascript)));
+    drivers.extend(python().map(|_| ("Python", run_in_python as Driver)));
+    drivers.extend(node_js().map(|_| ("JavaScript", run_in_javascript as Driver)));
     drivers
 }
 
-fn run_in_javascript(mut node: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
-    node.arg("tests/driver.js");
-    run_driver(node, scripts)
+fn run_in_javascript(scripts: &[Value]) -> Vec<Vec<Value>> {
+    run_driver(node_js().unwrap(), "tests/driver.js", scripts)
 }
 
-fn run_in_python(mut python: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
-    python.arg("tests/driver.py");
-    run_driver(python, scripts)
+fn run_in_python(scripts: &[Value]) -> Vec<Vec<Value>> {
+    run_driver(python().unwrap(), "tests/driver.py", scripts)
+}
+
+fn run_in_asyncio(scripts: &[Value]) -> Vec<Vec<Value>> {
+    run_driver(web_python().unwrap(), "tests/driver_aio.py", scripts)
 }
 
 /// Runs a program that takes a file of scripts, and returns the outcomes of each.
-fn run_driver(mut driver: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
+fn run_driver(mut interpreter: Command, program: &str, scripts: &[Value]) -> Vec<Vec<Value>> {
     let directory = temp_dir();
     let file = directory.path().join("scripts.json");
     fs::write(&file, serde_json::to_vec(scripts).unwrap()).unwrap();
-    driver.arg(file);
-    let output = Process::spawn(driver).finish_within(RUN_TIMEOUT);
+    interpreter.arg(program).arg(file);
+    let output = Process::spawn(interpreter).finish_within(RUN_TIMEOUT);
     serde_json::from_str(&output.expect_code(0).stdout).unwrap()
 }

@@ -26,6 +26,9 @@ pub(crate) struct Faults {
     pub(crate) always: Vec<Fault>,
     /// One further fault for each request, in order. The last one applies to all later requests.
     pub(crate) in_turn: Vec<Fault>,
+    /// The number of requests after which connections are refused. Each has its own connection.
+    /// No later retry is sent, so the deadline cannot leave a write in doubt.
+    pub(crate) requests_max: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -102,14 +105,7 @@ impl Gateway {
             log: Mutex::default(),
         });
         let for_listener = Arc::clone(&shared);
-        thread::spawn(move || {
-            let is_running = |_: &TcpStream| !for_listener.log.lock().unwrap().is_stopped;
-            for client in listener.incoming().flatten().take_while(is_running) {
-                let shared = Arc::clone(&for_listener);
-                // An error only means that one side has closed its connection.
-                thread::spawn(move || shared.serve(&client));
-            }
-        });
+        thread::spawn(move || for_listener.listen(listener));
         Self { address, shared }
     }
 
@@ -133,6 +129,22 @@ impl Drop for Gateway {
 }
 
 impl Shared {
+    fn listen(self: &Arc<Self>, listener: TcpListener) {
+        let serve = |client: TcpStream| {
+            let shared = Arc::clone(self);
+            // An error only means that one side has closed its connection.
+            thread::spawn(move || shared.serve(&client));
+        };
+        let is_running = |_: &TcpStream| !self.log.lock().unwrap().is_stopped;
+        let mut clients = listener.incoming().flatten().take_while(is_running);
+        let count = self.faults.requests_max.unwrap_or(usize::MAX);
+        clients.by_ref().take(count - 1).for_each(serve);
+        // The last response must not come while the listener could still queue a connection.
+        let last = clients.next();
+        drop(listener);
+        last.into_iter().for_each(serve);
+    }
+
     fn serve(&self, mut client: &TcpStream) -> io::Result<()> {
         let mut input = BufReader::new(client);
         loop {
@@ -147,6 +159,9 @@ impl Shared {
                 return send_endless(client, "HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n");
             }
             let response = self.respond(request, &faults)?;
+            if self.faults.requests_max.is_some() {
+                return client.write_all(&closing(&response));
+            }
             if has(Fault::Trickle) {
                 let head = response.windows(4).position(|it| it == b"\r\n\r\n");
                 let (head, body) = response.split_at(head.map_or(0, |end| end + 4));
@@ -162,7 +177,7 @@ impl Shared {
 
     fn next_faults(&self) -> Vec<Fault> {
         let mut log = self.log.lock().unwrap();
-        let Faults { always, in_turn } = &self.faults;
+        let (always, in_turn) = (&self.faults.always, &self.faults.in_turn);
         let turn = in_turn.get(log.requests).or(in_turn.last());
         log.requests += 1;
         always.iter().chain(turn).copied().collect()
@@ -275,8 +290,17 @@ fn message(status: u16, headers: &str, body: &[u8]) -> Vec<u8> {
     [head.as_bytes(), body].concat()
 }
 
+/// Adds `Connection: close` to a response.
+fn closing(response: &[u8]) -> Vec<u8> {
+    let line = response.iter().position(|it| *it == b'\n');
+    let (status, rest) = response.split_at(line.expect("a status line") + 1);
+    [status, b"Connection: close\r\n", rest].concat()
+}
+
 fn own_response(status: u16) -> Vec<u8> {
-    message(status, "", b"<html>gateway</html>")
+    let is_redirect = (300..400).contains(&status);
+    let location = is_redirect.then_some("Location: /kvs/redirected\r\n");
+    message(status, location.unwrap_or(""), b"<html>gateway</html>")
 }
 
 fn relayed(response: &Response, faults: &[Fault]) -> Vec<u8> {

@@ -17,6 +17,8 @@ import { Transport } from "./transport.js";
 export const SILENCE = 2;
 /** No retry starts this close to the deadline: it would only leave a write in doubt. */
 const RETRY_MARGIN = 0.05;
+/** The margin for asking a node again with a write that must not be applied twice. */
+const ONCE_MARGIN = 0.5;
 /** A node that has failed is tried last for this long. */
 export const REST = 30;
 /** The pause before all nodes are tried again. It doubles each time. */
@@ -92,10 +94,12 @@ export class Cluster {
     signal?.throwIfAborted();
     const deadline = began + this.deadline;
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
+    const againMargin = operation.once ? Math.min(ONCE_MARGIN, this.deadline / 4) : 0;
+    const ends = { first: lastStart, again: Math.min(lastStart, deadline - againMargin) };
     const failures = new Failures(operation, this.#nodes);
     const routes = this.#nodes.map(() => new Route(this.#transport));
     const dueIn = () => operation.waiver?.dueIn(failures) ?? Infinity;
-    for await (const node of this.#turns(lastStart, { signal, last, dueIn })) {
+    for await (const node of this.#turns(ends, { signal, last, dueIn })) {
       const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
       if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
@@ -139,10 +143,11 @@ export class Cluster {
 
   /**
    * Yields all nodes, again and again, until the time is over.
-   * @param {number} end
+   * @param {{first: number, again: number}} ends The ends of the first round and of later ones.
    * @param {{signal?: AbortSignal, last?: Peer, dueIn: () => number}} options `dueIn` caps pauses.
    */
-  async *#turns(end, { signal, last, dueIn }) {
+  async *#turns(ends, { signal, last, dueIn }) {
+    let end = ends.first;
     for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
       const order = this.inOrder(last);
       // This call finds out whether the node works again. Other calls avoid it meanwhile.
@@ -151,7 +156,11 @@ export class Cluster {
         if (now() >= end) return;
         yield node;
       }
-      await sleep(Math.min(pause, end - now(), dueIn()), signal);
+      end = ends.again;
+      const [wait, left] = [Math.min(pause, dueIn()), end - now()];
+      await sleep(Math.min(wait, left), signal);
+      // The clock must not decide this, because a timer may fire early.
+      if (wait >= left) return;
     }
   }
 }

@@ -126,14 +126,11 @@ const scripts = JSON.parse(readFileSync(process.argv[2], "utf8"));
 // Node.js loads `fetch` at its first use, which must not count against a deadline.
 await fetch("data:,");
 // Several scripts run at once, because most of them only wait. All share one thread, so too many
-// would time out on a busy machine. Those with a short deadline go first, before the large values.
+// would time out on a busy machine.
 const CONCURRENCY = scripts.length > 20 ? 8 : 20;
-const outcomes = [];
-for (const isEarly of [true, false]) {
-  const queue = [...scripts.entries()].filter(([, it]) => it.deadline < 10 === isEarly).values();
-  const work = async () => {
-    for (const [index, script] of queue) outcomes[index] = await run(script);
-  };
-  await Promise.all(Array.from({ length: CONCURRENCY }, work));
+const [queue, outcomes] = [scripts.entries(), []];
+async function work() {
+  for (const [index, script] of queue) outcomes[index] = await run(script);
 }
+await Promise.all(Array.from({ length: CONCURRENCY }, work));
 process.stdout.write(JSON.stringify(outcomes));

@@ -49,7 +49,7 @@ test("the nodes to upgrade are named", async (t) => {
     [[old.url], old.url],
     [[old.url, current.url], "10.0.0.7:8090"],
   ]) {
-    const thrown = await new Session(urls, { deadline: 3 }).add("k", ["x"]).catch((it) => it);
+    const thrown = await new Session(urls, { deadline: 3 }).increment("k", 1).catch((it) => it);
     assert.ok(thrown instanceof NeedsUpgrade, thrown);
     assert.deepEqual([thrown.nodes, thrown.happened], [[named], "no"]);
   }

@@ -91,10 +91,10 @@ class Connections(unittest.TestCase):
 
 
 class Errors(unittest.TestCase):
-    def fail_to_put(self, *nodes: Any, **options: Any) -> Any:
+    def fail_to_put(self, *nodes: Any, deadline: float = 0.3, **options: Any) -> Any:
         """The error of a write."""
         with self.assertRaises(causet.Error) as raised:
-            causet.Session([node.address for node in nodes], deadline=0.3).put("a", 1, **options)
+            causet.Session([node.address for node in nodes], deadline).put("a", 1, **options)
         return raised.exception
 
     def test_a_refusal_is_final_and_has_the_words_of_the_node(self) -> None:
@@ -106,8 +106,8 @@ class Errors(unittest.TestCase):
         self.assertEqual((error.happened, second.asked), (Happened.NO, []))
 
     def test_what_nobody_has_received_was_not_done(self) -> None:
-        with Nobody() as first, Pretender(lambda _: BUSY) as second:
-            error = self.fail_to_put(first, second)
+        with Nobody() as first, Pretender(lambda _: BUSY) as second, mock.patch("causet.cluster.PAUSE", 60):
+            error = self.fail_to_put(first, second, deadline=2)
             self.assertEqual(error.happened, Happened.NO)
             self.assertEqual(
                 str(error),

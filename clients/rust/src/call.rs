@@ -27,6 +27,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// No retry starts this close to the deadline. It would only leave the outcome of a write unknown.
 const RETRY_MARGIN: Duration = Duration::from_millis(50);
 
+/// The margin for asking a node again with a write that must not be applied twice.
+const ONCE_MARGIN: Duration = Duration::from_millis(500);
+
 /// Executes the operations of one session. Clones share the causal context.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
@@ -92,9 +95,8 @@ impl Caller {
         };
         let mut needed = self.context().clone();
         let mut routes = vec![Route::default(); cluster.len()];
-        let mut margin = Duration::ZERO;
         while let Some((node, not_before)) = cluster.next(|node| failures.may_try(node))
-            && not_before + margin < deadline
+            && not_before + self.margin(job, &failures, node) < deadline
         {
             sleep_until(not_before).await;
             let mut attempt = Attempt {
@@ -118,9 +120,19 @@ impl Caller {
                 }
                 Err(setback) => failures.record(node, setback, Instant::now() >= deadline)?,
             }
-            margin = RETRY_MARGIN;
         }
         Err(failures.into_error())
+    }
+
+    /// Returns the time that must be left for an attempt at `node` to start.
+    fn margin(&self, job: &impl Job, failures: &Failures, node: usize) -> Duration {
+        if failures.has_tried(node) && !job.kind().is_repeatable() {
+            (self.deadline / 4).clamp(RETRY_MARGIN, ONCE_MARGIN)
+        } else if failures.has_tried_any() {
+            RETRY_MARGIN
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Makes one attempt at an optional job. A failure does not count against the node.

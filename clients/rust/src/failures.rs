@@ -153,10 +153,16 @@ impl<'a> Failures<'a> {
         !self.kind.is_repeatable() && self.write > Fate::DidNotHappen
     }
 
+    pub(crate) fn has_tried(&self, node: usize) -> bool {
+        self.nodes[node].describe().is_some()
+    }
+
+    pub(crate) fn has_tried_any(&self) -> bool {
+        (0..self.nodes.len()).any(|node| self.has_tried(node))
+    }
+
     pub(crate) fn has_untried_besides(&self, node: usize) -> bool {
-        let is_untried = |it: &NodeFailures| it.describe().is_none();
-        let mut nodes = self.nodes.iter().enumerate();
-        nodes.any(|(other, failures)| other != node && is_untried(failures))
+        (0..self.nodes.len()).any(|other| other != node && !self.has_tried(other))
     }
 
     /// Records a failed attempt. `is_late` is true if the deadline has passed. Returns an error if

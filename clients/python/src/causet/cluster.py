@@ -17,6 +17,7 @@ from .waiver import Waiver
 
 SILENCE = 2.0  # An attempt is abandoned after this many silent seconds; doubled whenever all nodes have timed out.
 RETRY_MARGIN = 0.05  # No retry starts this close to the deadline: it would only leave the outcome of a write unknown.
+ONCE_MARGIN = 0.5  # The margin for asking a node again with a write that must not be applied twice.
 REST = 30.0  # So many seconds a node that has failed is asked after all others.
 PAUSE = 0.05  # Before all are asked once more; doubled each time.
 PAUSE_MAX = 1.0
@@ -86,9 +87,13 @@ class Cluster:
                     return answer
                 if failures.is_final:
                     raise failures.error()
+            if operation.once:
+                last_start = min(last_start, ends - min(ONCE_MARGIN, deadline / 4))
             now = time.monotonic()
-            due_in = waiver.due_in(failures, now) if waiver else pause
-            await self.runtime.sleep(max(0.0, min(pause, due_in, last_start - now)))
+            wait = min(pause, waiver.due_in(failures, now)) if waiver else pause
+            await self.runtime.sleep(max(0.0, min(wait, last_start - now)))
+            if now + wait >= last_start:  # The clock must not decide this, because a timer may fire early.
+                raise failures.error()
             pause = min(2 * pause, PAUSE_MAX)
 
     def _limits(self, node: Node, failures: Failures, ends: float, waiver: Optional[Waiver]) -> Optional[Limits]:
