@@ -1,7 +1,7 @@
 //! causet: a causally consistent, replicated key-value store.
 //!
 //! A node is built in layers. Each layer imports only those above it in this table, which
-//! `tests/layers/` checks.
+//! `tests/project/layers/` checks.
 //!
 //! | module | job |
 //! |---|---|

@@ -1,10 +1,11 @@
-//! Property tests of the core.
+//! Tests of pure code on random input: the core, the protocol without actors, and the checker.
 //!
 //! Tests that use [`seeded`] try the same cases in every run. Set `PROPTEST_RNG_SEED` to try other
 //! cases, and `PROPTEST_CASES` to try more.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test case")]
 
+mod checker;
 mod clocks;
 mod coverage;
 mod forgetting;
@@ -13,6 +14,7 @@ mod histories;
 mod link;
 mod merging;
 mod metadata;
+mod model;
 mod outbox;
 mod parsers;
 mod queues;

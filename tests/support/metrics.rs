@@ -1,6 +1,8 @@
 //! Parses the Prometheus text format, strictly enough to reject what a scraper would reject.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Replica;
 
 /// A parsed response of `/metrics`.
 #[derive(Debug, Default)]
@@ -114,4 +116,12 @@ fn split_series(series: &str) -> (&str, &str) {
         Some((name, rest)) => (name, rest.strip_suffix('}').expect("closed labels")),
         None => (series, ""),
     }
+}
+
+/// Returns all series of the replica, each written as `name` or `name{labels}`.
+pub(crate) fn series(replica: &Replica) -> BTreeSet<String> {
+    let metrics = replica.fetch("/metrics").expect_status(200);
+    let samples = metrics.text().lines().filter(|line| !line.starts_with('#'));
+    let names = samples.filter_map(|line| line.rsplit_once(' '));
+    names.map(|(name, _)| name.to_owned()).collect()
 }

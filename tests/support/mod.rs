@@ -1,4 +1,4 @@
-//! Helpers shared by the black-box tests: one HTTP client and one launcher of processes.
+//! Helpers of the black-box and system tests: one HTTP client and one launcher of processes.
 //!
 //! The helpers know a replica only from outside, by its command line and its HTTP API. The
 //! exception is [`metadata`], which knows the format of causal metadata so that tests can forge a
@@ -7,10 +7,10 @@
 //! All tests are threads of one process. A helper must therefore not change the environment or the
 //! working directory, and must release its ports and descriptors when its test ends.
 
-pub(crate) mod browser;
 pub(crate) mod cluster;
 pub(crate) mod contents;
 pub(crate) mod credentials;
+pub(crate) mod directories;
 pub(crate) mod endpoint;
 pub(crate) mod events;
 pub(crate) mod fake_clock;
@@ -19,11 +19,12 @@ pub(crate) mod files;
 pub(crate) mod full_replica;
 pub(crate) mod gateway;
 pub(crate) mod http;
+pub(crate) mod javascript;
 pub(crate) mod library_load;
 pub(crate) mod metadata;
 pub(crate) mod metrics;
 pub(crate) mod name_server;
-pub(crate) mod nginx;
+pub(crate) mod outages;
 pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod proxy;
@@ -31,13 +32,11 @@ pub(crate) mod python;
 pub(crate) mod replica;
 pub(crate) mod requests;
 pub(crate) mod secured_mode;
+pub(crate) mod shards;
 pub(crate) mod slots;
 mod sockets;
 pub(crate) mod tools;
-pub(crate) mod volume;
 pub(crate) mod waiting;
-#[cfg(target_os = "linux")]
-pub(crate) mod wan;
 
 pub(crate) use cluster::Cluster;
 pub(crate) use credentials::Credentials;

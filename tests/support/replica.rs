@@ -7,7 +7,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 use std::{fs, io};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::credentials::{CA_FILE, TOKEN_FILE};
 use super::endpoint::Endpoint;
@@ -382,6 +382,13 @@ impl Replica {
     #[track_caller]
     pub(crate) fn change_view(&self, method: &str, address: &str) -> Response {
         self.request(&requests::change_view(method, address))
+    }
+
+    /// Asks this replica to forget the member at `address`.
+    #[track_caller]
+    pub(crate) fn forget(&self, address: &str) -> Response {
+        let body = json!({"socket-address": address, "forget": true});
+        self.request(&Request::new("DELETE", "/view").json(&body))
     }
 
     #[track_caller]

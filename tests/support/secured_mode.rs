@@ -1,4 +1,4 @@
-//! Runs the contract tests of `tests/node_api/` against replicas with all security switched on.
+//! Runs the contract tests of `tests/black_box/api/` against replicas with all security switched on.
 //!
 //! If the variable [`VARIABLE`] is set, every replica gets a cluster secret, a certificate and a
 //! tokens file, and the helpers reach it with TLS and a token of all grants. A test whose subject

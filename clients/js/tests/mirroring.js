@@ -1,4 +1,4 @@
-// Mirrors the prefix `m-` while tests/clients/mirrors.rs makes nodes fail.
+// Mirrors the prefix `m-` while tests/black_box/clients/mirrors.rs makes nodes fail.
 //
 //   [TOKEN=...] node mirroring.js NODE...
 //

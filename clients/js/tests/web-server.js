@@ -1,4 +1,4 @@
-// The web server of tests/web/servers.rs, with the middleware that KIND names.
+// The web server of tests/system/web/servers.rs, with the middleware that KIND names.
 
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";

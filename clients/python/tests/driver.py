@@ -1,4 +1,4 @@
-"""Runs the scripts that tests/clients/cases.rs makes from clients/cases.json, and prints their outcomes as JSON.
+"""Runs the scripts that tests/black_box/clients/cases.rs makes from clients/cases.json, and prints their outcomes as JSON.
 
     python3 driver.py SCRIPTS.json
 """

@@ -1,4 +1,4 @@
-"""The web server of tests/web/servers.rs, with FastAPI."""
+"""The web server of tests/system/web/servers.rs, with FastAPI."""
 
 import asyncio
 import os

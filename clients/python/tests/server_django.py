@@ -1,4 +1,4 @@
-"""The web server of tests/web/servers.rs, with Django. Each request extends the user's session."""
+"""The web server of tests/system/web/servers.rs, with Django. Each request extends the user's session."""
 
 import os
 import time

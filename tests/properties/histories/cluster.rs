@@ -1,5 +1,5 @@
 //! Replicas with their stores, driven by random client requests, pushes and repairs. The replicas
-//! never run their timers, so their watermarks stay at zero. `tests/model` tests watermarks,
+//! never run their timers, so their watermarks stay at zero. `tests/properties/model` tests watermarks,
 //! crashes and reshards.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,24 @@
+//! The work of operators: starts and stops, membership, reshards, storage, upgrades and monitoring.
+
+pub(crate) mod add_member;
+mod alerts;
+mod catching_up;
+pub(crate) mod disk;
+mod forgetting;
+mod host_names;
+mod level_upgrade;
+mod loading;
+mod membership;
+mod mixed_versions;
+mod monitoring;
+mod peer_reports;
+mod removal;
+pub(crate) mod reshard_data;
+mod reshard_requests;
+mod rolling_upgrade;
+mod shard_status;
+mod shutdown;
+mod startup;
+mod status;
+mod stored;
+mod zones;

@@ -1,0 +1,60 @@
+//! A randomized model test of the protocol: replicas and stores without actors, under crashes,
+//! partitions, message loss and reshards.
+//!
+//! Each run has its own seed, which a failure reports. To replay one run with a trace, use
+//! `CAUSET_MODEL_SEED=17 cargo test --test properties model::`. `CAUSET_MODEL_FIRST` and
+//! `CAUSET_MODEL_RUNS` select another range of seeds.
+
+mod clients;
+mod faults;
+mod invariants;
+mod node;
+mod world;
+
+use std::collections::BTreeMap;
+
+use world::World;
+
+/// The number of seeds per test, chosen so that a test takes a few seconds.
+const RUNS: u64 = 100;
+
+fn run(seeds: std::ops::Range<u64>, faults: faults::Faults) {
+    let setting = |name| std::env::var(name).ok()?.parse().ok();
+    let only: Option<u64> = setting("CAUSET_MODEL_SEED");
+    let (first, runs) = (
+        setting("CAUSET_MODEL_FIRST").unwrap_or(seeds.start),
+        setting("CAUSET_MODEL_RUNS").unwrap_or(seeds.end - seeds.start),
+    );
+    let seeds = only.map_or(first..first + runs, |seed| seed..seed + 1);
+    let (mut failures, mut counts) = (BTreeMap::new(), BTreeMap::new());
+    for seed in seeds {
+        let mut world = World::new(seed, faults, only.is_some());
+        world.run();
+        for (event, count) in world.counts {
+            *counts.entry(event).or_insert(0) += count;
+        }
+        for (name, text) in world.failures {
+            let (times, _) = failures
+                .entry(name)
+                .or_insert((0, format!("first with seed {seed}: {text}")));
+            *times += 1;
+        }
+    }
+    println!("{counts:?}");
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn an_unsharded_cluster_stays_consistent_under_faults() {
+    run(0..RUNS, faults::Faults::UNSHARDED);
+}
+
+#[test]
+fn a_sharded_cluster_stays_consistent_under_faults_and_reshards() {
+    run(0..RUNS, faults::Faults::ALL);
+}
+
+#[test]
+fn clusters_that_ran_separately_converge_after_they_meet() {
+    run(0..RUNS, faults::Faults::SEPARATE_CLUSTERS);
+}

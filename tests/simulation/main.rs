@@ -1,0 +1,22 @@
+//! Tests of whole clusters: the real actors in one thread, on a simulated network, in virtual time.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod cluster;
+mod conditional;
+mod distance;
+mod excuses;
+mod fabricated_metadata;
+mod identity;
+mod keys;
+mod links;
+mod node_failures;
+mod partitions;
+mod patches;
+mod scenarios;
+mod script;
+mod seeds;
+mod several_faults;
+mod steady;
+mod watch;
+mod wrong_clocks;

@@ -1,0 +1,277 @@
+//! Runs the simulator with fixed seeds. `examples/simulate.rs` runs fresh ones.
+
+use causet::sim::batch::BatchSummary;
+use causet::sim::plan::Plan;
+use causet::sim::run::run;
+
+use crate::cluster::paused;
+
+const MERGE_RESET: &str = "watch_resets reason=\"merge\"";
+
+fn reshards_and_accidents(seed: u64) -> Plan {
+    Plan::with_reshards(seed).with_accidents()
+}
+
+/// Asserts that these events or kinds of faults have occurred. If a change of timing takes one away,
+/// the test needs another seed.
+#[track_caller]
+pub(crate) fn assert_occur(batch: &BatchSummary, names: &[&str]) {
+    for name in names {
+        let count = batch.counts.get(*name).or(batch.kinds.get(*name));
+        assert!(count > Some(&0), "no {name} with {:?}", batch.kinds);
+    }
+}
+
+/// Like [`run_all`], with watching clients. A seed that reproduces one particular history must stay
+/// as it was found, because watchers change the timing of a run.
+fn run_watched(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
+    run_all(seeds, |seed| plan(seed).with_watchers())
+}
+
+/// Asserts that the watchers' checks were not vacuous: a reset would hide any earlier gap.
+fn assert_most_resumes_need_no_reset(batch: &BatchSummary) {
+    let resumes = batch.counts["watch resumes"];
+    let resets = batch.counts["watch resumes with a reset"];
+    assert!(resets > 0 && 4 * resets < resumes, "{resets} of {resumes}");
+}
+
+/// Runs one simulation for each seed, and asserts that none finds a violation. `plan` turns a seed
+/// into the plan of its simulation.
+pub(crate) fn run_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -> BatchSummary {
+    let mut batch = BatchSummary::default();
+    for seed in seeds {
+        let plan = plan(seed);
+        batch.add(&plan, run(&plan, paused));
+    }
+    assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
+    batch
+}
+
+#[test]
+fn pinned_seeds_pass_and_together_cover_all_required_events() {
+    let batch = run_watched(1..41, Plan::from_seed);
+    assert_eq!(batch.coverage_gaps(), [""; 0]);
+    assert_most_resumes_need_no_reset(&batch);
+}
+
+#[test]
+fn pinned_seeds_with_lifecycle_faults_pass() {
+    let batch = run_watched(1..16, Plan::with_lifecycle_faults);
+    assert_occur(&batch, &["begun_anew", "writes that returned"]);
+}
+
+#[test]
+fn pinned_seeds_with_shards_pass() {
+    let batch = run_watched(1..9, Plan::with_shards);
+    assert_occur(&batch, &["members added", "ShardOutage"]);
+}
+
+#[test]
+fn pinned_seeds_with_reshards_pass() {
+    let batch = run_watched(1..11, Plan::with_reshards);
+    assert_occur(&batch, &["reshards completed"]);
+    assert_most_resumes_need_no_reset(&batch);
+}
+
+#[test]
+fn pinned_seeds_with_snapshots_and_batches_pass() {
+    let plan = |seed| Plan::with_reshards(seed).with_batches();
+    let events = ["snapshots checked", "batches answered", "lists answered"];
+    assert_occur(&run_watched(1..7, plan), &events);
+}
+
+/// A shard loses its data while one owner's clock is 71 s behind, and a reshard follows.
+#[test]
+fn a_watch_is_reset_after_an_empty_start_with_a_slow_clock() {
+    let plan = |seed| Plan::with_reshards(seed).with_batches();
+    assert_occur(
+        &run_watched(68_120_571..68_120_572, plan),
+        &["watch resumes with a reset"],
+    );
+}
+
+#[test]
+fn pinned_seeds_with_clients_that_prefer_availability_pass() {
+    let unsharded = |seed| Plan::from_seed(seed).with_available_clients();
+    let sharded = |seed| {
+        Plan::with_reshards(seed)
+            .with_outages()
+            .with_available_clients()
+    };
+    for batch in [run_watched(1..4, unsharded), run_watched(1..4, sharded)] {
+        assert_occur(&batch, &["requests served without missing writes"]);
+    }
+}
+
+#[test]
+fn pinned_seeds_with_disks_pass() {
+    let batch = run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
+    assert_occur(&batch, &["Blackout", "refusals for lack of room"]);
+}
+
+#[test]
+fn pinned_seeds_with_accidents_pass() {
+    let mut batch = run_watched(1..13, |seed| Plan::from_seed(seed).with_accidents());
+    batch.merge(run_watched(1..5, |seed| {
+        Plan::with_reshards(seed).with_accidents()
+    }));
+    assert!(batch.counts["merges"] > 0 && batch.counts["writes that returned"] > 0);
+}
+
+#[test]
+fn pinned_seeds_with_distant_regions_pass() {
+    let mut batch = run_watched(1..7, |seed| Plan::from_seed(seed).at_distance());
+    batch.merge(run_watched(1..4, |seed| {
+        Plan::with_reshards(seed).at_distance()
+    }));
+    assert!(batch.kinds.contains_key("LargeValues"));
+}
+
+#[test]
+fn pinned_seeds_with_outages_pass() {
+    let mut batch = run_watched(8..16, |seed| {
+        Plan::from_seed(seed).on_disks().with_outages()
+    });
+    batch.merge(run_watched(1..6, |seed| {
+        Plan::with_reshards(seed).with_outages()
+    }));
+    assert_occur(
+        &batch,
+        &[
+            "status well",
+            "new disks caught up",
+            "disks replaced after the checks",
+            "refusals for lack of room",
+            "lists answered",
+            "write concerns answered",
+            "writes out of reach: Away",
+            "HungDisk",
+            "ZoneOutage",
+            "Replacement",
+        ],
+    );
+}
+
+#[test]
+fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
+    let plan = |seed| Plan::from_seed(seed).with_accidents();
+    let mut batch = run_all(11_000_055..11_000_056, plan);
+    batch.merge(run_all(11_000_666..11_000_667, plan));
+    assert_occur(&batch, &["Burst", "merges", "SlowNode"]);
+}
+
+#[test]
+fn the_judge_waits_for_reports_that_cross_both_slow_links_and_checkpoints() {
+    let batch = run_watched(16_000_884..16_000_885, reshards_and_accidents);
+    assert_occur(&batch, &["SlowHeartbeats", "tombstones_collected"]);
+}
+
+#[test]
+fn watches_are_reset_when_a_directory_returns_to_a_shard_whose_owners_have_changed() {
+    let batch = run_watched(18_000_952..18_000_953, reshards_and_accidents);
+    assert_occur(
+        &batch,
+        &[
+            "writes out of reach: Offline",
+            "reshards completed",
+            MERGE_RESET,
+        ],
+    );
+}
+
+#[test]
+fn a_cursor_from_a_node_that_had_forgotten_all_others_is_reset_when_they_return() {
+    let batch = run_watched(22_000_495..22_000_496, reshards_and_accidents);
+    assert_occur(
+        &batch,
+        &[
+            "MutualForgetting",
+            "writes out of reach: Forgotten",
+            MERGE_RESET,
+        ],
+    );
+}
+
+#[test]
+fn a_lost_repair_request_after_a_delayed_handshake_is_repeated_in_time() {
+    for batch in [
+        run_watched(24_500_765..24_500_766, Plan::with_lifecycle_faults),
+        run_watched(24_300_773..24_300_774, |seed| {
+            Plan::from_seed(seed).with_accidents()
+        }),
+    ] {
+        assert_occur(&batch, &["Loss", "repairs result=\"failed\""]);
+    }
+}
+
+#[test]
+fn a_minority_on_slow_links_removes_expired_values_in_time() {
+    let batch = run_watched(61_000_987..61_000_988, |seed| {
+        Plan::from_seed(seed).with_outages()
+    });
+    assert_occur(&batch, &["SlowNode", "Partition", "FullStore"]);
+}
+
+#[test]
+fn the_judge_knows_the_room_and_the_map_of_a_node_that_has_just_started() {
+    let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
+    let batch = run_watched(61_100_581..61_100_582, plan);
+    assert_occur(&batch, &["ZoneOutage", "refusals for lack of room"]);
+    let batch = run_watched(61_100_820..61_100_823, plan);
+    assert_occur(&batch, &["PowerCut", "reshards completed"]);
+}
+
+#[test]
+fn a_reshard_is_judged_by_the_maps_on_its_own_side_of_a_partition() {
+    let batch = run_watched(62_100_652..62_100_653, Plan::with_reshards);
+    assert_occur(&batch, &["Partition", "reshards completed"]);
+}
+
+#[test]
+fn a_buffered_write_that_no_push_will_release_is_repaired() {
+    for seed in [62_000_472, 62_000_862] {
+        let batch = run_watched(seed..seed + 1, |seed| Plan::from_seed(seed).with_outages());
+        assert_occur(&batch, &["relayed_keys", "repairs result=\"failed\""]);
+    }
+}
+
+#[test]
+fn a_watch_is_reset_at_a_replica_whose_copy_lost_its_source() {
+    let batch = run_watched(64_000_765..64_000_766, |seed| {
+        Plan::from_seed(seed).with_outages()
+    });
+    assert_occur(
+        &batch,
+        &["LastCopy", "ClockJump", "watch resumes with a reset"],
+    );
+}
+
+#[test]
+fn a_write_concern_counts_no_replica_that_lacks_the_slot_under_another_map() {
+    let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
+    let batch = run_watched(64_010_417..64_010_418, plan);
+    assert_occur(&batch, &["Reshard", "write concerns answered"]);
+}
+
+#[test]
+fn the_deletes_of_a_returning_side_displace_none_of_the_majority() {
+    let batch = run_watched(65_000_746..65_000_747, |seed| {
+        Plan::from_seed(seed).with_outages()
+    });
+    assert_occur(&batch, &["writes that returned"]);
+}
+
+#[test]
+fn the_same_plan_gives_the_same_events_twice() {
+    let distant = Plan::from_seed(3).at_distance();
+    for plan in [
+        Plan::from_seed(11),
+        Plan::with_reshards(2).with_outages(),
+        distant,
+    ] {
+        let plan = plan.with_watchers();
+        let (first, again) = (run(&plan, paused), run(&plan, paused));
+        assert_eq!(again.events, first.events);
+        assert_eq!(again.counts, first.counts);
+    }
+}

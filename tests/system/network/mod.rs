@@ -1,0 +1,8 @@
+//! Nodes in network namespaces, on paths with delay, loss, little bandwidth and partitions.
+
+mod commands;
+mod copies;
+mod deletes;
+mod distance;
+mod status;
+mod two_sites;

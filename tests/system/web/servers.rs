@@ -1,0 +1,121 @@
+//! Two sites, and small web servers that use each kind of middleware.
+//!
+//! Every server has `POST /put?key=K&value=V`, and `GET /get?key=K&pause=MS`, which returns the
+//! `value` and whether it may be `stale`. All sign their cookies with the same secret.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::support::javascript::node_js;
+use crate::support::proxy::Proxy;
+use crate::support::python::web_python;
+use crate::support::{
+    Cluster, Connection, Process, Replica, Request, Response, TIMEOUT, eventually, http, ports,
+    secured_mode,
+};
+
+/// Starts one node at each of two sites, at least 80 ms apart.
+pub(super) fn two_sites() -> (Cluster, Proxy) {
+    secured_mode::without_security();
+    let (cluster, link) = Cluster::with_proxy(2);
+    link.delay(Duration::from_millis(40));
+    (cluster, link)
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Middleware {
+    Asgi,
+    Django,
+    Express,
+    Fetch,
+}
+
+impl Middleware {
+    pub(super) const ALL: [Self; 4] = [Self::Asgi, Self::Django, Self::Express, Self::Fetch];
+}
+
+/// The reaction of a server to a missing write.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Policy {
+    Default,
+    /// Waits for up to a minute, and then fails.
+    Strict,
+}
+
+#[derive(Debug)]
+pub(super) struct Server {
+    pub(super) address: SocketAddr,
+    _process: Process,
+}
+
+impl Server {
+    /// Starts a server for each kind, in parallel. Returns `None` if the test must be skipped.
+    pub(super) fn start(kinds: &[Middleware], node: &Replica, policy: Policy) -> Option<Vec<Self>> {
+        let spawn = |&kind| Self::spawn(kind, node, policy);
+        let servers: Vec<Self> = kinds.iter().map(spawn).collect::<Option<_>>()?;
+        for server in &servers {
+            eventually(4 * TIMEOUT, "the web server listens", || {
+                Connection::open(server.address)
+            });
+        }
+        Some(servers)
+    }
+
+    fn spawn(kind: Middleware, node: &Replica, policy: Policy) -> Option<Self> {
+        let (mut command, program) = match kind {
+            Middleware::Asgi => (web_python()?, "tests/server_asgi.py"),
+            Middleware::Django => (web_python()?, "tests/server_django.py"),
+            Middleware::Express | Middleware::Fetch => (node_js()?, "tests/web-server.js"),
+        };
+        let address = ports::loopback(ports::take());
+        command.arg(program).env("PORT", address.port().to_string());
+        command.env("NODE", node.client_address().to_string());
+        command.env("KIND", format!("{kind:?}"));
+        command.env("POLICY", format!("{policy:?}"));
+        Some(Self {
+            address,
+            _process: Process::spawn(command),
+        })
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+}
+
+/// A user without a browser, who keeps cookies.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Visitor {
+    pub(super) cookies: BTreeMap<String, String>,
+}
+
+impl Visitor {
+    pub(super) fn request(&self, method: &str, target: &str) -> Request {
+        let pairs = self.cookies.iter();
+        let pairs: Vec<String> = pairs.map(|(name, it)| format!("{name}={it}")).collect();
+        Request::new(method, target).header("Cookie", &pairs.join("; "))
+    }
+
+    /// Asserts that the request succeeds, and returns the response's JSON.
+    #[track_caller]
+    pub(super) fn call(&mut self, server: &Server, method: &str, target: &str) -> Value {
+        let response = http::request(server.address, &self.request(method, target)).unwrap();
+        self.keep_cookies(&response);
+        response.expect_status(200).json()
+    }
+
+    fn keep_cookies(&mut self, response: &Response) {
+        for cookie in response.headers("set-cookie") {
+            let (pair, attributes) = cookie.split_once(';').unwrap();
+            let (name, value) = pair.split_once('=').unwrap();
+            if attributes.contains("Max-Age=0") {
+                self.cookies.remove(name);
+            } else {
+                self.cookies.insert(name.to_owned(), value.to_owned());
+            }
+        }
+    }
+}
