@@ -31,6 +31,186 @@ mod samples;
 pub(crate) mod security;
 pub(crate) mod slot_clocks;
 pub(crate) mod snapshot;
-#[cfg(test)]
-mod tests;
 mod zones;
+
+#[cfg(test)]
+mod tests {
+    //! Polls made-up clusters in virtual time, and checks the verdicts.
+
+    mod evidence;
+    mod outages;
+
+    use std::collections::BTreeMap;
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use serde_json::{Value, json};
+    use tokio::time::Instant;
+
+    use super::diagnosis::Diagnosis;
+    use super::digest::Digest;
+    use super::gauges::Gauges;
+    use super::json::as_json;
+    use super::poll::{ReportSource, poll};
+    use super::report::{ClusterStatus, MemberStatus, NodeReport, Readiness};
+    use super::snapshot::ClusterSnapshot;
+    use crate::core::id::Address;
+
+    fn address(n: usize) -> Address {
+        format!("n{n}:1").parse().unwrap()
+    }
+
+    /// The reports of four nodes at one moment. Nodes 0 and 2 own `s0`, and nodes 1 and 3 own `s1`.
+    /// Nodes 0 and 1 are in zone `a`, and the others in `b`. Node 0 is the selected one.
+    struct Reports {
+        nodes: BTreeMap<usize, NodeReport>,
+        /// The time since the poll began.
+        elapsed_ms: u64,
+    }
+
+    /// Returns a report with only the gauges that version 0.1 has too.
+    fn healthy_report(own: usize) -> NodeReport {
+        let zone = |n| if n < 2 { "a" } else { "b" };
+        let nodes = [0, 1, 2, 3].map(|n| {
+            json!({
+                "socket-address": address(n), "shard-id": format!("s{}", n % 2), "zone": zone(n),
+                "up": true, "ready": true,
+            })
+        });
+        let mut metrics = vec![
+            format!("causet_zone{{zone=\"{}\"}} 1", zone(own)),
+            "causet_stable_age_seconds 1\ncauset_keys 609\ncauset_store_bytes 999".to_owned(),
+            "causet_limit{name=\"store-max-bytes\"} 1000".to_owned(),
+        ];
+        let peers = (0..4).filter(|peer| *peer != own);
+        metrics.extend(peers.map(|peer| format!("causet_link_state{{peer=\"n{peer}:1\"}} 2")));
+        let (this_node, domain) = (
+            json!({"socket-address": address(own)}),
+            format!("{}/2", own % 2),
+        );
+        let report = json!({
+            "status": {"settled": true, "shard-count": 2, "nodes": nodes, "this-node": this_node},
+            "readiness": "ready",
+            "digest": {"domain": domain, "clock": {}, "floors": {"n0:1": 1}, "hash": "0"},
+            "metrics": metrics.join("\n"),
+        });
+        serde_json::from_str(&report.to_string()).unwrap()
+    }
+
+    impl Reports {
+        fn node(&mut self, n: usize) -> &mut NodeReport {
+            self.nodes.get_mut(&n).unwrap()
+        }
+
+        fn digest(&mut self, n: usize) -> &mut Digest {
+            self.node(n).digest.as_mut().unwrap()
+        }
+
+        /// Sets a series of node `n`, which is named without the prefix `causet_`.
+        fn set(&mut self, n: usize, series: &str, value: u64) {
+            let (gauges, start) = (&mut self.node(n).gauges, format!("causet_{series} "));
+            let others = gauges.text.lines().filter(|it| !it.starts_with(&start));
+            let others = others.collect::<Vec<_>>().join("\n");
+            *gauges = Gauges::of_text(&format!("{others}\n{start}{value}"));
+        }
+
+        /// Changes what the other nodes say about node `n`.
+        fn describe(&mut self, n: usize, change: fn(&mut MemberStatus)) {
+            for (_, report) in self.nodes.iter_mut().filter(|(other, _)| **other != n) {
+                change(&mut report.status.members[n]);
+            }
+        }
+
+        fn kill(&mut self, n: usize) {
+            self.nodes.remove(&n);
+            self.describe(n, |it| it.up = false);
+        }
+
+        /// Separates `side` from the other nodes. All still report.
+        fn cut_off(&mut self, side: &[usize]) {
+            for (n, report) in &mut self.nodes {
+                for (peer, member) in report.status.members.iter_mut().enumerate() {
+                    member.up = side.contains(n) == side.contains(&peer);
+                }
+            }
+        }
+    }
+
+    /// A healthy cluster, to whose reports `change` is applied at every query.
+    struct Scripted<'a> {
+        change: &'a dyn Fn(&mut Reports),
+        began: Instant,
+    }
+
+    impl ReportSource for Scripted<'_> {
+        type Error = Infallible;
+
+        async fn selected(&self) -> Result<(ClusterStatus, Gauges), Infallible> {
+            let report = self.report(address(0), Duration::ZERO).await.unwrap();
+            Ok((report.status, report.gauges))
+        }
+
+        async fn report(&self, member: Address, _: Duration) -> Option<NodeReport> {
+            tokio::task::yield_now().await;
+            let mut reports = Reports {
+                nodes: (0..4).map(|n| (n, healthy_report(n))).collect(),
+                elapsed_ms: self.began.elapsed().as_millis().try_into().unwrap(),
+            };
+            (self.change)(&mut reports);
+            let report = reports
+                .nodes
+                .values()
+                .find(|it| it.status.own_address() == member)?;
+            Some(serde_json::from_slice(&report.to_json()).unwrap())
+        }
+    }
+
+    /// Returns the body of `GET /status`.
+    fn status(change: impl Fn(&mut Reports)) -> Value {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().start_paused(true).build().unwrap();
+        let Ok(responses) = runtime.block_on(async {
+            poll(&Scripted {
+                change: &change,
+                began: Instant::now(),
+            })
+            .await
+        });
+        let cluster = ClusterSnapshot::new(&responses, 60_000);
+        as_json(&cluster, &Diagnosis::of(&cluster))
+    }
+
+    /// Asserts that there is one finding for each text in `expected`, and that it contains that
+    /// text.
+    #[track_caller]
+    fn assert_findings(findings: &Value, expected: &[&str]) {
+        let findings = findings.as_array().unwrap();
+        assert_eq!(findings.len(), expected.len(), "{findings:#?}");
+        for (finding, part) in findings.iter().zip(expected) {
+            let line = ["what", "next"]
+                .map(|name| finding[name].as_str().unwrap())
+                .join("; ");
+            assert!(line.contains(part), "{line}");
+        }
+    }
+
+    #[track_caller]
+    fn assert_problems(expected: &[&str], change: impl Fn(&mut Reports)) {
+        let status = status(change);
+        assert_findings(&status["problems"], expected);
+        assert_eq!(status["well"], expected.is_empty());
+    }
+
+    #[test]
+    fn only_the_first_map_stays_the_same_under_another_id() {
+        let with_map = |id: &str| ClusterStatus {
+            map: id.to_owned(),
+            ..healthy_report(0).status
+        };
+        let mut promoted = with_map("1.4294967303.n0:1");
+        assert!(with_map("1.7").has_same_map(&promoted));
+        assert!(!with_map("2.9.n0:1").has_same_map(&promoted));
+        promoted.members[3].shard_id = None;
+        assert!(!with_map("1.7").has_same_map(&promoted));
+    }
+}

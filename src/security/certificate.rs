@@ -12,8 +12,6 @@ mod authority;
 mod chain;
 mod key;
 mod pem;
-#[cfg(test)]
-mod tests;
 
 use std::fmt;
 use std::sync::Arc;
@@ -139,4 +137,172 @@ fn server_config(chain: &[ChainEntry], key: Arc<dyn SigningKey>) -> Arc<ServerCo
     // rustls refuses a client that offers only other protocols, as `curl --http1.0` would.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
     Arc::new(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use rustls::pki_types::CertificateDer;
+    use rustls::pki_types::pem::PemObject;
+    use rustls::version::{TLS12, TLS13};
+    use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore, ServerConnection};
+
+    use super::*;
+    use crate::time::{SystemClock, WallClock};
+
+    const DAY: u64 = 86_400;
+    /// 2030-01-01T00:00:00Z.
+    const NOW: u64 = 1_893_456_000;
+
+    fn file(name: &str, text: &str) -> TextFile {
+        FileSource::new("--file", Path::new(name)).with_text(text)
+    }
+
+    fn parse(chain: &str, key: &str) -> Result<Certificate, FileError> {
+        Certificate::parse(&file("chain", chain), &file("key", key))
+    }
+
+    /// Returns a new authority, and a certificate that it has issued.
+    fn issue(now: u64) -> (Issued, Issued) {
+        let ca = Authority::create(now).unwrap();
+        let authority = Authority::parse(&file("ca", &ca.certificate), &file("ca-key", &ca.key));
+        let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+        let server = authority.unwrap().issue(&hosts, now).unwrap();
+        (ca, server)
+    }
+
+    fn transfer(from: &mut Connection, to: &mut Connection) {
+        let mut bytes = Vec::new();
+        while from.wants_write() {
+            from.write_tls(&mut bytes).unwrap();
+        }
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            to.read_tls(&mut rest).unwrap();
+            to.process_new_packets().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_client_that_trusts_the_authority_connects_with_tls_1_2_and_1_3() {
+        let (ca, issued) = issue(SystemClock.now_ms() / 1000);
+        let certificate = parse(&issued.certificate, &issued.key).unwrap();
+        assert_eq!(certificate.hosts(), ["localhost", "127.0.0.1", "::1"]);
+        let mut roots = RootCertStore::empty();
+        let root = CertificateDer::from_pem_slice(ca.certificate.as_bytes());
+        roots.add(root.unwrap()).unwrap();
+        for (version, host) in [(&TLS12, "localhost"), (&TLS13, "127.0.0.1")] {
+            let config = ClientConfig::builder_with_provider(crypto::provider());
+            let config = config.with_protocol_versions(&[version]).unwrap();
+            let mut config = config
+                .with_root_certificates(roots.clone())
+                .with_no_client_auth();
+            config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            let client = ClientConnection::new(Arc::new(config), host.try_into().unwrap());
+            let server = ServerConnection::new(certificate.server_config());
+            let (mut client, mut server) = (client.unwrap().into(), server.unwrap().into());
+            for _ in 0..3 {
+                transfer(&mut client, &mut server);
+                transfer(&mut server, &mut client);
+            }
+            assert!(!client.is_handshaking());
+            assert_eq!(client.alpn_protocol(), Some(&b"http/1.1"[..]));
+        }
+    }
+
+    #[test]
+    fn the_layout_of_the_text_does_not_matter() {
+        let (ca, server) = issue(NOW);
+        let combined = [server.certificate, ca.certificate, server.key].concat();
+        let attributes = "Bag Attributes\n    localKeyID: 01 02\nsubject=CN = a\n-----BEGIN";
+        for text in [
+            combined.replace('\n', "\r\n"),
+            combined.replace('\n', "  \n\n\t  "),
+            combined.replace('\n', " "),
+            combined.replace("-----\n-----", "----------"),
+            combined.replace("-----BEGIN", "\u{feff}-----BEGIN"),
+            combined.replace("-----BEGIN", attributes),
+            combined.replace("PRIVATE KEY", "EC PRIVATE KEY"),
+            combined.trim_end().to_owned(),
+        ] {
+            assert_eq!(parse(&text, &text).unwrap().chain.len(), 2, "{text}");
+        }
+    }
+
+    /// A cut between two blocks leaves a valid shorter chain, which no parser can detect.
+    #[test]
+    fn a_file_that_is_cut_off_inside_any_block_is_refused() {
+        let (ca, server) = issue(NOW);
+        let chain = [&*server.certificate, ca.certificate.trim_end()].concat();
+        for length in 0..chain.len() {
+            let is_between = chain[..length].trim_end() == server.certificate.trim_end();
+            let parsed = parse(&chain[..length], &server.key);
+            assert_eq!(parsed.is_ok(), is_between, "{}", &chain[..length]);
+        }
+        for length in 0..server.key.trim_end().len() {
+            assert!(parse(&chain, &server.key[..length]).is_err(), "{length}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_file_the_line_and_the_cause_and_quotes_nothing() {
+        let (ca, server) = issue(NOW);
+        let (cert, key) = (&*server.certificate, &*server.key);
+        let refused = |chain: &str, key: &str, expected: &str| {
+            let message = parse(chain, key).unwrap_err().to_string();
+            assert!(message.contains(expected), "{message}");
+            let mut encoded = key.lines().chain(chain.lines()).filter(|it| it.len() == 64);
+            assert!(encoded.all(|it| !message.contains(&it[..8])), "{message}");
+        };
+        let after = |text: &str| text.lines().count() + 1;
+        refused(key, cert, "chain, line 1: this is a private key");
+        refused(cert, cert, "key, line 1: this is a certificate");
+        refused(cert, &ca.key, "not match the private key in --file key");
+        refused(cert, " \n", "key: the file is empty");
+        refused(cert, "hello", "key: the file is not in PEM form");
+        refused(cert, &STANDARD.encode(key), "base64 -d");
+        refused(cert, &key[1..], "has no BEGIN line");
+        refused(cert, &key.replacen('M', "?", 1), "it is not base64");
+        refused(cert, &key.replacen('M', "A", 1), "key is damaged");
+        refused(&cert.replacen('M', "A", 1), key, "not an X.509");
+        let second = format!("key, line {}: this is a second", after(key));
+        refused(cert, &key.repeat(2), &second);
+        let order = format!("which is at line {}", after(&ca.certificate));
+        refused(&[&ca.certificate, cert].concat(), key, &order);
+        let cut = format!("chain, line {}: this block is cut off", after(cert));
+        refused(&[cert, &ca.certificate[..99]].concat(), key, &cut);
+    }
+
+    #[test]
+    fn a_certificate_that_clients_may_refuse_is_used_with_a_warning() {
+        let (ca, server) = issue(NOW);
+        let certificate = parse(&server.certificate, &server.key).unwrap();
+        assert_eq!(certificate.expiry(), NOW + 730 * DAY);
+        let at = |now| certificate.warnings(now).concat();
+        assert_eq!(at(NOW), "");
+        assert!(at(NOW - 2 * DAY).contains("not valid before 2029-12-31T00:00:00Z"));
+        assert!(at(NOW + 731 * DAY).contains("line 1: this certificate expired at 2032-01-01T"));
+        let warnings = parse(&ca.certificate, &ca.key).unwrap().warnings(NOW);
+        assert!(warnings[0].contains("subjectAltName") && warnings[1].contains("CA:TRUE"));
+    }
+
+    #[test]
+    fn an_expired_issuer_counts_as_the_expiry_of_the_chain() {
+        let old = Authority::create(NOW - 3651 * DAY).unwrap();
+        let (_, server) = issue(NOW);
+        let chain = [server.certificate, old.certificate].concat();
+        let certificate = parse(&chain, &server.key).unwrap();
+        assert_eq!(certificate.expiry(), NOW - DAY);
+        assert_eq!(certificate.warnings(NOW).len(), 1);
+    }
+
+    #[test]
+    fn only_an_authority_that_causet_created_can_sign() {
+        let (_, other) = issue(NOW);
+        let parsed = Authority::parse(&file("ca", &other.certificate), &file("key", &other.key));
+        assert!(parsed.is_err_and(|error| error.to_string().contains("did not create")));
+    }
 }
