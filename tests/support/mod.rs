@@ -35,6 +35,7 @@ pub(crate) mod secured_mode;
 pub(crate) mod shards;
 pub(crate) mod slots;
 mod sockets;
+pub(crate) mod timeouts;
 pub(crate) mod tools;
 pub(crate) mod waiting;
 

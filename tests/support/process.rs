@@ -11,14 +11,15 @@ pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 use tempfile::NamedTempFile;
 
-use super::slots;
 use super::waiting::eventually;
+use super::{slots, timeouts};
 
 /// The deadline for a command to finish, or to print an expected text.
 pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns a `causet` command that inherits neither environment variables nor standard input. The
-/// variable `CAUSET_TEST_BINARY` replaces the program with another build.
+/// Returns a `causet` command that has the test's [`timeouts`], and inherits neither environment
+/// variables nor standard input. The variable `CAUSET_TEST_BINARY` replaces the program with
+/// another build.
 pub(crate) fn causet(arguments: &[&str]) -> Command {
     let built = || env!("CARGO_BIN_EXE_causet").into();
     let program = env::var_os("CAUSET_TEST_BINARY").unwrap_or_else(built);
@@ -30,6 +31,7 @@ pub(crate) fn causet_at(program: &OsStr, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null());
     command.env_clear().env("RUST_BACKTRACE", "1");
+    command.envs(timeouts::variables().iter().copied());
     command
 }
 

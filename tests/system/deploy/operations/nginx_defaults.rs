@@ -12,7 +12,7 @@ fn single_events_pass_through_nginx_with_its_default_settings() {
     let Some(nginx) = Nginx::in_front_of(&replica.endpoint()) else {
         return;
     };
-    let mut watcher = Watcher::synced(&nginx.endpoint, "prefix=k");
+    let mut watcher = Watcher::synced(&nginx.endpoint, "prefix=k&values=true");
     for key in ["k1", "k2", "k3"] {
         replica.create(key, "1");
         watcher.expect(&format!("put {key}"));

@@ -1,0 +1,48 @@
+//! The timeouts of all nodes that a test starts.
+//!
+//! A busy machine can pause a process for longer than the default timeouts. Its peers then break
+//! their links and refuse requests, which fails a test that is about something else. Nodes
+//! therefore get long timeouts, unless their test first calls [`detect_silence`] or
+//! [`use_defaults`]. A killed or stopped node is noticed in any case, because its connections end.
+//!
+//! The timeouts are environment variables, so a test's own flag or variable overrides them.
+
+use std::cell::Cell;
+
+/// Pairs of an environment variable and its value.
+type Variables = &'static [(&'static str, &'static str)];
+
+const LONG: Variables = &[
+    ("CAUSET_LINK_BREAK_MS", "60000"),
+    ("CAUSET_CALL_TIMEOUT_MS", "60000"),
+    ("CAUSET_CLIENT_TIMEOUT_MS", "60000"),
+    ("CAUSET_STARTUP_GRACE_MS", "60000"),
+    ("CAUSET_FLUSH_MS", "10000"),
+];
+
+const DETECTING_SILENCE: Variables = &[
+    ("CAUSET_LINK_BREAK_MS", "2000"),
+    ("CAUSET_CALL_TIMEOUT_MS", "4000"),
+    ("CAUSET_CLIENT_TIMEOUT_MS", "60000"),
+];
+
+thread_local! {
+    static CHOSEN: Cell<Variables> = const { Cell::new(LONG) };
+}
+
+/// Makes the nodes of the calling test give up on a silent peer after a few seconds. Call it first
+/// in a test that needs a frozen or partitioned node to be noticed.
+pub(crate) fn detect_silence() {
+    CHOSEN.set(DETECTING_SILENCE);
+}
+
+/// Gives the nodes of the calling test the product's default timeouts. Call it only if those are
+/// the test's subject.
+pub(crate) fn use_defaults() {
+    CHOSEN.set(&[]);
+}
+
+/// Returns the variables that the calling test's nodes get.
+pub(super) fn variables() -> Variables {
+    CHOSEN.get()
+}
