@@ -43,6 +43,6 @@ pub(crate) fn use_defaults() {
 }
 
 /// Returns the variables that the calling test's nodes get.
-pub(super) fn variables() -> Variables {
+pub(crate) fn variables() -> Variables {
     CHOSEN.get()
 }

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::tunnel::Tunnel;
 use super::{docker, image};
-use crate::support::waiting::{TIMEOUT, eventually, now, within};
-use crate::support::{Connection, Metadata, Request, Response, requests};
+use crate::support::waiting::{eventually, pause};
+use crate::support::{Connection, Metadata, Request, Response, requests, timeouts};
 
 // Indices of replicas.
 pub(super) const A: usize = 0;
@@ -21,14 +21,8 @@ pub(super) const C: usize = 2;
 pub(super) const D: usize = 3;
 pub(super) const E: usize = 4;
 
-/// The time limit after a start (contract §3). Within it, every view must list all replicas, and a
-/// restarted replica must catch up.
-pub(super) const START_BOUND: Duration = Duration::from_secs(3);
-/// The time limit after a partition begins or heals (contract §3). Within it, an unreachable
-/// replica must leave the views, or the reconnected replicas must converge.
-pub(super) const PARTITION_BOUND: Duration = Duration::from_secs(5);
-/// All replicas of a new cluster must serve requests within this time.
-const SERVING_BOUND: Duration = Duration::from_secs(15);
+/// The deadline for any event in a container. Docker can slow a machine down for many seconds.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Contract §2: the error for a request whose dependencies the replica lacks.
 pub(super) const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
@@ -45,8 +39,6 @@ pub(super) struct ContainerCluster {
     image: &'static str,
     /// The `N` of the subnet `10.231.N.0/24`.
     subnet: u8,
-    /// The time at which Docker had started all replicas and their tunnels.
-    pub(super) started: Instant,
     /// The open tunnels into the containers, by replica index.
     tunnels: Mutex<HashMap<usize, Tunnel>>,
 }
@@ -54,34 +46,27 @@ pub(super) struct ContainerCluster {
 impl ContainerCluster {
     /// Starts three replicas and waits until all serve requests and have full views.
     pub(super) fn start(test: &str) -> Option<Self> {
-        Self::start_with(3, None, test)
+        Self::start_with(3, &[], test)
     }
 
-    /// Like [`ContainerCluster::start`], with `size` replicas and an optional `SHARD_COUNT`.
-    pub(super) fn start_with(size: usize, shards: Option<usize>, test: &str) -> Option<Self> {
-        let cluster = Self::spawn(size, shards, test)?;
-        cluster.await_full_views(cluster.started, SERVING_BOUND);
-        cluster.await_serving();
-        Some(cluster)
-    }
-
-    /// Starts all replicas at once, without waiting.
-    pub(super) fn spawn(size: usize, shards: Option<usize>, test: &str) -> Option<Self> {
+    /// Like [`ContainerCluster::start`], with `size` replicas that have these variables.
+    pub(super) fn start_with(size: usize, variables: &[(&str, &str)], test: &str) -> Option<Self> {
         let image = image::acquire()?;
         let name = docker::unique_name(test);
-        let mut cluster = Self {
+        let cluster = Self {
             subnet: docker::create_network(&name),
             name,
             size,
             image,
-            started: now(),
             tunnels: Mutex::default(),
         };
         for replica in cluster.all() {
-            cluster.create_container(replica, shards);
+            cluster.create_container(replica, variables);
         }
         cluster.start_containers(&cluster.all().collect::<Vec<_>>());
-        cluster.started = now();
+        cluster.await_serving();
+        cluster.await_full_views();
+        cluster.await_links();
         Some(cluster)
     }
 
@@ -90,13 +75,12 @@ impl ContainerCluster {
     pub(super) fn add(&mut self) -> usize {
         let newcomer = self.size;
         self.size += 1;
-        self.create_container(newcomer, None);
+        self.create_container(newcomer, &[]);
         self.start_containers(&[newcomer]);
         newcomer
     }
 
-    /// Starts the replicas and their tunnels. Either can take seconds on a busy machine, which must
-    /// not count against a time bound.
+    /// Starts the replicas and their tunnels.
     fn start_containers(&self, replicas: &[usize]) {
         let names: Vec<String> = replicas.iter().map(|it| self.container(*it)).collect();
         let arguments = ["start"]
@@ -113,15 +97,15 @@ impl ContainerCluster {
         });
     }
 
-    fn create_container(&self, replica: usize, shards: Option<usize>) {
+    fn create_container(&self, replica: usize, variables: &[(&str, &str)]) {
         let (container, label, ip) = (self.container(replica), docker::label(), self.ip(replica));
         let address = format!("--env=SOCKET_ADDRESS={}", self.address(replica));
         let view = format!("--env=VIEW={}", self.map(Self::address).join(","));
-        let shards = shards.map(|shards| format!("--env=SHARD_COUNT={shards}"));
+        let variables = docker::env_flags(&[timeouts::variables(), variables].concat());
         let mut arguments = vec!["create", "--name", &container, "--label", &label];
         arguments.extend(["--network", &self.name, "--ip", &ip]);
         arguments.extend(["--publish", "127.0.0.1::8090", &address, &view]);
-        arguments.extend(shards.as_deref());
+        arguments.extend(variables.iter().map(String::as_str));
         // Docker starts a process for each health check, and many of them slow its other commands.
         arguments.extend((self.size > 3).then_some("--no-healthcheck"));
         arguments.push(self.image);
@@ -275,128 +259,82 @@ impl ContainerCluster {
         }
     }
 
-    /// Like [`within`], for the contract's bounds, which hold only if no further fault occurs. A
-    /// machine that stalls a replica until its links break adds such a fault. The condition must
-    /// then still come true, but may be late.
+    /// Waits until the view of each member is exactly `members`.
     #[track_caller]
-    pub(super) fn within(
-        &self,
-        start: Instant,
-        bound: Duration,
-        check: impl FnMut() -> Result<(), String>,
-    ) -> Duration {
-        let took = within(start, bound + TIMEOUT, check);
-        if took > bound {
-            let Some(stall) = self.stall_since(start) else {
-                panic!("took {took:?}, but the bound is {bound:?}");
-            };
-            println!("took {took:?} instead of {bound:?}, after a stall: {stall}");
-        }
-        took
-    }
-
-    /// Returns the response to a read that must need no retry. As in [`Self::within`], the
-    /// exception is a stall: after a 503, a silent link must recover and the read must succeed.
-    #[track_caller]
-    pub(super) fn served_at_once(&self, mut read: impl FnMut() -> Response) -> Response {
-        let start = now();
-        let first = read();
-        if first.status != 503 {
-            return first;
-        }
-        // A link that broke before the read may take this long to become steady again.
-        let since = start.checked_sub(PARTITION_BOUND).unwrap_or(start);
-        let served = eventually(TIMEOUT, "the read is served", || {
-            let response = read();
-            if response.status == 503 {
-                Err(response)
-            } else {
-                Ok(response)
-            }
-        });
-        let stall = self.stall_since(since);
-        let stall = stall.unwrap_or_else(|| panic!("refused without a stall: {first:?}"));
-        println!("repeated a read after a stall: {stall}");
-        served
-    }
-
-    /// Describes a link that both fell silent and recovered after `start`. No fault of a test does
-    /// both during one wait.
-    fn stall_since(&self, start: Instant) -> Option<String> {
-        self.all().find_map(|replica| {
-            let log = docker::recent_logs(&self.container(replica), start.elapsed());
-            let peer = self.map(Self::address).into_iter().find(|peer| {
-                let silence = format!("link to {peer} is broken: the peer has been silent");
-                let recovery = format!("link to {peer} responds again");
-                let parts = log.split_once(&silence);
-                parts.is_some_and(|(_, later)| later.contains(&recovery))
-            })?;
-            Some(format!("{peer} was silent for {}", self.address(replica)))
-        })
-    }
-
-    /// Waits until the view of each member is exactly `members`. Returns the time since `start`.
-    #[track_caller]
-    pub(super) fn await_views(
-        &self,
-        members: &[usize],
-        start: Instant,
-        bound: Duration,
-    ) -> Duration {
-        self.within(start, bound, || {
+    pub(super) fn await_views(&self, members: &[usize]) {
+        await_check("the views agree", || {
             let mut replicas = members.iter();
             replicas.try_for_each(|&replica| self.check_view(replica, members))
-        })
+        });
     }
 
     #[track_caller]
-    pub(super) fn await_full_views(&self, start: Instant, bound: Duration) -> Duration {
-        self.await_views(&self.all().collect::<Vec<_>>(), start, bound)
+    pub(super) fn await_full_views(&self) {
+        self.await_views(&self.all().collect::<Vec<_>>());
     }
 
     fn await_serving(&self) {
         let request = requests::get("any", &Metadata::none());
-        within(self.started, SERVING_BOUND, || {
-            self.all()
-                .try_for_each(|replica| match self.try_request(replica, &request) {
+        for replica in self.all() {
+            await_check("the replica serves", || {
+                match self.try_request(replica, &request) {
                     Some(response) if response.status == 404 => Ok(()),
                     other => Err(format!("{replica} does not serve: {other:?}")),
-                })
-        });
+                }
+            });
+        }
     }
 
-    /// Waits until a GET of `key` at `replica` returns `value`. Returns the time since `start`.
+    /// Waits until all links are steady. A view is full even before the first contact.
     #[track_caller]
-    pub(super) fn await_value(
-        &self,
-        replica: usize,
-        (key, value): (&str, &str),
-        metadata: &Metadata,
-        (start, bound): (Instant, Duration),
-    ) -> Duration {
-        self.within(start, bound, || {
+    pub(super) fn await_links(&self) {
+        for replica in self.all() {
+            await_check("every link is steady", || {
+                let metrics = self.fetch(replica, "/metrics");
+                let lines = metrics.text().lines();
+                let links = lines.filter(|line| line.starts_with("causet_link_state{"));
+                let steady = links.filter(|link| link.ends_with(" 2")).count();
+                let error = || format!("replica {replica} has {steady} steady links");
+                (steady == self.size - 1).then_some(()).ok_or_else(error)
+            });
+        }
+    }
+
+    /// Waits until a GET of `key` at `replica` returns `value`.
+    #[track_caller]
+    pub(super) fn await_value(&self, replica: usize, key: &str, value: &str, metadata: &Metadata) {
+        await_check("the value arrives", || {
             match self.try_request(replica, &requests::get(key, metadata)) {
                 Some(read) if read.status == 200 && read.json()["value"] == value => Ok(()),
                 other => Err(format!("GET {key} at {replica}: {other:?}, not {value}")),
             }
-        })
+        });
     }
 
-    /// Waits until all replicas report the same hash of their data. Returns the time since `start`.
+    /// Waits until the replicas of each shard report the same hash of their data.
     #[track_caller]
-    pub(super) fn await_convergence(&self, start: Instant, bound: Duration) -> Duration {
-        self.within(start, bound, || {
-            let hashes = self.map(Self::hash);
-            let same = hashes[A].is_some() && hashes.iter().all(|hash| *hash == hashes[A]);
-            same.then_some(())
-                .ok_or_else(|| format!("the hashes are {hashes:?}"))
-        })
+    pub(super) fn await_convergence(&self) {
+        await_check("the replicas converge", || {
+            let mut hashes = HashMap::new();
+            for replica in self.all() {
+                let digest = self.fetch(replica, "/internal/v1/digest");
+                let digest = digest.expect_status(200).json();
+                let hash = digest.get("hash").expect("a digest has a hash");
+                let shard = hashes.entry(digest["domain"].to_string());
+                if shard.or_insert_with(|| hash.clone()) != hash {
+                    return Err(format!("replica {replica} has {hash}, unlike {hashes:?}"));
+                }
+            }
+            Ok(())
+        });
     }
+}
 
-    fn hash(&self, replica: usize) -> Option<Value> {
-        let digest = self.try_request(replica, &Request::new("GET", "/internal/v1/digest"))?;
-        digest.json().get("hash").cloned()
-    }
+/// Polls until `check` succeeds. A check may start processes, so the polls are less frequent than
+/// those of [`eventually`].
+#[track_caller]
+pub(super) fn await_check(what: &str, mut check: impl FnMut() -> Result<(), String>) {
+    eventually(PATIENCE, what, || check().inspect_err(|_| pause()));
 }
 
 impl Drop for ContainerCluster {

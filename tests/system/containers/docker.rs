@@ -45,16 +45,7 @@ pub(crate) fn run(arguments: &[&str]) -> String {
 
 /// Returns the last 40 lines of a container's standard output and standard error.
 pub(crate) fn logs(container: &str) -> String {
-    selected_logs(container, "--tail=40")
-}
-
-/// Returns the lines that a container has logged during the last `span`.
-pub(super) fn recent_logs(container: &str, span: Duration) -> String {
-    selected_logs(container, &format!("--since={}ms", span.as_millis()))
-}
-
-fn selected_logs(container: &str, selection: &str) -> String {
-    let output = command(&["logs", selection, container]).output();
+    let output = command(&["logs", "--tail=40", container]).output();
     output.map_or_else(
         |error| error.to_string(),
         |output| String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
@@ -71,6 +62,12 @@ pub(crate) fn check(container: &str, format: &str, expected: &str) -> Result<(),
 /// Returns the host address at which the container's port 8090 is published.
 pub(crate) fn published(container: &str) -> SocketAddr {
     run(&["port", container, "8090/tcp"]).parse().unwrap()
+}
+
+/// Returns the `--env` flags for these variables. Of two with one name, Docker takes the later.
+pub(crate) fn env_flags(variables: &[(&str, &str)]) -> Vec<String> {
+    let flag = |(name, value): &(&str, &str)| format!("--env={name}={value}");
+    variables.iter().map(flag).collect()
 }
 
 /// Returns a name for a test's Docker objects. The name is unique among concurrent test runs.

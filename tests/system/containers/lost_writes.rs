@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::{A, B, C, ContainerCluster, PARTITION_BOUND, START_BOUND, UNSATISFIED};
+use super::cluster::{A, B, C, ContainerCluster, UNSATISFIED};
 use crate::support::requests::{delete, get, put};
-use crate::support::waiting::now;
-use crate::support::{Connection, Metadata, Response, eventually};
+use crate::support::{Connection, Metadata, Response, eventually, timeouts};
 
 /// The deadline for the replicas to stop waiting for writes that a node made before it restarted.
 /// They normally stop after a few heartbeats.
@@ -20,12 +19,13 @@ const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then_reported() {
+    timeouts::detect_silence();
     let Some(cluster) = ContainerCluster::start("lost") else {
         return;
     };
     let shared = cluster.put(A, "k", "shared", &Metadata::none()).metadata();
     for replica in [B, C] {
-        cluster.await_value(replica, ("k", "shared"), &shared, (now(), PARTITION_BOUND));
+        cluster.await_value(replica, "k", "shared", &shared);
     }
     let addresses = [B, C].map(|replica| cluster.published(replica));
     let stop = AtomicBool::new(false);
@@ -55,7 +55,7 @@ fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then
 /// writing client is refused at first, and is told of the loss after the replica restarts.
 fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     cluster.disconnect(A);
-    cluster.await_views(&[B, C], now(), PARTITION_BOUND);
+    cluster.await_views(&[B, C]);
     let first = cluster.put(A, "k", "unseen", shared).expect_status(200);
     let second = cluster.put(A, "gone", "unseen", &first.metadata());
     let doomed = second.expect_status(201).metadata();
@@ -68,18 +68,13 @@ fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     // The network returns before the process, as after a power cycle.
     cluster.reconnect(A);
     cluster.restart(A);
-    let restarted = now();
-    cluster.await_full_views(restarted, START_BOUND);
+    cluster.await_full_views();
     let lost = json!({ &writer: [shared.timestamp() + 1, doomed.timestamp()] });
     let names_writer = |response: &Response| response.metadata().text().contains(&writer);
     for replica in cluster.all() {
         let report = await_served(cluster, replica, &doomed);
         assert_eq!(report.json()["value"], "shared", "{report:?}");
         assert_eq!(report.json()["lost"], lost, "{report:?}");
-        println!(
-            "replica {replica} reports the loss after {:?}",
-            restarted.elapsed()
-        );
         assert!(!names_writer(&report), "{report:?}");
         let again = cluster
             .get(replica, "k", &report.metadata())
@@ -93,8 +88,7 @@ fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     let written = cluster.put(A, "k", "after", &doomed).expect_status(200);
     assert_eq!(written.json()["lost"], lost, "{written:?}");
     for replica in cluster.all() {
-        let (entry, metadata) = (("k", "after"), written.metadata());
-        cluster.await_value(replica, entry, &metadata, (now(), PARTITION_BOUND));
+        cluster.await_value(replica, "k", "after", &written.metadata());
         let read = cluster.get(replica, "k", shared);
         assert!(!names_writer(&read), "{read:?}");
     }

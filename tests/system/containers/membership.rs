@@ -4,20 +4,17 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::{A, B, C, ContainerCluster, START_BOUND};
+use super::cluster::{A, B, C, ContainerCluster, await_check};
 use super::docker;
 use crate::support::Metadata;
-use crate::support::waiting::{now, sleep};
+use crate::support::waiting::sleep;
 
-/// The time limit for a stopped replica to leave the views. The contract says "at once". The
-/// replica announces its departure before it exits, so the limit allows only for one message and
-/// the test's polling. Failure detection alone would miss the limit: it takes at least the
-/// suspicion time of 1 s.
-const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
+/// With this variable, only its goodbye can take a replica out of the views during a test.
+const ENDLESS_SUSPICION: (&str, &str) = ("CAUSET_SUSPICION_MS", "3600000");
 
 #[test]
 fn a_stopped_replica_replicates_its_writes_and_leaves_the_views_at_once() {
-    let Some(cluster) = ContainerCluster::start("stop") else {
+    let Some(cluster) = ContainerCluster::start_with(3, &[ENDLESS_SUSPICION], "stop") else {
         return;
     };
     let mut metadata = Metadata::none();
@@ -25,22 +22,17 @@ fn a_stopped_replica_replicates_its_writes_and_leaves_the_views_at_once() {
         let key = format!("key-{number}");
         metadata = cluster.put(A, &key, "kept", &metadata).metadata();
     }
-    let stopping = now();
     docker::run(&["stop", &cluster.container(A)]);
-    let stopped = now();
     docker::check(&cluster.container(A), "{{.State.ExitCode}}", "0").unwrap();
 
-    let left = cluster.await_views(&[B, C], stopped, DEPARTURE_BOUND);
-    let took = stopped - stopping;
-    println!("docker stop took {took:?}; the replica left the views {left:?} later");
+    cluster.await_views(&[B, C]);
     for replica in [B, C] {
         cluster.get(replica, "key-19", &metadata).expect_status(200);
     }
 
     cluster.restart(A);
-    let restarted = now();
-    cluster.await_full_views(restarted, START_BOUND);
-    cluster.await_value(A, ("key-0", "kept"), &metadata, (restarted, START_BOUND));
+    cluster.await_full_views();
+    cluster.await_value(A, "key-0", "kept", &metadata);
 }
 
 #[test]
@@ -50,8 +42,8 @@ fn a_running_replica_that_is_deleted_from_the_view_stays_out_until_it_is_added_a
     };
     let deleted = cluster.change_view(A, "DELETE", C).expect_status(200);
     assert_eq!(deleted.json(), json!({ "result": "deleted" }));
-    cluster.await_views(&[A, B], now(), START_BOUND);
-    cluster.within(now(), START_BOUND, || {
+    cluster.await_views(&[A, B]);
+    await_check("the replica knows of its removal", || {
         let response = cluster.get(C, "x", &Metadata::none());
         let is_removed = response.status == 503
             && response.json()["error"] == "Replica was removed from the view";
@@ -70,9 +62,8 @@ fn a_running_replica_that_is_deleted_from_the_view_stays_out_until_it_is_added_a
 
     let added = cluster.change_view(B, "PUT", C).expect_status(201);
     assert_eq!(added.json(), json!({ "result": "added" }));
-    let start = now();
-    cluster.await_full_views(start, START_BOUND);
-    cluster.await_value(C, ("x", "missed"), &missed, (start, START_BOUND));
+    cluster.await_full_views();
+    cluster.await_value(C, "x", "missed", &missed);
     let again = cluster.change_view(A, "PUT", C).expect_status(200);
     assert_eq!(again.json(), json!({ "result": "already present" }));
 }

@@ -1,4 +1,4 @@
-//! The HTTP API and the time bounds of contract §3, on real containers.
+//! The image, and clusters of its containers under real partitions.
 //!
 //! Each test has its own Docker network and containers, with fixed IP addresses and unique names.
 //! They are labelled, and removed when the test ends or panics. Requests are sent from inside the
@@ -7,10 +7,8 @@
 //! `CAUSET_CONTAINER_IMAGE` names the image to test. If it is unset, the image `causet` is built
 //! first, and the tests are skipped on a machine without Docker or without the base images.
 //!
-//! A test sleeps only where the contract states a wait. Otherwise it polls, with the contract's
-//! time limit as its deadline. A test measures a maximum time from the end of the `docker` command
-//! that made the change, and a minimum time from its start. A slow command therefore cannot fail a
-//! test.
+//! The replicas have the [timeouts](crate::support::timeouts) of the other tests, and a test waits
+//! for conditions. The contract's time bounds are the subject of [`crate::bounds`].
 
 mod cluster;
 pub(crate) mod docker;

@@ -2,32 +2,27 @@
 
 use std::time::Duration;
 
-use super::cluster::{A, B, C, ContainerCluster, PARTITION_BOUND, UNSATISFIED};
-use crate::support::Metadata;
-use crate::support::waiting::{now, sleep};
+use super::cluster::{A, B, C, ContainerCluster, UNSATISFIED};
+use crate::support::waiting::{always, now, sleep};
+use crate::support::{Metadata, timeouts};
 
 const SECOND: Duration = Duration::from_secs(1);
+/// The time limit for the replicas to converge after a partition heals (contract §3).
+const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
 
-/// The time limit for a reconnected replica to return to the views. The contract says "at once". In
-/// practice, each link must dial again, which it does every 250 ms, and complete its handshake.
-/// The limit is shorter than
-/// [`SETTLE_TIME`].
-const REJOIN_BOUND: Duration = Duration::from_millis(1_500);
-
-/// After a partition heals, replication stays paused for this long (contract §3).
-const SETTLE_TIME: Duration = Duration::from_millis(2_500);
-
+/// The contract prescribes this sequence and its waits. Unlike the proxy of [`crate::bounds`],
+/// Docker also takes the replica's address and routes away.
 #[test]
 fn a_reconnected_replica_refuses_new_metadata_until_the_link_has_settled() {
+    timeouts::use_defaults();
     let Some(cluster) = ContainerCluster::start("sequence") else {
         return;
     };
     let first = cluster.put(A, "x", "old", &Metadata::none());
     assert_eq!(first.status, 201);
     let old = first.metadata();
-    cluster.await_value(B, ("x", "old"), &old, (now(), PARTITION_BOUND));
+    cluster.await_value(B, "x", "old", &old);
 
-    // The contract prescribes this sequence and its waits.
     cluster.disconnect(B);
     sleep(SECOND);
     let second = cluster.put(A, "x", "new", &old);
@@ -43,51 +38,46 @@ fn a_reconnected_replica_refuses_new_metadata_until_the_link_has_settled() {
     let read = cluster.get(B, "x", &old).expect_status(200);
     assert_eq!(read.json()["value"], "old");
 
-    cluster.await_value(B, ("x", "new"), &new, (reconnected, PARTITION_BOUND));
-    cluster.await_convergence(reconnected, PARTITION_BOUND);
+    cluster.await_value(B, "x", "new", &new);
+    cluster.await_convergence();
+    let took = reconnected.elapsed();
+    assert!(took <= CONVERGENCE_BOUND, "converged after {took:?}");
 }
 
 #[test]
-fn a_reconnected_replica_returns_to_the_views_at_once_and_gets_data_after_the_settle_time() {
-    let Some(cluster) = ContainerCluster::start("partition") else {
+fn a_reconnected_replica_returns_to_the_views_before_it_gets_data() {
+    timeouts::detect_silence();
+    let endless_settling = [
+        ("CAUSET_SETTLE_MS", "3600000"),
+        ("CAUSET_SETTLE_AT_MOST_MS", "3600000"),
+    ];
+    let Some(cluster) = ContainerCluster::start_with(3, &endless_settling, "partition") else {
         return;
     };
     cluster.disconnect(B);
-    let partitioned = now();
-    let left = cluster.await_views(&[A, C], partitioned, PARTITION_BOUND);
-    let alone = cluster.await_views(&[B], partitioned, PARTITION_BOUND);
+    cluster.await_views(&[A, C]);
+    cluster.await_views(&[B]);
     let missed = cluster.put(A, "x", "missed", &Metadata::none()).metadata();
     let own = cluster.put(B, "y", "own", &Metadata::none()).metadata();
 
-    let reconnecting = now();
     cluster.reconnect(B);
-    let reconnected = now();
-    let back = cluster.await_full_views(reconnected, REJOIN_BOUND);
-    for offset in [SECOND, 2 * SECOND] {
-        sleep((reconnecting + offset).saturating_duration_since(now()));
+    cluster.await_full_views();
+    always(now(), SECOND, || {
         for (replica, key, metadata) in [(B, "x", &missed), (A, "y", &own), (C, "y", &own)] {
             let read = cluster.get(replica, key, metadata);
-            // On a stalled machine the response may come after the data has arrived.
-            if reconnecting.elapsed() < SETTLE_TIME {
-                read.expect_error(503, UNSATISFIED);
-            }
+            read.expect_error(503, UNSATISFIED);
         }
-    }
-    cluster.await_value(B, ("x", "missed"), &missed, (reconnected, PARTITION_BOUND));
-    cluster.await_value(A, ("y", "own"), &own, (reconnected, PARTITION_BOUND));
-    cluster.await_value(C, ("y", "own"), &own, (reconnected, PARTITION_BOUND));
-    let converged = cluster.await_convergence(reconnected, PARTITION_BOUND);
-    println!("partition: left the views after {left:?}, alone in its own after {alone:?}");
-    println!("reconnect: back in the views after {back:?}, converged after {converged:?}");
+    });
 }
 
 #[test]
 fn the_last_replica_accepts_writes_one_second_after_the_others_are_partitioned() {
+    timeouts::detect_silence();
     let Some(cluster) = ContainerCluster::start("last") else {
         return;
     };
     let before = cluster.put(B, "x", "before", &Metadata::none()).metadata();
-    cluster.await_value(A, ("x", "before"), &before, (now(), PARTITION_BOUND));
+    cluster.await_value(A, "x", "before", &before);
     cluster.disconnect(B);
     cluster.disconnect(C);
     sleep(SECOND);
@@ -104,6 +94,7 @@ fn the_last_replica_accepts_writes_one_second_after_the_others_are_partitioned()
 
 #[test]
 fn writes_on_both_sides_of_a_partition_converge_and_deleted_keys_stay_deleted() {
+    timeouts::detect_silence();
     let Some(cluster) = ContainerCluster::start("both-sides") else {
         return;
     };
@@ -112,12 +103,7 @@ fn writes_on_both_sides_of_a_partition_converge_and_deleted_keys_stay_deleted() 
         metadata = cluster.put(A, key, "before", &metadata).metadata();
     }
     for replica in [B, C] {
-        cluster.await_value(
-            replica,
-            ("deleted", "before"),
-            &metadata,
-            (now(), PARTITION_BOUND),
-        );
+        cluster.await_value(replica, "deleted", "before", &metadata);
     }
     cluster.disconnect(B);
     let at_a = [
@@ -131,34 +117,23 @@ fn writes_on_both_sides_of_a_partition_converge_and_deleted_keys_stay_deleted() 
         cluster.put(B, "put-delete", "from B", &metadata),
         cluster.put(B, "only-b", "from B", &metadata),
     ];
-    for response in at_a.iter().chain(&at_b) {
-        assert!(matches!(response.status, 200 | 201), "{response:?}");
-    }
-    cluster.await_views(&[A, C], now(), PARTITION_BOUND);
+    let statuses: Vec<u16> = at_a.iter().chain(&at_b).map(|it| it.status).collect();
+    assert_eq!(statuses, [200, 200, 200, 201, 200, 200, 201]);
+    cluster.await_views(&[A, C]);
 
     cluster.reconnect(B);
-    let reconnected = now();
-    cluster.await_value(
-        B,
-        ("only-a", "from A"),
-        &at_a[3].metadata(),
-        (reconnected, PARTITION_BOUND),
-    );
+    cluster.await_value(B, "only-a", "from A", &at_a[3].metadata());
     for replica in [A, C] {
-        let (key, metadata) = (("only-b", "from B"), at_b[2].metadata());
-        cluster.await_value(replica, key, &metadata, (reconnected, PARTITION_BOUND));
+        cluster.await_value(replica, "only-b", "from B", &at_b[2].metadata());
     }
-    cluster.await_convergence(reconnected, PARTITION_BOUND);
-    for key in ["put-put", "put-delete", "deleted"] {
-        let [a, b, c] = [A, B, C].map(|replica| {
-            let response = cluster.get(replica, key, &Metadata::none());
-            (response.status, response.json().get("value").cloned())
-        });
-        assert!(a == b && b == c, "{key}: {a:?}, {b:?}, {c:?}");
-        match key {
-            "deleted" => assert_eq!(a.0, 404),
-            "put-put" => assert_eq!(a.0, 200),
-            _ => assert!(matches!(a.0, 200 | 404)),
+    cluster.await_convergence();
+    // All containers have the host's clock, so the later writes of B win.
+    for replica in cluster.all() {
+        for key in ["put-put", "put-delete"] {
+            let read = cluster.get(replica, key, &Metadata::none());
+            assert_eq!(read.expect_status(200).json()["value"], "from B");
         }
+        let read = cluster.get(replica, "deleted", &Metadata::none());
+        read.expect_status(404);
     }
 }

@@ -1,23 +1,18 @@
 //! Sharding on real containers (contract §4).
 
-use std::time::Duration;
-
 use serde_json::json;
 
-use super::cluster::{A, B, C, ContainerCluster, D, PARTITION_BOUND, UNSATISFIED};
+use super::cluster::{A, B, C, ContainerCluster, D, UNSATISFIED, await_check};
 use crate::support::requests::{get, put};
-use crate::support::waiting::{now, sleep};
-use crate::support::{Connection, Metadata, Request, Response};
+use crate::support::{Connection, Metadata, Request, Response, timeouts};
 
 const REPLICAS: usize = 6;
 const KEYS: usize = 600;
-
-/// The time that the contract allows for a change to reach every replica.
-const REPLICATION_TIME: Duration = Duration::from_secs(5);
+const TWO_SHARDS: [(&str, &str); 1] = [("SHARD_COUNT", "2")];
 
 #[test]
 fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_describes() {
-    let Some(mut cluster) = ContainerCluster::start_with(REPLICAS, Some(2), "shards") else {
+    let Some(mut cluster) = ContainerCluster::start_with(REPLICAS, &TWO_SHARDS, "shards") else {
         return;
     };
     let mut connections: Vec<Connection> = cluster.all().map(|at| cluster.connect(at)).collect();
@@ -28,7 +23,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
         assert_eq!(response.status, 201, "key{n}: {response:?}");
         metadata = response.metadata();
     }
-    sleep(REPLICATION_TIME);
+    cluster.await_convergence();
     read_all(&cluster, &mut connections, &metadata);
     let counts = key_counts(&cluster, A, 2);
     for at in cluster.all() {
@@ -37,9 +32,9 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     assert_eq!(counts.iter().sum::<u64>(), KEYS as u64);
 
     let newcomer = cluster.add();
-    let started = now();
-    cluster.await_full_views(started, PARTITION_BOUND);
-    cluster.within(started, PARTITION_BOUND, || {
+    cluster.await_full_views();
+    cluster.await_links();
+    await_check("the newcomer knows the shards", || {
         let shard = cluster.fetch(newcomer, "/shard/node-shard-id");
         let ids = cluster.fetch(newcomer, "/shard/ids");
         let found = ids.json() == json!({ "shard-ids": ["s0", "s1"] });
@@ -48,23 +43,22 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
             .then_some(())
             .ok_or_else(|| format!("{shard:?}, {ids:?}"))
     });
+    await_check("the newcomer is ready", || {
+        let ready = cluster.fetch(newcomer, "/ready").check_status(200);
+        ready.map(drop).map_err(|response| format!("{response:?}"))
+    });
     let mut at_newcomer = vec![cluster.connect(newcomer)];
     read_all(&cluster, &mut at_newcomer, &metadata);
     assert_eq!(key_counts(&cluster, newcomer, 2), counts);
 
-    let (coordinator, shard) = (rand::random_range(0..=REPLICAS), "s1");
-    println!(
-        "{} is added at {}",
-        cluster.address(newcomer),
-        cluster.address(coordinator)
-    );
-    let before = members(&cluster, coordinator, shard);
+    let shard = "s1";
+    let before = members(&cluster, C, shard);
     let path = format!("/shard/add-member/{shard}");
     let body = json!({ "socket-address": cluster.address(newcomer) });
-    let added = cluster.request(coordinator, &Request::new("PUT", &path).json(&body));
+    let added = cluster.request(C, &Request::new("PUT", &path).json(&body));
     assert_eq!(added.status, 200, "{added:?}");
     assert_eq!(added.json(), json!({ "result": "node added to shard" }));
-    sleep(REPLICATION_TIME);
+    await_settled(&cluster);
     // The newcomer has the highest address, so it is listed last.
     let after = [before, vec![cluster.address(newcomer)]].concat();
     for at in cluster.all() {
@@ -75,41 +69,26 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     assert_eq!(own.json(), json!({ "node-shard-id": shard }));
     read_all(&cluster, &mut at_newcomer, &metadata);
 
-    println!(
-        "metadata before the reshard: {} bytes",
-        metadata.text().len()
-    );
-    let coordinator = rand::random_range(0..=REPLICAS);
-    let refused = reshard(&cluster, coordinator, 10);
     let too_few = "Not enough nodes to provide fault tolerance with requested shard count";
-    refused.expect_error(400, too_few);
-    let coordinator = rand::random_range(0..=REPLICAS);
-    println!("resharded at {}", cluster.address(coordinator));
-    let resharded = reshard(&cluster, coordinator, 3);
-    assert_eq!(resharded.status, 200, "{resharded:?}");
-    assert_eq!(resharded.json(), json!({ "result": "resharded" }));
+    reshard(&cluster, B, 10).expect_error(400, too_few);
+    reshard(&cluster, newcomer, 3).expect_result(200, "resharded");
     let three_shards = expect_shards(&cluster, 3);
     let last = read_everywhere(&cluster, &metadata);
-    println!("metadata after it: {} bytes", last.metadata().text().len());
-    let resharded = reshard(&cluster, coordinator, 2);
-    assert_eq!(resharded.status, 200, "{resharded:?}");
+    reshard(&cluster, D, 2).expect_result(200, "resharded");
     assert_ne!(expect_shards(&cluster, 2), three_shards);
-    let last = read_everywhere(&cluster, &last.metadata());
-    println!(
-        "metadata after another: {} bytes",
-        last.metadata().text().len()
-    );
+    read_everywhere(&cluster, &last.metadata());
 }
 
 /// The reshard succeeds without the partitioned replica B, because every owner in the new shard map
 /// is reachable.
 #[test]
 fn a_replica_that_is_partitioned_during_a_reshard_hands_over_its_writes_when_it_returns() {
-    let Some(cluster) = ContainerCluster::start_with(4, Some(2), "late") else {
+    timeouts::detect_silence();
+    let Some(cluster) = ContainerCluster::start_with(4, &TWO_SHARDS, "late") else {
         return;
     };
     cluster.disconnect(B);
-    cluster.await_views(&[A, C, D], now(), PARTITION_BOUND);
+    cluster.await_views(&[A, C, D]);
     // B accepts only keys of its own shard, because it cannot forward the others.
     let alone = (0..16).map(|n| format!("alone{n}")).find_map(|key| {
         let response = cluster.put(B, &key, "late", &Metadata::none());
@@ -123,10 +102,15 @@ fn a_replica_that_is_partitioned_during_a_reshard_hands_over_its_writes_when_it_
 
     cluster.reconnect(B);
     for at in cluster.all() {
-        let took = cluster.await_value(at, (&key, "late"), &metadata, (now(), PARTITION_BOUND));
-        println!("at {} after {took:?} more", cluster.address(at));
+        cluster.await_value(at, &key, "late", &metadata);
     }
-    cluster.within(now(), PARTITION_BOUND, || {
+    await_settled(&cluster);
+}
+
+/// Waits until every replica has the newest shard map and its keys.
+#[track_caller]
+fn await_settled(cluster: &ContainerCluster) {
+    await_check("the shard map is settled", || {
         let status = cluster.fetch(A, "/shard/status");
         (status.json()["settled"] == true)
             .then_some(())
@@ -148,16 +132,7 @@ fn expect_shards(cluster: &ContainerCluster, shards: usize) -> Vec<u64> {
     for at in cluster.all() {
         let listed = cluster.fetch(at, "/shard/ids");
         assert_eq!(listed.json(), json!({ "shard-ids": ids }), "at {at}");
-        let members =
-            || -> Vec<Vec<String>> { ids.iter().map(|id| members(cluster, at, id)).collect() };
-        // On a busy machine a replica may briefly be suspected, and then is not listed.
-        cluster.within(now(), PARTITION_BOUND, || {
-            let named = members().concat().len();
-            (named == cluster.all().len())
-                .then_some(())
-                .ok_or_else(|| format!("replica {at} lists {named} members"))
-        });
-        let members = members();
+        let members: Vec<_> = ids.iter().map(|id| members(cluster, at, id)).collect();
         assert!(
             members.iter().all(|members| members.len() >= 2),
             "{members:?}"
@@ -180,7 +155,7 @@ fn read_all(cluster: &ContainerCluster, connections: &mut [Connection], metadata
     for n in 0..KEYS {
         let at = (n + 1) % connections.len();
         let request = get(&format!("key{n}"), metadata);
-        let response = cluster.served_at_once(|| connections[at].request(&request).unwrap());
+        let response = connections[at].request(&request).unwrap();
         assert_eq!(response.status, 200, "key{n}: {response:?}");
         assert_eq!(response.json()["value"], n, "{response:?}");
     }
@@ -190,11 +165,10 @@ fn read_all(cluster: &ContainerCluster, connections: &mut [Connection], metadata
 fn read_everywhere(cluster: &ContainerCluster, metadata: &Metadata) -> Response {
     let mut last = None;
     for at in cluster.all() {
-        // Connect only now: a replica closes a connection that is idle for ten seconds.
         let mut connection = cluster.connect(at);
         read_all(cluster, std::slice::from_mut(&mut connection), metadata);
         let request = get("key0", metadata);
-        last = Some(cluster.served_at_once(|| connection.request(&request).unwrap()));
+        last = Some(connection.request(&request).unwrap());
     }
     last.expect("the cluster has replicas")
 }
@@ -203,7 +177,7 @@ fn read_everywhere(cluster: &ContainerCluster, metadata: &Metadata) -> Response 
 fn key_counts(cluster: &ContainerCluster, at: usize, shards: usize) -> Vec<u64> {
     let count = |shard| {
         let path = format!("/shard/key-count/s{shard}");
-        let response = cluster.served_at_once(|| cluster.request(at, &Request::new("GET", &path)));
+        let response = cluster.request(at, &Request::new("GET", &path));
         let count = response.json()["shard-key-count"].as_u64();
         count.unwrap_or_else(|| panic!("{response:?}"))
     };

@@ -2,19 +2,14 @@
 //! under limits of memory and disk space (contract §1 and §5).
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::{A, ContainerCluster};
+use super::cluster::{A, ContainerCluster, await_check};
 use super::{docker, image};
 use crate::support::requests::{change_view, put};
-use crate::support::waiting::{now, within};
 use crate::support::{Metadata, Request, Response, http};
 
-/// The deadline for Docker to report the expected health status of a container. It spans several
-/// intervals of the image's `HEALTHCHECK`.
-const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
 const HEALTH: &str = "{{.State.Health.Status}}";
 const PUBLISH: &str = "--publish=127.0.0.1::8090";
 
@@ -35,9 +30,7 @@ impl Container {
     /// Waits until `docker inspect --format` prints `expected`.
     #[track_caller]
     fn await_state(&self, format: &str, expected: &str) {
-        within(now(), HEALTH_TIMEOUT, || {
-            docker::check(&self.0, format, expected)
-        });
+        await_check(format, || docker::check(&self.0, format, expected));
     }
 
     /// Waits until the container is healthy, and returns its published address.
@@ -83,7 +76,7 @@ fn the_container_is_healthy_runs_as_an_ordinary_user_and_serves_on_its_published
     let write = put("x", r#""by the published port""#, &Metadata::none());
     send(cluster.published(A), &write).expect_status(201);
 
-    within(cluster.started, HEALTH_TIMEOUT, || {
+    await_check("the container is healthy", || {
         docker::check(&cluster.container(A), HEALTH, "healthy")
     });
 }
@@ -128,7 +121,7 @@ fn commands_help_and_the_flags_of_a_cluster_are_not_taken_for_those_of_a_replica
         let Some(container) = Container::run(test, &[], arguments) else {
             return;
         };
-        within(now(), HEALTH_TIMEOUT, || {
+        await_check(text, || {
             let log = docker::run(&["logs", &container.0]);
             log.contains(text).then_some(()).ok_or(log)
         });
@@ -208,7 +201,7 @@ fn replicas_with_the_same_address_keep_their_data_when_they_meet() {
     let ip = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
     let ip = docker::run(&["inspect", "--format", ip, &second.0]);
     send(addresses[0], &change_view("PUT", &format!("{ip}:8090"))).expect_status(201);
-    within(now(), HEALTH_TIMEOUT, || {
+    await_check("the second replica explains its refusal", || {
         let log = docker::logs(&second.0);
         let why = format!("127.0.0.1:8090 sent it to {ip}:8090, but it reached 127.0.0.1:8090");
         log.contains(&why).then_some(()).ok_or(log)

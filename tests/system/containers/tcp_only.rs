@@ -1,9 +1,8 @@
 //! Replicas need only their one TCP port.
 
-use super::cluster::{A, B, C, ContainerCluster, PARTITION_BOUND, START_BOUND};
+use super::cluster::{A, B, C, ContainerCluster};
 use super::docker;
-use crate::support::Metadata;
-use crate::support::waiting::now;
+use crate::support::{Metadata, timeouts};
 
 /// The address of Docker's resolver, 127.0.0.11, as `/proc/net/udp` prints it on a little-endian
 /// machine. The resolver has a socket in every container.
@@ -51,20 +50,21 @@ fn assert_no_udp(container: &str) {
 /// `VIEW` holds IP addresses, so the replicas do not even query a name server.
 #[test]
 fn a_cluster_forms_replicates_and_detects_a_failure_without_udp() {
+    timeouts::detect_silence();
     let Some(cluster) = ContainerCluster::start("tcp-only") else {
         return;
     };
     let written = cluster.put(A, "x", "sent", &Metadata::none()).metadata();
     for replica in [B, C] {
-        cluster.await_value(replica, ("x", "sent"), &written, (now(), START_BOUND));
+        cluster.await_value(replica, "x", "sent", &written);
     }
 
     // A frozen replica closes no connection, so the others must detect its silence. Unlike a killed
     // container, it also keeps its counters.
     cluster.freeze(C);
-    cluster.await_views(&[A, B], now(), PARTITION_BOUND);
+    cluster.await_views(&[A, B]);
     cluster.thaw(C);
-    cluster.await_full_views(now(), PARTITION_BOUND);
+    cluster.await_full_views();
 
     for replica in cluster.all() {
         assert_no_udp(&cluster.container(replica));

@@ -1,12 +1,12 @@
 //! Replicas discard a tombstone once every member has received it, and not earlier (contract §5).
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::cluster::{A, B, C, ContainerCluster};
+use super::cluster::{A, B, C, ContainerCluster, await_check};
 use crate::support::metrics::Metrics;
-use crate::support::waiting::{now, sleep, within};
-use crate::support::{Connection, Metadata, requests};
+use crate::support::waiting::sleep;
+use crate::support::{Connection, Metadata, requests, timeouts};
 
 /// The number of keys that each phase writes and deletes, unless [`KEYS_VARIABLE`] is set.
 const KEYS: u32 = 10_000;
@@ -14,30 +14,22 @@ const KEYS_VARIABLE: &str = "CAUSET_CONTAINER_DELETES";
 
 const CONNECTIONS_PER_REPLICA: usize = 16;
 
-/// The deadline for one phase of the test, which takes seconds on an idle machine.
-const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Long enough for the replicas to discard a tombstone that all members have. It is twice the time
 /// for which they keep such a tombstone.
 const PAST_COLLECTION: Duration = Duration::from_secs(4);
 
 #[test]
 fn tombstones_are_collected_once_all_members_have_them_and_kept_while_one_is_partitioned() {
+    timeouts::detect_silence();
     let Some(cluster) = ContainerCluster::start("deletes") else {
         return;
     };
     let keys = key_count();
 
-    let start = now();
     write_all(&cluster, &[A, B, C], keys, "PUT");
     await_metric(&cluster, &[A, B, C], "causet_keys", keys);
-    println!(
-        "{keys} keys written and replicated in {:?}",
-        start.elapsed()
-    );
-    let start = now();
     write_all(&cluster, &[A, B, C], keys, "DELETE");
-    println!("deleted in {:?}", start.elapsed());
-    await_collected(&cluster, now(), keys);
+    await_collected(&cluster, keys);
 
     write_all(&cluster, &[A, B], keys, "PUT");
     await_metric(&cluster, &[A, B, C], "causet_keys", keys);
@@ -53,9 +45,9 @@ fn tombstones_are_collected_once_all_members_have_them_and_kept_while_one_is_par
         check_metric(&cluster, replica, &held_back, 1).unwrap();
     }
     cluster.reconnect(C);
-    await_collected(&cluster, now(), 2 * keys);
+    await_collected(&cluster, 2 * keys);
     await_metric(&cluster, &[A, B], &held_back, 0);
-    cluster.await_convergence(now(), PHASE_TIMEOUT);
+    cluster.await_convergence();
 }
 
 fn key_count() -> u32 {
@@ -70,17 +62,16 @@ fn key_count() -> u32 {
 
 /// Waits until no replica has a key or a tombstone, and each replica has discarded `total`
 /// tombstones.
-fn await_collected(cluster: &ContainerCluster, start: Instant, total: u32) {
+fn await_collected(cluster: &ContainerCluster, total: u32) {
     let all = [A, B, C];
     await_metric(cluster, &all, "causet_keys", 0);
     await_metric(cluster, &all, "causet_tombstones_collected_total", total);
     await_metric(cluster, &all, "causet_tombstones", 0);
-    println!("all tombstones collected after {:?}", start.elapsed());
 }
 
 #[track_caller]
 fn await_metric(cluster: &ContainerCluster, replicas: &[usize], series: &str, expected: u32) {
-    within(now(), PHASE_TIMEOUT, || {
+    await_check(series, || {
         let mut replicas = replicas.iter();
         replicas.try_for_each(|&replica| check_metric(cluster, replica, series, expected))
     });

@@ -1,15 +1,9 @@
 //! `causet verify` finds no violation of contract §2 while replicas are killed, frozen and
 //! partitioned. It runs in a container on the cluster's network.
 
-use std::time::Duration;
-
-use super::cluster::{A, B, C, ContainerCluster, D, E, PARTITION_BOUND};
+use super::cluster::{A, B, C, ContainerCluster, D, E, await_check};
 use super::docker;
-use crate::support::waiting::{now, within};
-use crate::support::{Finished, Metadata};
-
-/// The deadline for the clients of `causet verify` to start.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::support::{Finished, Metadata, timeouts};
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -62,34 +56,29 @@ fn inject(cluster: &ContainerCluster, faults: &[(Fault, usize)], value: &str) {
     }
     let is_affected = |replica: &usize| faults.iter().any(|(_, victim)| victim == replica);
     let others: Vec<usize> = cluster.all().filter(|it| !is_affected(it)).collect();
-    cluster.await_views(&others, now(), PARTITION_BOUND);
+    cluster.await_views(&others);
     for (fault, replica) in faults {
         fault.end(cluster, *replica);
     }
-    let ended = now();
-    cluster.await_full_views(ended, PARTITION_BOUND);
+    cluster.await_full_views();
     let written = cluster.put(others[0], "after", value, &Metadata::none());
     let written = written.metadata();
     for (_, replica) in faults {
-        cluster.await_value(
-            *replica,
-            ("after", value),
-            &written,
-            (ended, PARTITION_BOUND),
-        );
+        cluster.await_value(*replica, "after", value, &written);
     }
 }
 
 /// Runs `causet verify` while it injects each group of faults in `rounds`, one group after another.
 /// Then checks the report of `causet verify`.
 fn verify_under_faults(size: usize, test: &str, rounds: &[&[(Fault, usize)]]) {
-    let Some(cluster) = ContainerCluster::start_with(size, None, test) else {
+    timeouts::detect_silence();
+    let Some(cluster) = ContainerCluster::start_with(size, &[], test) else {
         return;
     };
     // A killed replica loses the writes that it has not replicated, hence `--allow-lost`. The test
-    // stops the clients long before 60 s; the rate keeps all operations within one history.
-    let run = cluster.spawn_verify(&["--seconds=60", "--rate=330", "--clients=32", "--allow-lost"]);
-    within(now(), START_TIMEOUT, || {
+    // stops the clients long before 90 s; the rate keeps all operations within one history.
+    let run = cluster.spawn_verify(&["--seconds=90", "--rate=220", "--clients=32", "--allow-lost"]);
+    await_check("the clients start", || {
         let log = docker::logs(&run);
         let started = log.contains("the clients are at work; ");
         started.then_some(()).ok_or(log)

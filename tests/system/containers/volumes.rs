@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::cluster::await_check;
 use super::{docker, image};
 use crate::support::python::{RoamingClients, python};
 use crate::support::requests::{get, put};
-use crate::support::waiting::{now, within};
 use crate::support::{Metadata, Request, Response, http};
 
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
-/// The deadline for containers to start and find each other.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// The deadline for one round of a client, while a container may be restarting.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Three replicas, set up like the services of a Compose file. They share a Docker network, and
 /// each has its own volume.
@@ -99,7 +99,7 @@ impl Services {
 
     #[track_caller]
     fn await_ready(&self, services: &[&str]) {
-        within(now(), START_TIMEOUT, || {
+        await_check("the services are ready", || {
             services.iter().try_for_each(|it| self.check_ready(it))
         });
     }
@@ -108,7 +108,7 @@ impl Services {
     #[track_caller]
     fn await_all(&self, value: &str, metadata: &Metadata) {
         let full_view = json!({ "view": NAMES.map(|name| format!("{name}:8090")) });
-        within(now(), START_TIMEOUT, || {
+        await_check("the services have the value", || {
             NAMES.into_iter().try_for_each(|service| {
                 self.check_ready(service)?;
                 let view = self.request(service, &Request::new("GET", "/view"))?;
@@ -142,14 +142,13 @@ fn services_that_are_recreated_with_other_ip_addresses_remain_the_same_replicas(
     for (service, host) in NAMES.into_iter().zip(2..) {
         services.create(service, host);
     }
-    let write = |service: &str, value: &str, metadata: &Metadata| {
+    let write = |service: &str, value: &str, metadata: &Metadata, status| {
         let request = put("x", &json!(value).to_string(), metadata);
         let written = services.request(service, &request).unwrap();
-        assert!([200, 201].contains(&written.status), "{written:?}");
-        written.metadata()
+        written.expect_status(status).metadata()
     };
     services.await_ready(&NAMES);
-    let mut metadata = write("alice", "first", &Metadata::none());
+    let mut metadata = write("alice", "first", &Metadata::none(), 201);
     services.await_all("first", &metadata);
 
     // Recreate one at a time, while the others keep running.
@@ -158,7 +157,7 @@ fn services_that_are_recreated_with_other_ip_addresses_remain_the_same_replicas(
         services.create(service, host);
         services.await_all("first", &metadata);
     }
-    metadata = write("bob", "second", &metadata);
+    metadata = write("bob", "second", &metadata, 200);
 
     // Recreate all at once: the acknowledged writes must be on the volumes.
     for service in NAMES {
@@ -184,11 +183,11 @@ fn no_client_call_fails_during_a_rolling_restart() {
     services.await_ready(&NAMES);
     let nodes = [2, 3, 4].map(|host| format!("10.231.{}.{host}:8090", services.subnet));
     let mut clients = RoamingClients::start(python, &nodes);
-    clients.await_rounds(10, START_TIMEOUT);
+    clients.await_rounds(10, ROUND_TIMEOUT);
     for service in NAMES {
         docker::run(&["restart", &services.container(service)]);
-        clients.await_rounds(10, START_TIMEOUT);
+        clients.await_rounds(10, ROUND_TIMEOUT);
         services.await_ready(&[service]);
     }
-    clients.await_rounds(10, START_TIMEOUT);
+    clients.await_rounds(10, ROUND_TIMEOUT);
 }

@@ -5,7 +5,7 @@ use crate::support::contents::{Contents, assert_absent, await_settled};
 use crate::support::outages::{
     await_well, forget_decisions, put_session, start, stored, until_slowly,
 };
-use crate::support::{Metadata, TIMEOUT, run};
+use crate::support::{Metadata, TIMEOUT, run, timeouts};
 
 const MAJORITY: [usize; 4] = [0, 1, 2, 3];
 
@@ -15,6 +15,7 @@ fn deletes_outlive_the_expiries_that_make_the_majority_forget_a_region() {
     let Some(wan) = Wan::new(&pairs) else {
         return;
     };
+    timeouts::detect_silence();
     let nodes = (0..6).map(|node| wan.replica(node / 2).settings(&[("tombstones-max", "100")]));
     let cluster = start(nodes, &["east", "east", "west", "west", "south", "south"]);
     let (node, fresh) = (&cluster[0], Metadata::none());

@@ -2,7 +2,7 @@
 
 use crate::rigs::wan::{Path, Wan};
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, TIMEOUT, until};
+use crate::support::{Cluster, TIMEOUT, timeouts, until};
 
 #[test]
 fn a_restarted_node_is_not_well_until_it_has_the_keys_of_all_its_slots() {
@@ -10,6 +10,7 @@ fn a_restarted_node_is_not_well_until_it_has_the_keys_of_all_its_slots() {
     let Some(wan) = Wan::two_regions(Path::round_trip_ms(2).megabits_per_second(3)) else {
         return;
     };
+    timeouts::detect_silence();
     let dir = temp_dir();
     // The small outbox overflows, so the keys arrive by a repair, a few slots at a time.
     let node = |region: usize| {

@@ -13,7 +13,9 @@ use crate::rigs::wan::{Path, Wan};
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::requests::{patch, raise_level};
 use crate::support::waiting::pause;
-use crate::support::{Cluster, Connection, Endpoint, Metadata, Replica, Request, TIMEOUT, until};
+use crate::support::{
+    Cluster, Connection, Endpoint, Metadata, Replica, Request, TIMEOUT, timeouts, until,
+};
 
 /// Each node has a region of its own, so that one can be cut off. The nodes are in address order,
 /// so each site starts with one owner of each shard.
@@ -309,6 +311,7 @@ fn no_increment_field_or_member_is_lost_or_doubled() {
     let Some(wan) = Wan::new(&[&within[..], &between].concat()) else {
         return;
     };
+    timeouts::detect_silence();
     let (dir, load) = (temp_dir(), Load::default());
     let mut cluster = start(&wan, &dir);
     thread::scope(|scope| {

@@ -25,7 +25,7 @@ use self::namespace::Namespace;
 pub(crate) use self::path::Path;
 use self::relay::Relay;
 use crate::support::process::{causet, launched_by};
-use crate::support::{Replica, ReplicaBuilder, slots, tools};
+use crate::support::{Replica, ReplicaBuilder, slots, timeouts, tools};
 
 /// Regions, numbered from 0, and the paths between them.
 #[derive(Debug)]
@@ -43,11 +43,15 @@ impl Wan {
 
     /// Connects each of the given pairs of regions by its path. Returns `None` if the test must be
     /// skipped. Call this before the test starts any process.
+    ///
+    /// The nodes get the default [`timeouts`], because those must suit any distance. A test of
+    /// another subject chooses its own afterwards.
     #[track_caller]
     pub(crate) fn new(pairs: &[(usize, usize, Path)]) -> Option<Self> {
         let needs = "root, /dev/net/tun, and the Debian packages `iproute2` and `util-linux`";
         tools::require(needs, namespace::is_supported().then_some(()))?;
         slots::LIGHT.take_slot();
+        timeouts::use_defaults();
 
         let last_region = pairs.iter().map(|&(a, b, _)| a.max(b)).max();
         let observer = last_region.expect("at least one path") + 1;

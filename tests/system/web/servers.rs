@@ -14,12 +14,13 @@ use crate::support::proxy::Proxy;
 use crate::support::python::web_python;
 use crate::support::{
     Cluster, Connection, Process, Replica, Request, Response, TIMEOUT, eventually, http, ports,
-    secured_mode,
+    secured_mode, timeouts,
 };
 
 /// Starts one node at each of two sites, at least 80 ms apart.
 pub(super) fn two_sites() -> (Cluster, Proxy) {
     secured_mode::without_security();
+    timeouts::detect_silence();
     let (cluster, link) = Cluster::with_proxy(2);
     link.delay(Duration::from_millis(40));
     (cluster, link)

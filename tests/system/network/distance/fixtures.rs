@@ -6,7 +6,7 @@ use crate::rigs::wan::{Path, Wan};
 use crate::support::process::run_with_input;
 use crate::support::waiting::now;
 use crate::support::{
-    Cluster, Connection, Metadata, Replica, Request, eventually, http, requests, until,
+    Cluster, Connection, Metadata, Replica, Request, eventually, http, requests, timeouts, until,
 };
 
 /// The deadline for events that take many round trips or a long transfer.
@@ -25,6 +25,7 @@ pub(super) fn start_in(wan: &Wan, regions: &[usize]) -> Cluster {
 /// Starts a sharded cluster on loopback, and waits until all links are steady.
 #[track_caller]
 pub(super) fn start_many(nodes: usize, shards: usize) -> Cluster {
+    timeouts::use_defaults();
     let shards = shards.to_string();
     let builders = (0..nodes).map(|_| Replica::builder().settings(&[("shard-count", &shards)]));
     await_formed(Cluster::spawn(builders.collect()))
