@@ -3,7 +3,7 @@
 
 mod cycles;
 mod paths;
-mod source;
+pub(crate) mod source;
 
 use std::collections::BTreeSet;
 

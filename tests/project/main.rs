@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod layers;
+mod layout;
 mod manual;
 mod packages;
 mod repository;
