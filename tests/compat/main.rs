@@ -1,5 +1,14 @@
 //! Pins the bytes of the peer protocols that released nodes speak.
+//!
+//! A test of a protocol builds messages and compares them with a file of
+//! `tests/fixtures/protocol-N/`, in both directions. A failure means that this build cannot run
+//! beside a released node: change the code, never the file.
 
 #![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
+mod fixture;
 mod protocol_7;
+mod protocol_8;
+mod samples;
+mod shape;
+mod variants;

@@ -1,5 +1,12 @@
 //! The values that several messages contain. Fields of one type have different values, so that
 //! swapping two of them changes the bytes.
+//!
+//! This module and its children have the messages of protocol 7, which later protocols also send.
+//! The fixtures are their encodings, so a sample must keep its value.
+
+pub(crate) mod calls;
+pub(crate) mod forwarding;
+pub(crate) mod link;
 
 use std::sync::Arc;
 
@@ -19,7 +26,7 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::watch::{ResetReason, SentWrites, Witnesses};
 use causet::core::wire::envelope::EnvelopeIdentity;
 
-use crate::protocol_7::fixture::{every_variant, every_variant_before};
+use crate::variants::{every_variant, every_variant_before};
 
 pub(crate) const WALL_MS: u64 = 1_798_000_000_000;
 

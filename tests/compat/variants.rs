@@ -1,54 +1,10 @@
-//! Compares messages with their fixtures, and checks that no variant of an enum lacks one.
+//! Checks that a list of samples has every variant of an enum.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
-use std::fs;
 
 use causet::core::wire;
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
-
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/protocol-7");
-
-pub(crate) fn read(file: &str) -> String {
-    fs::read_to_string(format!("{DIRECTORY}/{file}")).unwrap()
-}
-
-/// Asserts that the lines of `NAME.hex` decode to `messages`, and are their encodings.
-#[track_caller]
-pub(crate) fn assert_pinned<M: Debug + PartialEq>(
-    name: &str,
-    messages: &[M],
-    encode: impl Fn(&M) -> Vec<u8>,
-    decode: impl Fn(&[u8]) -> M,
-) {
-    let text = read(&format!("{name}.hex"));
-    assert_eq!(text.lines().count(), messages.len(), "messages in {name}");
-    for (line, message) in text.lines().zip(messages) {
-        assert_eq!(hex::encode(encode(message)), line, "{name}: {message:?}");
-        assert_eq!(decode(&hex::decode(line).unwrap()), *message, "{name}");
-    }
-}
-
-/// Like [`assert_pinned`], with the encoding of a call's request or response.
-#[track_caller]
-pub(crate) fn assert_call<M>(name: &str, messages: &[M])
-where
-    M: Debug + PartialEq + Serialize + DeserializeOwned,
-{
-    assert_pinned(name, messages, wire::encode, |it| wire::decode(it).unwrap());
-}
-
-/// Asserts that `NAME.json` decodes to `message`, and is its encoding.
-#[track_caller]
-pub(crate) fn assert_json<M>(name: &str, message: &M)
-where
-    M: Debug + PartialEq + Serialize + DeserializeOwned,
-{
-    let text = read(&format!("{name}.json"));
-    assert_eq!(serde_json::to_string(message).unwrap(), text);
-    assert_eq!(serde_json::from_str::<M>(&text).unwrap(), *message);
-}
 
 /// Returns `values` after asserting that they include every variant of their enum.
 #[track_caller]

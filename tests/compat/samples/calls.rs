@@ -1,0 +1,152 @@
+//! The requests and responses of all calls except `forward`.
+
+use causet::core::causality::write::Write;
+use causet::core::replication::survey::{AppliedWrites, Members, NodeReport, Survey};
+use causet::core::store::CopiedDeletes;
+use causet::core::watch::{
+    FeedBatch, FeedCheckpoint, FeedId, FeedPoll, FeedUpdate, KeyChange, KeyState, PollResponse,
+    ReaderId,
+};
+use causet::core::wire::envelope::{EnvelopeIdentity, Rejection};
+use causet::core::wire::{
+    RepairPage, RepairPart, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
+    RequestedRange, WriteRequest,
+};
+
+use crate::samples::{self, address, at, envelope_identity};
+use crate::variants::every_variant;
+
+pub(crate) fn rejection() -> Rejection {
+    let reached = EnvelopeIdentity::new(Some("staging"), address(2));
+    let rejection = Rejection::find(&envelope_identity(0), &address(1).to_string(), &reached);
+    rejection.unwrap().unwrap()
+}
+
+pub(crate) fn write_request() -> WriteRequest {
+    WriteRequest {
+        from: address(3),
+        id: samples::write_id(10),
+    }
+}
+
+pub(crate) fn write_responses() -> Vec<Option<Write>> {
+    let writes = samples::writes().into_iter();
+    writes.map(Some).chain([None]).collect()
+}
+
+pub(crate) fn repair_requests() -> Vec<RepairRequest> {
+    let range = RequestedRange {
+        slots: samples::slots(),
+        clock: samples::vector_clock(),
+    };
+    let queries = every_variant([
+        RepairQuery::StableClock {
+            id: range.clock.stable().id(),
+            skip: 500,
+        },
+        RepairQuery::Writes {
+            ranges: vec![range],
+            full: true,
+        },
+    ]);
+    let requests = queries.flat_map(|query| {
+        [None, Some(262_144)].map(|page_bytes| RepairRequest {
+            from: samples::identity(2),
+            number: 400,
+            page_bytes,
+            query: query.clone(),
+        })
+    });
+    requests.collect()
+}
+
+pub(crate) fn repair_page() -> RepairPage {
+    RepairPage {
+        parts: vec![RepairPart {
+            range_state: samples::range_state(),
+            collected: samples::clock(),
+            full: true,
+        }],
+        writes: samples::writes(),
+        retained: vec![samples::write_id(9)],
+        merge_mark: at(60),
+        deletes: CopiedDeletes {
+            complete_after: at(61),
+            keys: vec![(samples::key(), at(62))],
+        },
+    }
+}
+
+pub(crate) fn repair_responses() -> Vec<RepairResponse> {
+    let refusals = every_variant([RepairRefusal::UnknownClock, RepairRefusal::Busy]);
+    let mut responses = vec![
+        RepairResponse::Page(repair_page()),
+        RepairResponse::Clock(samples::clock()),
+    ];
+    responses.extend(refusals.map(RepairResponse::Refused));
+    every_variant(responses).collect()
+}
+
+pub(crate) fn feed_polls() -> Vec<FeedPoll> {
+    let poll = FeedPoll {
+        reader: Some(ReaderId(700)),
+        number: 701,
+        wanted: vec![FeedId(702), FeedId(703)],
+        closed: vec![FeedId(704)],
+    };
+    vec![poll, FeedPoll::default()]
+}
+
+pub(crate) fn poll_responses() -> Vec<PollResponse> {
+    let states = every_variant([
+        KeyState::Present(Some(samples::value())),
+        KeyState::Present(None),
+        KeyState::Absent,
+    ]);
+    let change = |state| KeyChange {
+        key: samples::key(),
+        state,
+        metadata: samples::metadata(),
+    };
+    let batch = FeedBatch {
+        changes: states.map(change).collect(),
+        sent: samples::sent_writes(),
+        checkpoint: Some(FeedCheckpoint {
+            horizon: at(70),
+            witnesses: samples::witnesses(),
+            unreachable: 200,
+        }),
+    };
+    let mut updates = vec![
+        FeedUpdate::Batch(batch),
+        FeedUpdate::Batch(FeedBatch::default()),
+        FeedUpdate::Ended,
+    ];
+    updates.extend(samples::reset_reasons().map(FeedUpdate::Reset));
+    let updates = (702..).map(FeedId).zip(every_variant(updates)).collect();
+    let responses = [
+        PollResponse::Updates(ReaderId(700), updates),
+        PollResponse::UnknownReader,
+    ];
+    every_variant(responses).collect()
+}
+
+pub(crate) fn export_report() -> NodeReport {
+    NodeReport {
+        identity: envelope_identity(1),
+        members: Members {
+            all: [0, 1, 3].map(address).into(),
+            up: [0, 1].map(address).into(),
+            forgotten: [address(2)].into(),
+        },
+        owned_slots: samples::slots(),
+        writes: AppliedWrites::of(&[samples::range_state()]),
+    }
+}
+
+pub(crate) fn survey() -> Survey {
+    let mut survey = Survey::new(envelope_identity(0), Members::default());
+    survey.record(address(1), &export_report());
+    survey.record_outdated(address(3));
+    survey
+}

@@ -1,0 +1,181 @@
+//! The requests and responses of the call `forward`.
+
+use causet::core::id::{Key, ShardId};
+use causet::core::sharding::map::ShardMap;
+use causet::core::store::ListQuery;
+use causet::core::watch::{Cursor, FeedId, WatchQuery};
+use causet::core::wire::forward::{
+    FeedOpening, FeedRequest, ForwardRequest, ForwardResponse, ForwardedOperation, InvalidRequest,
+    KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, ListPage, ListRequest,
+    LossReport, OwnerError, StoredValue, Wait, WriteConcern,
+};
+
+use crate::samples::{self, address, at, key, metadata, value};
+use crate::variants::{every_variant, every_variant_before};
+
+pub(crate) fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
+    let put = |ttl_ms| KvsOperation::Put {
+        key: key(),
+        value: value(),
+        ttl_ms,
+    };
+    let mut operations = vec![
+        KvsOperation::Get { key: key() },
+        put(None),
+        KvsOperation::Delete { key: key() },
+    ];
+    let methods = every_variant([KvsMethod::Get, KvsMethod::Put, KvsMethod::Delete]);
+    operations.extend(methods.map(|method| KvsOperation::Invalid {
+        key: (method == KvsMethod::Put).then(key),
+        method,
+        error: InvalidRequest::KeyTooLong,
+    }));
+    let plain =
+        every_variant_before(operations, &["Patch"]).map(|it| KvsRequest::new(it, metadata()));
+    let waits = every_variant([Wait::Stated(15_000), Wait::Short(1_000)]);
+    plain.chain(waits.map(move |wait| KvsRequest {
+        operation: put(Some(60_000)),
+        metadata: metadata(),
+        expected_token: Some(800),
+        wait: Some(wait),
+        write_concern: WriteConcern {
+            replicas: 200,
+            timeout_ms: 2_000,
+        },
+    }))
+}
+
+pub(crate) fn list_query() -> ListQuery {
+    ListQuery {
+        prefix: "user/".to_owned(),
+        after: "user/7".to_owned(),
+        limit: 1_000,
+        values: true,
+    }
+}
+
+pub(crate) fn request(operation: ForwardedOperation) -> ForwardRequest {
+    ForwardRequest {
+        from: address(2),
+        map: samples::resharded_map().id(),
+        operation,
+    }
+}
+
+pub(crate) fn requests() -> Vec<ForwardRequest> {
+    let list = ListRequest {
+        shard_range: samples::shard_range(),
+        query: list_query(),
+        metadata: metadata(),
+        wait: Some(Wait::Short(900)),
+    };
+    let feed = FeedRequest {
+        shard_range: samples::shard_range(),
+        query: WatchQuery {
+            prefix: "user/".to_owned(),
+            values: true,
+        },
+        cursor: Cursor {
+            since: at(80),
+            sent: samples::sent_writes(),
+            witnesses: vec![samples::witnesses()],
+        },
+        metadata: metadata(),
+        wait: Some(Wait::Stated(901)),
+    };
+    let operations = kvs_requests().map(ForwardedOperation::Kvs).chain([
+        ForwardedOperation::KeyCount(ShardId(200)),
+        ForwardedOperation::List(list),
+        ForwardedOperation::OpenFeed(feed),
+    ]);
+    let operations = every_variant_before(operations, &["ReadPart", "WriteRun"]);
+    operations.map(request).collect()
+}
+
+pub(crate) fn losses() -> LossReport {
+    LossReport {
+        writes: [(samples::writer(2), (at(90), at(91)))].into(),
+        base: Some(at(92)),
+    }
+}
+
+fn kvs_responses() -> impl Iterator<Item = KvsResponse> {
+    let stored = |ttl_ms| StoredValue {
+        value: value(),
+        ttl_ms,
+    };
+    let outcomes = every_variant_before(
+        [
+            KvsOutcome::Created,
+            KvsOutcome::Replaced,
+            KvsOutcome::Deleted,
+            KvsOutcome::Found(stored(Some(59_000))),
+            KvsOutcome::Absent,
+            KvsOutcome::Conflict(Some(stored(None))),
+            KvsOutcome::Conflict(None),
+        ],
+        &["Patched", "Rejected"],
+    );
+    outcomes.map(|outcome| KvsResponse {
+        metadata: metadata(),
+        shard: Some(ShardId(1)),
+        replicas: outcome.is_write().then_some(200),
+        lost: losses(),
+        outcome,
+    })
+}
+
+pub(crate) fn defects() -> impl Iterator<Item = InvalidRequest> {
+    let detail = || "detail".to_owned();
+    every_variant([
+        InvalidRequest::UnreadableBody(detail()),
+        InvalidRequest::UnreadablePutBody(detail()),
+        InvalidRequest::MalformedMetadata(detail()),
+        InvalidRequest::NoValue(detail()),
+        InvalidRequest::MalformedTtl(detail()),
+        InvalidRequest::MalformedCondition(detail()),
+        InvalidRequest::KeyTooLong,
+        InvalidRequest::KeyNotUtf8,
+    ])
+}
+
+fn owner_errors() -> impl Iterator<Item = OwnerError> {
+    let errors = defects().map(OwnerError::Invalid).chain([
+        OwnerError::UnmetDependencies {
+            missing: samples::dependencies(),
+            on_their_way: true,
+        },
+        OwnerError::Paused,
+        OwnerError::ClockSkew { ahead_ms: 61_000 },
+        OwnerError::StoreFull,
+        OwnerError::Overloaded,
+    ]);
+    every_variant_before(errors, &["ValuesTooLarge", "LevelBlocked"])
+}
+
+pub(crate) fn responses() -> Vec<ForwardResponse> {
+    let page = ListPage {
+        keys: vec![key()],
+        values: vec![value()],
+        after: Key::new("user/9"),
+        metadata: metadata(),
+        lost: losses(),
+    };
+    let mut responses = vec![
+        ForwardResponse::KeyCount(1_200),
+        ForwardResponse::Listed(page),
+        ForwardResponse::Listed(ListPage::default()),
+        ForwardResponse::NotServing,
+        ForwardResponse::NotOwner,
+        ForwardResponse::OtherMap(ShardMap::unsharded()),
+        ForwardResponse::OtherMap(samples::first_map()),
+        ForwardResponse::OtherMap(samples::resharded_map()),
+        ForwardResponse::Abandoned,
+    ];
+    let resets = samples::reset_reasons().map(FeedOpening::Reset);
+    let openings = resets.chain([FeedOpening::Opened(address(3), FeedId(702))]);
+    responses.extend(every_variant(openings).map(ForwardResponse::Feed));
+    responses.extend(kvs_responses().map(ForwardResponse::Kvs));
+    responses.extend(owner_errors().map(ForwardResponse::Failed));
+    every_variant_before(responses, &["Part", "Run"]).collect()
+}
