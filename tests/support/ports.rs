@@ -4,8 +4,11 @@
 //! stays reserved while its replica is down. The ports are lower than those that `scripts/` uses.
 //! They are also below the system's ephemeral range, so an outgoing connection cannot take the port
 //! of a replica that is restarting.
+//!
+//! Each test gets its ports in ascending order, so the order in which it starts its replicas is
+//! also the order of their addresses.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs::{File, TryLockError};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -18,6 +21,9 @@ use super::waiting::{TIMEOUT, until};
 
 const FIRST: u16 = 12_000;
 const COUNT: u16 = 8_000;
+/// The search returns to the first port after this many. A test that is running at that moment
+/// continues in the remaining ports.
+const CYCLE: u16 = 6_000;
 
 /// The number of ports that this process has tried to reserve. The count only grows, so each test
 /// gets new ports. The processes of an earlier test may still be using the old ones.
@@ -25,6 +31,7 @@ static TRIED: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
     static LOCKS: RefCell<Vec<File>> = const { RefCell::new(Vec::new()) };
+    static LATEST_OFFSET: Cell<u16> = const { Cell::new(0) };
 }
 
 /// Reserves one port for the calling test.
@@ -36,14 +43,18 @@ pub(crate) fn take() -> u16 {
 pub(crate) fn take_range(count: u16) -> Range<u16> {
     slots::LIGHT.take_slot();
     // Different test processes start far apart, so they rarely compete for a port.
-    let origin = std::process::id().wrapping_mul(997);
+    let origin = std::process::id().wrapping_mul(997) % u32::from(CYCLE);
     for _ in 0..COUNT {
         let tried = TRIED.fetch_add(count.into(), Ordering::Relaxed);
-        let offset = origin.wrapping_add(tried) % u32::from(COUNT - count);
-        let start = FIRST + u16::try_from(offset).unwrap();
+        let mut offset = u16::try_from((origin + tried) % u32::from(CYCLE)).unwrap();
+        if offset < LATEST_OFFSET.get() && offset + CYCLE + count <= COUNT {
+            offset += CYCLE;
+        }
+        let start = FIRST + offset;
         let ports = start..start + count;
         if let Some(locks) = ports.clone().map(try_lock).collect::<Option<Vec<_>>>() {
             LOCKS.with_borrow_mut(|held| held.extend(locks));
+            LATEST_OFFSET.set(offset);
             return ports;
         }
     }

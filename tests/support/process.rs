@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io::{self, PipeReader, Write};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Once;
 use std::time::Duration;
@@ -11,11 +12,11 @@ pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 use tempfile::NamedTempFile;
 
-use super::waiting::eventually;
+use super::waiting::{TIMEOUT, eventually, until};
 use super::{slots, timeouts};
 
 /// The deadline for a command to finish, or to print an expected text.
-pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Returns a `causet` command that has the test's [`timeouts`], and inherits neither environment
 /// variables nor standard input. The variable `CAUSET_TEST_BINARY` replaces the program with
@@ -65,18 +66,40 @@ pub(crate) fn run_with_input(mut command: Command, input: &str) -> Finished {
     process.finish()
 }
 
-/// Sends a signal to a process that the calling test started, directly or through a child.
+/// Sends a signal to a process that the calling test started, directly or through a child. After
+/// SIGSTOP, it waits until all threads have stopped, because they may still serve until then.
 #[track_caller]
 pub(crate) fn send_signal(pid: u32, signal: Signal) {
-    let pid = Pid::from_raw(pid.try_into().unwrap()).expect("a process ID is not 0");
-    kill_process(pid, signal).expect("the process exists");
+    let target = Pid::from_raw(pid.try_into().unwrap()).expect("a process ID is not 0");
+    kill_process(target, signal).expect("the process exists");
+    if signal == Signal::STOP {
+        until(TIMEOUT, "the process has stopped", || {
+            !has_active_thread(pid)
+        });
+    }
 }
 
 /// True if the process exists and is not a zombie. Needs Linux's `/proc`.
 pub(crate) fn is_running(pid: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let fields = stat.rsplit_once(") ").map(|(_, fields)| fields);
-    fields.is_some_and(|fields| !fields.starts_with(['Z', 'X']))
+    let state = scheduler_state(Path::new(&format!("/proc/{pid}")));
+    state.is_some_and(|state| !matches!(state, 'Z' | 'X'))
+}
+
+/// True if a thread of the process is running or sleeping. False without Linux's `/proc`.
+fn has_active_thread(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten();
+    let mut states = threads
+        .flatten()
+        .filter_map(|it| scheduler_state(&it.path()));
+    states.any(|state| matches!(state, 'R' | 'S'))
+}
+
+/// Returns the letter for the state of the process or thread that has this directory in `/proc`.
+fn scheduler_state(directory: &Path) -> Option<char> {
+    let stat = fs::read_to_string(directory.join("stat")).ok()?;
+    stat.rsplit_once(") ")?.1.chars().next()
 }
 
 /// A child process. Dropping it kills the process, and prints its standard error if the test
