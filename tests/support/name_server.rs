@@ -5,12 +5,13 @@
 //! `localhost`, and sends no query to a real name server.
 
 use std::fs;
-use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv6Addr, SocketAddr, TcpStream};
 use std::process::Command;
 
 use socket2::{Domain, Socket, Type};
 
 use super::files::{TempDir, path_in, temp_dir};
+use super::listener::Listener;
 use super::process::run;
 use super::replica::ReplicaBuilder;
 use super::tools;
@@ -53,7 +54,7 @@ impl NameServer {
     /// Like [`NameServer::new`], for a test that also needs the IPv6 loopback address.
     #[track_caller]
     pub(crate) fn with_ipv6(mode: Mode) -> Option<Self> {
-        let probe = TcpListener::bind((Ipv6Addr::LOCALHOST, 0));
+        let probe = Listener::try_at((Ipv6Addr::LOCALHOST, 0));
         tools::require("IPv6 on the loopback interface", probe.ok())?;
         Self::new(mode)
     }

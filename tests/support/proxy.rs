@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
+use super::listener::{Listener, Server};
 use super::replica::Replica;
 use super::sockets;
 use super::waiting::{pause, sleep};
@@ -40,6 +41,7 @@ pub(crate) struct Proxy {
     isolated: Arc<Mutex<Option<Endpoint>>>,
     recording: Arc<Mutex<Recording>>,
     delay: Arc<OnceLock<Duration>>,
+    _servers: Vec<Server>,
 }
 
 /// Identifies the traffic of one replica. The proxy recognizes its incoming connections by `port`,
@@ -76,19 +78,21 @@ impl Proxy {
         let isolated = Arc::new(Mutex::new(None));
         let recording = Arc::new(Mutex::new(None));
         let delay = Arc::new(OnceLock::new());
-        for port in ports {
-            let (from, to) = (SocketAddr::new(outer, port), SocketAddr::new(inner, port));
-            let listener = TcpListener::bind(from).expect("the proxy's TCP port");
+        let serve = |port| {
             let relay = Relay {
-                to,
+                to: SocketAddr::new(inner, port),
                 state: state.clone(),
                 isolated: isolated.clone(),
                 recording: recording.clone(),
                 delay: delay.clone(),
             };
-            thread::spawn(move || relay.accept(&listener));
-        }
+            Listener::at((outer, port)).serve(move |client| {
+                relay.connect(&client);
+                Ok(())
+            })
+        };
         Self {
+            _servers: ports.map(serve).collect(),
             state,
             isolated,
             recording,
@@ -138,7 +142,7 @@ impl Drop for Proxy {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Relay {
     to: SocketAddr,
     state: Arc<AtomicU8>,
@@ -157,21 +161,6 @@ impl Relay {
     fn is_partitioned(&self, is_sender: impl FnOnce(Endpoint) -> bool) -> bool {
         let isolated = *self.isolated.lock().expect("no relay panics");
         isolated.is_some_and(|it| it.port == self.to.port() || is_sender(it))
-    }
-
-    fn accept(&self, listener: &TcpListener) {
-        listener
-            .set_nonblocking(true)
-            .expect("a listener that does not block");
-        while !self.is(DROPPED) {
-            match listener.accept() {
-                Ok((stream, _)) => {
-                    let relay = self.clone();
-                    thread::spawn(move || relay.connect(&stream));
-                }
-                Err(_) => pause(),
-            }
-        }
     }
 
     fn connect(&self, client: &TcpStream) {
@@ -194,7 +183,6 @@ impl Relay {
         };
         for stream in [client, &server] {
             // Errors are ignored here: `pump` returns at once on a broken stream.
-            let _ = stream.set_nonblocking(false);
             let _ = stream.set_nodelay(true);
             let _ = stream.set_read_timeout(Some(READ_TIMEOUT));
         }
@@ -275,16 +263,17 @@ fn is_transient(kind: ErrorKind) -> bool {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+    use crate::support::waiting::now;
     use crate::support::{TIMEOUT, ports};
 
     /// Returns a proxy and the two ends of a connection through it.
     fn connected() -> (Proxy, TcpStream, TcpStream) {
         let inner = ports::loopback(ports::take());
         let outer = SocketAddr::from(([127, 0, 0, 2], inner.port()));
-        let listener = TcpListener::bind(inner).unwrap();
+        let listener = Listener::at(inner);
         let proxy = Proxy::between(outer.ip(), inner.ip(), [inner.port()].into_iter());
         let client = TcpStream::connect(outer).unwrap();
-        let (server, _) = listener.accept().unwrap();
+        let server = listener.accept();
         server.set_read_timeout(Some(TIMEOUT)).unwrap();
         (proxy, client, server)
     }
@@ -295,8 +284,22 @@ mod tests {
         proxy.partition();
         client.write_all(b"held").unwrap();
         drop(client);
+        server.set_read_timeout(Some(5 * READ_TIMEOUT)).unwrap();
+        assert!(is_transient(server.peek(&mut [0]).unwrap_err().kind()));
+        server.set_read_timeout(Some(TIMEOUT)).unwrap();
         proxy.heal();
         assert_eq!(io::read_to_string(server).unwrap(), "held");
+    }
+
+    #[test]
+    fn delayed_bytes_arrive_no_sooner_than_the_delay() {
+        let (proxy, mut client, mut server) = connected();
+        let one_way = Duration::from_millis(100);
+        proxy.delay(one_way);
+        let start = now();
+        client.write_all(b"x").unwrap();
+        server.read_exact(&mut [0]).unwrap();
+        assert!(start.elapsed() >= one_way);
     }
 
     #[test]

@@ -1,42 +1,35 @@
 //! Links at the client port: other protocol versions, and bytes that are no link at all.
 
 use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::thread;
+use std::net::TcpStream;
 
 use causet::core::id::writer::Generation;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::link::{CONFIRMATION, Hello, LINK_FIRST_BYTE, VersionRange};
+use serde_json::json;
 
 use crate::support::cluster::Cluster;
+use crate::support::listener::{Listener, Server};
 use crate::support::metadata::Metadata;
 use crate::support::replica::Replica;
+use crate::support::scripted_http::Reply;
 use crate::support::waiting::{TIMEOUT, always, now, until};
 use crate::support::{ports, secured_mode};
 
-/// Starts a server that answers the first bytes of each connection, and returns its address.
-/// `respond` gets that address and those bytes.
-fn mock_peer(respond: fn(&str, &[u8]) -> Vec<u8>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let name = listener.local_addr().unwrap().to_string();
-    let own = name.clone();
-    thread::spawn(move || {
-        for stream in listener.incoming() {
-            let answer = |mut stream: TcpStream| {
-                let mut request = [0; 1_024];
-                let length = stream.read(&mut request)?;
-                stream.write_all(&respond(&own, &request[..length]))
-            };
-            let _ = stream.and_then(answer);
-        }
-    });
-    name
+/// Starts a server that answers the first bytes of each connection, and then closes it. `respond`
+/// gets the server's address and those bytes.
+fn mock_peer(respond: fn(&str, &[u8]) -> Vec<u8>) -> Server {
+    let listener = Listener::on_any_port();
+    let own = listener.address().to_string();
+    listener.serve(move |mut stream| {
+        let mut request = [0; 1_024];
+        let length = stream.read(&mut request)?;
+        stream.write_all(&respond(&own, &request[..length]))
+    })
 }
 
-fn http_response(status: &str, body: &str) -> Vec<u8> {
-    let length = body.len();
-    format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
-        .into()
+fn http_response(status: u16, body: &str) -> Vec<u8> {
+    Reply::with_headers(status, "Connection: close\r\n", body).bytes
 }
 
 fn hello(from: &str, to: &str) -> Hello {
@@ -47,9 +40,9 @@ fn hello(from: &str, to: &str) -> Hello {
 /// Answers as release 0.1.0, which knows only HTTP.
 fn earlier_release(_: &str, request: &[u8]) -> Vec<u8> {
     if request.starts_with(b"GET /health ") {
-        http_response("200 OK", r#"{"status":"up"}"#)
+        http_response(200, r#"{"status":"up"}"#)
     } else {
-        http_response("400 Bad Request", "")
+        http_response(400, "")
     }
 }
 
@@ -66,7 +59,8 @@ fn later_release(own: &str, _: &[u8]) -> Vec<u8> {
 #[test]
 fn an_empty_node_that_meets_only_another_protocol_version_stays_not_ready_and_says_why() {
     secured_mode::without_security();
-    let peers = [mock_peer(earlier_release), mock_peer(later_release)];
+    let servers = [mock_peer(earlier_release), mock_peer(later_release)];
+    let peers = servers.each_ref().map(|it| it.address().to_string());
     let replicas = peers
         .each_ref()
         .map(|peer| Replica::builder().view(peer).spawn());
@@ -93,9 +87,10 @@ fn an_empty_node_that_meets_only_another_protocol_version_stays_not_ready_and_sa
 
 #[test]
 fn an_unrelated_http_server_in_the_view_is_named_in_the_log_and_does_not_block_the_start() {
-    let server = mock_peer(|_, _| http_response("404 Not Found", ""));
-    let replica = Replica::builder().view(&server).start();
-    let complaint = format!("{server} is not a causet node");
+    let server = mock_peer(|_, _| http_response(404, ""));
+    let name = server.address().to_string();
+    let replica = Replica::builder().view(&name).start();
+    let complaint = format!("{name} is not a causet node");
     until(TIMEOUT, "the log names the server", || {
         replica.log().contains(&complaint)
     });
@@ -117,6 +112,10 @@ fn bad_bytes_close_their_connection_and_change_nothing() {
     let cluster = Cluster::start(2);
     let replica = &cluster[0];
     replica.create("k", "1");
+    // The write leaves the clock once it is stable, which must not count as a change.
+    until(TIMEOUT, "the write has left the clock", || {
+        replica.digest()["clock"] == json!({})
+    });
     let before = (replica.data_summary(), replica.view());
     let hello = hello(&ports::unused_address(), &replica.name()).encode();
     let accepted = [&hello[..], &[CONFIRMATION]].concat();
@@ -133,10 +132,9 @@ fn bad_bytes_close_their_connection_and_change_nothing() {
     }
     assert_eq!((replica.data_summary(), replica.view()), before);
     let malformed = r#"causet_peer_messages_malformed_total{kind="link"}"#;
-    assert_eq!(
-        replica.metrics().value(malformed),
-        Some(f64::from(connections))
-    );
+    until(TIMEOUT, "each connection is counted once", || {
+        replica.metrics().value(malformed) == Some(f64::from(connections))
+    });
     let written = replica.create("later", "2");
     cluster[1].get_waiting("later", &written).expect_status(200);
 }

@@ -1,14 +1,17 @@
 //! GET, PUT and DELETE on `/view` (contract §3).
 
-use std::net::TcpListener;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::support::waiting::{now, pause};
-use crate::support::{Cluster, Replica, Request, TIMEOUT, eventually, ports, until};
+use crate::support::listener::Listener;
+use crate::support::waiting::now;
+use crate::support::{Cluster, Replica, Request, TIMEOUT, causet, eventually, ports, run, until};
 
 const BAD_ADDRESS: &str = "socket-address is missing or malformed";
+
+const GRACE: Duration = Duration::from_secs(2);
+const SHORT_GRACE: &[(&str, &str)] = &[("startup-grace-ms", "2000")];
 
 #[test]
 fn every_view_of_a_cluster_has_all_replicas_sorted_numerically() {
@@ -24,9 +27,9 @@ fn every_view_of_a_cluster_has_all_replicas_sorted_numerically() {
 fn views_are_sorted_by_number_and_not_by_text() {
     let replica = Replica::start();
     // A port with four digits sorts before the test ports by number, but after them as text.
-    let bind = |port| TcpListener::bind(("127.0.0.9", port)).ok();
+    let bind = |port| Listener::try_at(([127, 0, 0, 9], port)).ok();
     let listener = (9_000..10_000).find_map(bind).expect("a free port");
-    let low_port = listener.local_addr().unwrap().to_string();
+    let low_port = listener.address().to_string();
     let high_port = format!("127.0.0.9:{}", ports::take());
     let high_ip = format!("127.0.0.10:{}", ports::take());
     let added = [&high_ip, &high_port, &low_port];
@@ -52,60 +55,41 @@ fn an_added_address_is_in_the_view_at_once_and_then_already_present() {
         .expect_result(200, "already present");
 }
 
-#[test]
-fn an_address_that_never_responds_is_dropped_after_the_grace_period() {
-    let replica = Replica::builder()
-        .settings(&[("startup-grace-ms", "1000")])
-        .start();
-    let unused = ports::unused_address();
-    replica
-        .change_view("PUT", &unused)
-        .expect_result(201, "added");
-    assert!(replica.view().contains(&unused));
-    // The deadline is the grace period plus the bound for failure detection.
-    eventually(Duration::from_secs(1 + 5), "the address is dropped", || {
-        let view = replica.view();
-        if view == [replica.name()] {
-            Ok(())
-        } else {
-            Err(view)
-        }
-    });
-}
-
-/// Asserts that an unresponsive peer stays in the view for `grace`. After that, the peer must leave
-/// the view within the time limit for failure detection.
-fn assert_grace(settings: &[(&str, &str)], grace: Duration) {
-    let name = ports::unused_address();
-    let start = now();
-    let replica = Replica::builder()
-        .view(name.clone())
-        .settings(settings)
-        .spawn();
-    replica.await_ready();
-    let rounding = Duration::from_millis(100);
-    while start.elapsed() + rounding < grace {
-        let (view, elapsed) = (replica.view(), start.elapsed());
-        let kept = view.contains(&name);
-        assert!(
-            kept || elapsed + rounding >= grace,
-            "dropped after {elapsed:?}"
-        );
-        pause();
-    }
-    until(Duration::from_secs(5), "the address is dropped", || {
+/// Waits until `replica` is alone in its view, and asserts that this took at least [`GRACE`] from
+/// `start`. The tests of the view actor check the exact time.
+#[track_caller]
+fn assert_alone_after_grace(replica: &Replica, start: Instant) {
+    until(TIMEOUT, "the address is dropped", || {
         replica.view() == [replica.name()]
     });
+    // A node counts whole milliseconds.
+    let elapsed = start.elapsed() + Duration::from_millis(1);
+    assert!(elapsed >= GRACE, "dropped after {elapsed:?}");
+}
+
+#[test]
+fn an_address_that_never_responds_is_dropped_after_the_grace_period() {
+    let replica = Replica::builder().settings(SHORT_GRACE).start();
+    let start = now();
+    replica
+        .change_view("PUT", &ports::unused_address())
+        .expect_result(201, "added");
+    assert_alone_after_grace(&replica, start);
 }
 
 #[test]
 fn a_peer_that_never_responds_stays_in_the_view_only_for_the_grace_period() {
-    assert_grace(&[("startup-grace-ms", "3000")], Duration::from_secs(3));
+    let builder = Replica::builder().view(ports::unused_address());
+    let start = now();
+    let replica = builder.settings(SHORT_GRACE).start();
+    assert_alone_after_grace(&replica, start);
 }
 
 #[test]
 fn the_default_grace_is_ten_seconds() {
-    assert_grace(&[], Duration::from_secs(10));
+    let help = run(causet(&["replica", "--help"])).stdout;
+    let expected = "[env: CAUSET_STARTUP_GRACE_MS] [default: 10000 milliseconds]";
+    assert!(help.contains(expected), "{help}");
 }
 
 #[test]
@@ -229,15 +213,15 @@ fn a_live_replica_that_is_added_enters_every_view_and_shares_its_data() {
 
 #[test]
 fn a_down_replica_that_is_added_stays_in_the_view_for_the_grace_period() {
-    let mut cluster = Cluster::with_settings(2, &[("startup-grace-ms", "1500")]);
+    let mut cluster = Cluster::with_settings(2, SHORT_GRACE);
     let name = cluster[1].name();
     cluster[1].kill();
     cluster.await_views(TIMEOUT, &[0], &[0]);
+    let start = now();
     cluster[0]
         .change_view("PUT", &name)
         .expect_result(201, "added");
-    assert!(cluster[0].view().contains(&name));
-    cluster.await_views(TIMEOUT, &[0], &[0]);
+    assert_alone_after_grace(&cluster[0], start);
     cluster[1].restart();
     cluster.await_ready();
 }
@@ -248,14 +232,11 @@ fn a_newcomer_drops_a_peer_that_the_others_know_to_be_down() {
     let down = cluster[2].name();
     cluster[2].kill();
     cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
-    let newcomer = Replica::builder().view(cluster.names().join(",")).start();
-    // This is half of the grace period, which applies only if no member knows the peer to be down.
-    until(
-        Duration::from_secs(5),
-        "the view has only the running replicas",
-        || {
-            let view = newcomer.view();
-            view.len() == 3 && !view.contains(&down)
-        },
-    );
+    // The grace period applies only if no member knows the peer to be down.
+    let newcomer = Replica::builder().settings(&[("startup-grace-ms", "86400000")]);
+    let newcomer = newcomer.view(cluster.names().join(",")).start();
+    until(TIMEOUT, "the view has only the running replicas", || {
+        let view = newcomer.view();
+        view.len() == 3 && !view.contains(&down)
+    });
 }

@@ -1,13 +1,12 @@
 //! The JSON reports of peer protocol 7, against the files in `tests/fixtures/protocol-7/`.
 
-use std::io::{BufRead, BufReader, Write};
 use std::mem::discriminant;
-use std::net::TcpListener;
-use std::thread;
 
 use causet::core::wire::envelope::EnvelopeIdentity;
 use serde_json::{Value, json};
 
+use crate::support::listener::{Listener, Server};
+use crate::support::scripted_http::{self, Reply};
 use crate::support::{Cluster, Replica, Request, TIMEOUT, causet, http, run, secured_mode};
 
 const READY: &str = include_str!("../../fixtures/protocol-7/inspect-ready.json");
@@ -73,37 +72,25 @@ fn a_node_sends_every_member_that_a_released_node_reads() {
     assert_reports_like(NOT_READY);
 }
 
-/// Plays a node that has gathered `reports`, until the test process exits.
-fn serve(listener: TcpListener, reports: Value) {
-    thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let (code, body) = match head.first().and_then(|line| line.split(' ').nth(1)) {
-                Some("/shard/status") => (200, reports["status"].to_string()),
-                Some("/status?reports") => (200, reports.to_string()),
-                _ => (404, String::new()),
-            };
-            let headers = format!("connection: close\r\ncontent-length: {}", body.len());
-            let _ = write!(stream, "HTTP/1.1 {code} Mock\r\n{headers}\r\n\r\n{body}");
-        }
-    });
+/// Plays a node that has gathered `reports`.
+fn serve(listener: Listener, reports: Value) -> Server {
+    scripted_http::serve(listener, move |request| match request.target.as_str() {
+        "/shard/status" => Reply::new(200, reports["status"].to_string()),
+        "/status?reports" => Reply::new(200, reports.to_string()),
+        _ => Reply::new(404, ""),
+    })
 }
 
 /// `causet status` decodes a member's report with the same code as a node does.
 #[test]
 fn the_reports_of_released_nodes_are_understood() {
     for (fixture, state) in [(READY, "up"), (NOT_READY, "not-ready")] {
-        let mut listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        listeners.sort_by_key(|it| it.local_addr().unwrap());
-        let names = listeners
-            .each_ref()
-            .map(|it| it.local_addr().unwrap().to_string());
+        let mut listeners = [(); 2].map(|()| Listener::on_any_port());
+        listeners.sort_by_key(Listener::address);
+        let names = listeners.each_ref().map(|it| it.address().to_string());
         let mut reports = load(REPORTS, &names);
         reports["members"][&names[1]]["report"] = load(fixture, &names);
-        for listener in listeners {
-            serve(listener, reports.clone());
-        }
+        let _servers = listeners.map(|listener| serve(listener, reports.clone()));
 
         let output = run(causet(&["status", "--json", "--node", &names[0]]));
         let status: Value = serde_json::from_str(&output.stdout).expect(&output.stderr);

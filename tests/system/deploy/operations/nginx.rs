@@ -1,8 +1,8 @@
 //! The nginx recipe, run by a real nginx with its example addresses replaced.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
 
 use serde_json::{Value, json};
 
@@ -10,9 +10,11 @@ use super::substitute;
 use crate::rigs::nginx::Nginx;
 use crate::support::events::Watcher;
 use crate::support::files::{path_in, temp_dir};
+use crate::support::listener::Listener;
+use crate::support::scripted_http::Incoming;
 use crate::support::{
-    Cluster, Connection, Credentials, Metadata, Replica, Request, Response, TIMEOUT, eventually,
-    ports, requests, secured_mode,
+    Cluster, Connection, Credentials, Metadata, Replica, Request, Response, ports, requests,
+    secured_mode,
 };
 
 const SERVER: &str = include_str!("../../../../deploy/nginx/conf.d/causet.conf");
@@ -43,27 +45,23 @@ fn in_front_of_one_node(settings: &[(&str, &str)]) -> Option<(Replica, Nginx)> {
 }
 
 /// A stand-in for a node, whose test decides what happens to each request.
-struct FakeNode(TcpListener);
+struct FakeNode(Listener);
 
 impl FakeNode {
     fn new() -> Self {
-        let listener = TcpListener::bind(ports::loopback(ports::take())).unwrap();
-        listener.set_nonblocking(true).unwrap();
-        Self(listener)
+        Self(Listener::on_any_port())
     }
 
     fn address(&self) -> SocketAddr {
-        self.0.local_addr().unwrap()
+        self.0.address()
     }
 
     /// Sends `request` to nginx and waits until it arrives here. Returns both connections.
     fn receive(&self, nginx: &Nginx, request: &Request) -> (Connection, TcpStream) {
         let mut client = nginx.endpoint.connect();
         client.send_request(request).unwrap();
-        let (upstream, _) = eventually(TIMEOUT, "nginx connects", || self.0.accept());
-        upstream.set_nonblocking(false).unwrap();
-        let mut lines = BufReader::new(&upstream).lines();
-        assert!(lines.any(|line| line.unwrap().is_empty()));
+        let upstream = self.0.accept();
+        Incoming::read(&mut BufReader::new(&upstream)).unwrap();
         (client, upstream)
     }
 }

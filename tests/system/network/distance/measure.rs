@@ -7,7 +7,7 @@
 //! ```
 
 use std::io::{self, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -16,6 +16,7 @@ use super::fixtures::{
     partial_views, put_everywhere, start_many, total,
 };
 use crate::rigs::wan::{self, Path, Wan};
+use crate::support::listener::Listener;
 use crate::support::waiting::{now, sleep};
 use crate::support::{Cluster, Metadata, Process, Replica, requests, slots, until};
 
@@ -96,12 +97,13 @@ fn bootstrap() {
 
 /// Returns the time in which region 1 connects to region 0 and downloads [`BOOTSTRAP_BYTES`].
 fn plain_transfer(wan: &Wan) -> Duration {
-    let listener = wan.inside(0, || TcpListener::bind((wan::ip(0), 0)).unwrap());
-    let (address, bytes) = (listener.local_addr().unwrap(), vec![0; BOOTSTRAP_BYTES]);
+    let listener = wan.inside(0, || Listener::at((wan::ip(0), 0)));
+    let address = listener.address();
+    let bytes = vec![0; BOOTSTRAP_BYTES];
     let start = now();
     let mut download = wan.inside(1, || TcpStream::connect(address).unwrap());
     download.set_read_timeout(Some(FAR_TIMEOUT)).unwrap();
-    thread::spawn(move || listener.accept().unwrap().0.write_all(&bytes));
+    thread::spawn(move || listener.accept().write_all(&bytes));
     let received = io::copy(&mut download, &mut io::sink()).unwrap();
     assert_eq!(received, BOOTSTRAP_BYTES as u64);
     start.elapsed()
