@@ -40,6 +40,8 @@ mod sockets;
 pub(crate) mod timeouts;
 pub(crate) mod tools;
 pub(crate) mod waiting;
+pub(crate) mod walkthrough;
+pub(crate) mod workloads;
 
 pub(crate) use cluster::Cluster;
 pub(crate) use credentials::Credentials;

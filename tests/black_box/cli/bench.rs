@@ -5,11 +5,24 @@ mod wire;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::support::waiting::now;
+use crate::support::workloads::{BENCH_FLAG, finish_bench, key_requests};
 use crate::support::{Cluster, Finished, Process, Replica, TIMEOUT, causet, ports, run, until};
 
 /// Runs `causet bench` without a warm-up.
 fn bench(nodes: &str, flags: &str) -> Finished {
     run(command(nodes, flags))
+}
+
+/// Runs `causet bench` against `replica` until it has measured a few requests.
+#[track_caller]
+fn measure(replica: &Replica, flags: &str) -> Finished {
+    finish_bench(spawn(&replica.url(), flags), 20, || key_requests([replica]))
+}
+
+/// Starts a run that lasts until it is interrupted.
+fn spawn(nodes: &str, flags: &str) -> Process {
+    Process::spawn(command(nodes, &format!("{flags} {BENCH_FLAG}")))
 }
 
 fn command(nodes: &str, flags: &str) -> std::process::Command {
@@ -43,39 +56,45 @@ fn a_run_loads_every_node_and_leaves_only_the_users_keys() {
     let cluster = Cluster::start(3);
     cluster[0].create("bench-mine", "1");
     let nodes: Vec<String> = cluster.iter().map(Replica::url).collect();
-    let flags = "--connections=6 --keys=50 --warmup=0.1 --duration=0.5 --json";
-    let result = result(&bench(&nodes.join(","), flags).expect_code(0));
+    let flags = "--connections=6 --keys=50 --warmup=0.1 --reads=50 --rate=1000 --json";
+    let least_loaded = || {
+        let counts = cluster.iter().map(|replica| key_requests([replica]));
+        counts.fold(f64::INFINITY, f64::min)
+    };
+    let result = result(&finish_bench(
+        spawn(&nodes.join(","), flags),
+        50,
+        least_loaded,
+    ));
     let [reads, writes] = ["/reads/requests", "/writes/requests"].map(|it| count(&result, it));
     assert_eq!(count(&result, "/succeeded"), reads + writes);
     assert_eq!(
         count(&result, "/requests"),
         reads + writes + count(&result, "/refused")
     );
-    assert_eq!(result["seconds"], 0.5);
-    let kind = if reads > 0 { "reads" } else { "writes" };
-    let quantiles = ["p50", "p90", "p99", "p999", "max"];
-    let latencies = quantiles.map(|name| count(&result, &format!("/{kind}/latency-us/{name}")));
-    assert!(latencies[0] > 0 && latencies.is_sorted(), "{result}");
+    for kind in ["reads", "writes"] {
+        let quantiles = ["p50", "p90", "p99", "p999", "max"];
+        let latencies = quantiles.map(|name| count(&result, &format!("/{kind}/latency-us/{name}")));
+        assert!(latencies[0] > 0 && latencies.is_sorted(), "{result}");
+    }
     for replica in cluster.iter() {
         until(TIMEOUT, "only the user's key is left", || {
             keys(replica) == ["bench-mine"]
         });
     }
     let status = cluster[0].fetch("/status").json();
-    for replica in status["replicas"].as_array().unwrap() {
-        assert!(count(replica, "/requests") > 3, "{replica}");
+    for index in 0..3 {
+        let replica = &status["replicas"][index];
+        assert!(count(replica, "/requests") >= 50, "{replica}");
     }
 }
 
 #[test]
 fn kept_keys_are_reused_only_on_request_and_only_written_keys_are_deleted() {
     let replica = Replica::start();
-    let bench = |flags: &str| {
-        bench(
-            &replica.url(),
-            &format!("--prefix=key- --connections=2 {flags}"),
-        )
-    };
+    let all_flags = |flags: &str| format!("--prefix=key- --connections=2 {flags}");
+    let bench = |flags: &str| bench(&replica.url(), &all_flags(flags));
+    let measure = |flags: &str| measure(&replica, &all_flags(flags));
     let filled = bench("--keys=3 --value-bytes=7 --duration=0 --keep").expect_code(0);
     assert_eq!(filled.last_stderr_line(), r#"kept 3 keys under "key-""#);
     let names = [0, 1, 2].map(|number| format!("key-{number:016}"));
@@ -85,37 +104,35 @@ fn kept_keys_are_reused_only_on_request_and_only_written_keys_are_deleted() {
 
     let refused = bench("--keys=3").expect_code(1);
     assert!(refused.stderr.contains("already has keys"), "{refused:?}");
-    let table = bench("--keys=3 --no-fill --reads=100 --duration=0.2")
-        .expect_code(0)
-        .stdout;
+    let table = measure("--keys=3 --no-fill --reads=100").stdout;
     assert!(
         table.contains("\nreads ") && !table.contains("\nwrites "),
         "{table}"
     );
     assert_eq!(keys(&replica), names);
 
-    bench("--keys=1 --no-fill --reads=0 --duration=0.2").expect_code(0);
+    measure("--keys=1 --no-fill --reads=0");
     assert_eq!(keys(&replica), names[1..]);
 }
 
 #[test]
 fn an_interrupted_run_reports_and_cleans_up() {
     let replica = Replica::start();
-    let flags = "--keys=20 --connections=2 --rate=200 --duration=600 --json";
-    let bench = Process::spawn(command(&replica.url(), flags));
-    bench.await_stderr_line("measuring");
-    bench.signal(Signal::INT);
-    let output = bench.finish().expect_code(1);
-    assert_eq!(output.last_stderr_line(), "causet: interrupted");
-    assert!(result(&output)["seconds"].as_f64().unwrap() < 600.0);
+    let start = now();
+    let output = measure(&replica, "--keys=20 --connections=2 --rate=200 --json");
+    let seconds = result(&output)["seconds"].as_f64().unwrap();
+    assert!(
+        seconds > 0.0 && seconds <= start.elapsed().as_secs_f64(),
+        "{output:?}"
+    );
     assert_eq!(keys(&replica), [""; 0]);
 }
 
 #[test]
 fn a_second_interrupt_says_what_remains() {
     let replica = Replica::start();
-    let flags = "--keys=20 --connections=2 --rate=200 --duration=600 --prefix=p/";
-    let bench = Process::spawn(command(&replica.url(), flags));
+    let flags = "--keys=20 --connections=2 --rate=200 --prefix=p/";
+    let bench = spawn(&replica.url(), flags);
     bench.await_stderr_line("measuring");
     replica.freeze();
     bench.signal(Signal::INT);
@@ -168,8 +185,8 @@ fn mistakes_are_explained_and_write_nothing() {
 #[test]
 fn a_run_with_batches_reads_and_writes_that_many_keys_in_each_request() {
     let replica = Replica::start();
-    let flags = "--connections=2 --keys=50 --batch=20 --reads=50 --duration=0.5 --json";
-    let result = result(&bench(&replica.url(), flags).expect_code(0));
+    let flags = "--connections=2 --keys=50 --batch=20 --reads=50 --json";
+    let result = result(&measure(&replica, flags));
     assert_eq!(count(&result, "/succeeded"), count(&result, "/requests"));
     let batched = replica.metrics().sum(&["causet_batch_keys_total"]);
     let least = u32::try_from(20 * count(&result, "/requests")).unwrap();
@@ -183,10 +200,10 @@ fn a_hot_counter_has_its_fill_and_every_increment_that_succeeded() {
     let replica = Replica::start();
     for (prefix, more) in [("a", ""), ("b", " --no-metadata"), ("c", " --batch=1")] {
         let flags = format!(
-            "--writes=increment --keys=1 --reads=0 --connections=4 --duration=0.3 --keep --json \
+            "--writes=increment --keys=1 --reads=0 --connections=4 --keep --json \
              --prefix={prefix}{more}"
         );
-        let result = result(&bench(&replica.url(), &flags).expect_code(0));
+        let result = result(&measure(&replica, &flags));
         assert_eq!(result["settings"]["writes"], "increment");
         assert_eq!(count(&result, "/succeeded"), count(&result, "/requests"));
         let counter = replica.fetch(&format!("/kvs/{prefix}{:016}", 0)).json();
@@ -199,15 +216,15 @@ fn objects_and_sets_keep_their_size_during_a_run_and_are_cleaned_up() {
     let replica = Replica::start();
     for kind in ["update", "add"] {
         let flags = format!(
-            "--writes={kind} --members=250 --keys=1 --connections=2 --duration=0.3 --prefix={kind}"
+            "--writes={kind} --members=250 --keys=1 --connections=2 --reads=0 --prefix={kind}"
         );
-        let kept = result(&bench(&replica.url(), &format!("{flags} --keep --json")).expect_code(0));
+        let kept = result(&measure(&replica, &format!("{flags} --keep --json")));
         assert_eq!(count(&kept, "/succeeded"), count(&kept, "/requests"));
         let value = &replica.fetch(&format!("/kvs/{kind}{:016}", 0)).json()["value"];
         let fields = value.as_object().map(serde_json::Map::len);
         let sizes = [fields, value.as_array().map(Vec::len)];
         assert_eq!(sizes[usize::from(kind == "add")], Some(250));
-        bench(&replica.url(), &format!("{flags} --no-fill --reads=0")).expect_code(0);
+        measure(&replica, &format!("{flags} --no-fill"));
         assert_eq!(keys(&replica), [""; 0]);
     }
 }

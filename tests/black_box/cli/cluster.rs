@@ -1,16 +1,17 @@
 //! Tests that `causet cluster` starts replicas and prints example commands. No replica may outlive
 //! the command, no matter how the command ends.
 
-use std::net::TcpListener;
 use std::ops::Range;
 use std::process::Command;
 
+use causet::config::SETTINGS;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::support::http::status;
+use crate::support::listener::Listener;
 use crate::support::ports::{self, are_free, loopback};
 use crate::support::process::{is_running, send_signal};
-use crate::support::{Process, Signal, TIMEOUT, causet, http, run, tools, until};
+use crate::support::{Process, Signal, TIMEOUT, causet, http, run, tools, until, walkthrough};
 
 fn cluster(ports: &Range<u16>) -> Command {
     let mut command = causet(&["cluster", "--nodes", &ports.len().to_string()]);
@@ -163,7 +164,10 @@ fn the_merged_log_can_be_json_that_names_each_node() {
 #[test]
 fn a_second_ctrl_c_kills_replicas_that_do_not_stop() {
     let ports = ports::take_range(2);
-    let cluster = LocalCluster::start(&ports);
+    let mut command = cluster(&ports);
+    // The running replica must not use up the command's time limit by waiting for the frozen one.
+    command.env("CAUSET_FLUSH_MS", "10");
+    let cluster = LocalCluster::start_with(&ports, command);
     let (frozen, other) = (cluster.pids[1], cluster.pids[0]);
     send_signal(frozen, Signal::STOP);
     cluster.process.signal(Signal::INT);
@@ -215,7 +219,7 @@ fn the_logs_of_replicas_carry_their_addresses() {
 fn no_replica_is_started_if_a_port_is_in_use() {
     let ports = ports::take_range(3);
     let last = ports.end - 1;
-    let _tcp = TcpListener::bind(loopback(last)).unwrap();
+    let _tcp = Listener::at(loopback(last));
     let output = run(cluster(&ports));
     assert_eq!(
         (output.code, output.stdout.as_str()),
@@ -235,11 +239,17 @@ fn no_replica_is_started_if_a_port_is_in_use() {
     );
 }
 
-/// Returns the example commands in the output: all indented lines except the list of addresses.
-fn walkthrough_script(stdout: &str) -> String {
-    let indented = stdout.lines().filter_map(|line| line.strip_prefix("  "));
-    let commands: Vec<&str> = indented.filter(|line| !line.starts_with("http")).collect();
-    commands.join("\n")
+/// The other test of the walkthrough stretches this pause.
+#[test]
+fn the_pause_in_the_walkthrough_is_a_long_outage_under_the_default_settings() {
+    let cluster = LocalCluster::start(&ports::take_range(2));
+    let (_, rest) = cluster.stdout.split_once("; sleep ").unwrap();
+    let seconds: f64 = rest.lines().next().unwrap().parse().unwrap();
+    for flag in ["link-break-ms", "outage-long-ms"] {
+        let setting = SETTINGS.iter().find(|it| it.flag == flag).unwrap();
+        let default_ms: f64 = setting.default_text().parse().unwrap();
+        assert!(seconds * 1_000.0 > default_ms, "{flag}");
+    }
 }
 
 #[test]
@@ -249,11 +259,13 @@ fn the_walkthrough_produces_the_responses_that_it_describes() {
     }
     for nodes in [1, 3] {
         let ports = ports::take_range(nodes);
-        let cluster = LocalCluster::start(&ports);
+        let mut command = cluster(&ports);
+        walkthrough::stretch_timeouts(&mut command);
+        let cluster = LocalCluster::start_with(&ports, command);
         // A user may paste the commands twice.
         for _ in 0..2 {
             let mut shell = Command::new("sh");
-            let script = walkthrough_script(&cluster.stdout);
+            let script = walkthrough::script(&cluster.stdout);
             shell.args(["-eu", "-c", &script]);
             let output = run(shell);
             let expected: &[&str] = match nodes {

@@ -5,6 +5,7 @@
 use std::process::Command;
 
 use crate::support::name_server::{BlackHole, Mode, NameServer};
+use crate::support::workloads::{VERIFY_FLAGS, finish_verify, key_requests};
 use crate::support::{Process, Replica, causet, run};
 
 const HOST: &str = "node.test";
@@ -69,21 +70,19 @@ fn the_health_check_needs_no_lookup() {
 
 #[test]
 fn commands_try_every_address_of_a_name() {
-    let Some(server) = NameServer::with_ipv6(Mode::Slow) else {
+    let Some(server) = NameServer::with_ipv6(Mode::Healthy) else {
         return;
     };
     let replica = Replica::start();
     let port = replica.address().port();
     let _black_holes = ["::1", "127.0.0.4"].map(|ip| BlackHole::at(ip, port));
     server.set_addresses(HOST, &["::1", "127.0.0.4", "127.0.0.5", "127.0.0.1"]);
-    let commands: [&[&str]; 3] = [
-        &["put", "k", "1"],
-        &["status"],
-        &["verify", "--seconds=3", "--rate=100", "--keys=2"],
-    ];
-    for arguments in commands {
-        run(command(&server, &named(&replica), arguments)).expect_code(0);
-    }
+    let command = |arguments: &[&str]| command(&server, &named(&replica), arguments);
+    run(command(&["put", "k", "1"])).expect_code(0);
+    run(command(&["status"])).expect_code(0);
+    let mut verify = command(&["verify", "--keys=2"]);
+    verify.args(VERIFY_FLAGS);
+    finish_verify(Process::spawn(verify), 100, || key_requests([&replica])).expect_code(0);
 }
 
 #[test]

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::ports::{self, loopback};
 use crate::support::process::run_with_input;
+use crate::support::waiting::now;
 use crate::support::{
-    Finished, Process, Replica, ReplicaBuilder, Request, Signal, TIMEOUT, causet, http, run, slots,
-    until,
+    Finished, Process, Replica, ReplicaBuilder, Request, Signal, TIMEOUT, causet, run, slots, until,
 };
 
 /// Keys that need escaping in a URL path, a line of text or a JSON string.
@@ -65,11 +65,9 @@ fn many() -> BTreeMap<String, Value> {
 }
 
 /// Runs `causet cluster` and waits until its replicas are ready.
-fn start(command: Command, ports: Range<u16>) -> Process {
+fn start(command: Command) -> Process {
     let process = Process::spawn(command);
-    for port in ports {
-        http::await_status(loopback(port), "/ready", 200);
-    }
+    process.await_stdout_line("Ctrl-C ends");
     process
 }
 
@@ -160,8 +158,9 @@ fn expiry_times_survive_an_export_and_an_import() {
     let ports = ports::take_range(2);
     let (from, to) = (ports.start, ports.start + 1);
     let (_source, target) = (replica(from), replica(to));
-    let year = 365 * 86_400;
-    let later = SystemClock.now_ms() / 1_000 + year;
+    let start = now();
+    let year: u32 = 365 * 86_400;
+    let later = SystemClock.now_ms() / 1_000 + u64::from(year);
     let lines = format!(
         "{{\"key\":\"later\",\"value\":1,\"expires\":{later}.5}}\n{{\"key\":\"over\",\"value\":1,\"expires\":7}}\n"
     );
@@ -174,7 +173,9 @@ fn expiry_times_survive_an_export_and_an_import() {
     assert_eq!(import(to, &exported.stdout).code, Some(0));
     let found = target.fetch("/kvs/later").json();
     let ttl = found["ttl"].as_f64().unwrap();
-    assert!(ttl > 1.0 && ttl < 366.0 * 86_400.0, "{ttl}");
+    // Each transfer converts the expiry time to a TTL and back, which adds its own duration.
+    let tolerance = start.elapsed().as_secs_f64() + 1.0;
+    assert!((ttl - f64::from(year)).abs() <= tolerance, "{ttl}");
 }
 
 #[test]
@@ -277,14 +278,10 @@ fn cluster(ports: &Range<u16>, arguments: &[&str]) -> Command {
 #[test]
 fn an_export_from_any_node_has_the_keys_of_all_shards() {
     let ports = ports::take_range(4);
-    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone());
+    let _cluster = start(cluster(&ports, &["--shards", "2"]));
     let written = import(ports.start, &lines(many()));
     assert_eq!(written.code, Some(0), "{written:?}");
     for port in ports {
-        until(TIMEOUT, "the export has all keys", || {
-            let exported = export(port);
-            exported.stdout.lines().count() == many().len()
-        });
         assert_same(&entries(&export(port)), &many());
     }
 }
@@ -292,7 +289,7 @@ fn an_export_from_any_node_has_the_keys_of_all_shards() {
 #[test]
 fn an_export_fails_if_a_reshard_happens_during_it() {
     let ports = ports::take_range(6);
-    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone());
+    let _cluster = start(cluster(&ports, &["--shards", "2"]));
     let large = many()
         .into_keys()
         .map(|key| (key, json!("x".repeat(20_000))));
@@ -316,10 +313,8 @@ fn an_export_fails_if_a_reshard_happens_during_it() {
 #[test]
 fn an_export_after_a_reshard_has_no_handoff_copies() {
     let ports = ports::take_range(6);
-    let mut command = cluster(&ports, &["--shards", "2"]);
-    // Replicas keep their handoff copies for this long.
-    command.env("CAUSET_CALL_TIMEOUT_MS", "20000");
-    let _cluster = start(command, ports.clone());
+    // Replicas keep their handoff copies for the call timeout, which outlasts this test.
+    let _cluster = start(cluster(&ports, &["--shards", "2"]));
     assert_eq!(import(ports.start, &lines(many())).code, Some(0));
     let node = format!("http://127.0.0.1:{}", ports.start);
     let resharded = run(causet(&["reshard", "3", "--node", &node]));
@@ -335,7 +330,7 @@ fn a_local_cluster_with_a_data_directory_keeps_its_keys_across_restarts() {
     let ports = ports::take_range(3);
     let arguments = ["--data-dir", &path_in(&dir, "data")];
     for signal in [Signal::TERM, Signal::KILL, Signal::INT] {
-        let running = start(cluster(&ports, &arguments), ports.clone());
+        let running = start(cluster(&ports, &arguments));
         if signal == Signal::TERM {
             let written = import(ports.start, &lines(many()));
             assert_eq!(written.code, Some(0), "{written:?}");
@@ -364,13 +359,12 @@ fn a_restarted_local_cluster_keeps_its_replica_count_and_shards() {
     let (dir, ports) = (temp_dir(), ports::take_range(4));
     let (data, base) = (path_in(&dir, "data"), ports.start.to_string());
     let first = cluster(&ports, &["--data-dir", &data, "--shards", "2"]);
-    let running = start(first, ports.clone());
+    let running = start(first);
     assert_eq!(import(ports.start, &lines(many())).code, Some(0));
     running.signal(Signal::INT);
-    running.finish();
+    running.finish().expect_code(0);
     let again = causet(&["cluster", "--data-dir", &data, "--base-port", &base]);
-    let running = Process::spawn(again);
-    running.await_stdout_line("");
+    let running = start(again);
     running.signal(Signal::INT);
     let stdout = running.finish().stdout;
     assert_eq!(stdout.matches("shard s1").count(), 2, "{stdout}");

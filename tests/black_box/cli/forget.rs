@@ -1,8 +1,7 @@
 //! `causet forget`: its explanation, its confirmation prompt, and its effect.
 
-use std::net::TcpListener;
-
 use crate::support::http::status;
+use crate::support::listener::Listener;
 use crate::support::ports::{self, loopback};
 use crate::support::{Cluster, Finished, TIMEOUT, causet, run, until};
 
@@ -23,18 +22,12 @@ fn forget(address: u16, node: u16) -> Finished {
 fn a_replica_that_is_down_is_forgotten_after_an_explanation() {
     let (mut cluster, [live, dead]) = pair();
     cluster[1].kill();
-    let mut first_output = None;
-    until(TIMEOUT, "the replica is reported as down", || {
-        let output = forget(dead, live);
-        assert_eq!(output.code, Some(0), "{output:?}");
-        let is_first = first_output.is_none();
-        first_output.get_or_insert(output.clone());
-        is_first || output.stderr.contains("is not in the view of")
-    });
-    let output = first_output.unwrap();
+    cluster.await_views(TIMEOUT, &[0], &[0]);
+    let output = forget(dead, live).expect_code(0);
     let address = loopback(dead);
     assert_eq!(output.stdout, format!("{address} is forgotten\n"));
     for words in [
+        "is not in the view of",
         "No member waits for it",
         "not called again until it calls",
         "reported as \"lost\", until it returns",
@@ -73,7 +66,7 @@ fn without_a_terminal_and_without_yes_nothing_is_done() {
         output.stderr,
         "causet: cannot ask for confirmation without a terminal; pass --yes to proceed\n"
     );
-    // If the first command had forgotten the replica, it would no longer be in the view.
+    // If the first command had forgotten the replica, it would not be in the view.
     let output = forget(other, selected);
     assert!(output.stderr.contains("is up"), "{output:?}");
 }
@@ -97,7 +90,7 @@ fn a_node_that_does_not_respond_is_reported_in_one_line() {
     assert!(output.stderr.starts_with(&start), "{output:?}");
     assert_eq!(output.stderr.lines().count(), 1);
 
-    let silent = TcpListener::bind(loopback(port)).unwrap();
+    let silent = Listener::at(loopback(port));
     let output = forget(9, port);
     assert_eq!(output.code, Some(1));
     assert!(output.stderr.ends_with("within 5s\n"), "{output:?}");
@@ -111,7 +104,9 @@ fn bad_arguments_give_one_line_and_exit_code_2() {
         &["forget", "nowhere", "--yes"],
         &["forget", "127.0.0.1:9", "--node", "nowhere", "--yes"],
     ] {
-        let output = run(causet(arguments));
+        let mut command = causet(arguments);
+        command.env("CAUSET_NODE", ports::unused_address());
+        let output = run(command);
         assert_eq!(output.code, Some(2), "{output:?}");
         assert!(output.stderr.starts_with("causet: "), "{output:?}");
         assert_eq!(output.stderr.lines().count(), 1, "{output:?}");

@@ -3,7 +3,7 @@
 use crate::support::files::{TempDir, temp_dir};
 use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Fault, Faults, Gateway};
-use crate::support::{Cluster, Finished, Replica, causet, run};
+use crate::support::{Cluster, Finished, Replica, TIMEOUT, causet, run, timeouts};
 
 /// Runs commands that share one session file.
 struct User(TempDir);
@@ -72,11 +72,13 @@ fn a_write_goes_to_the_next_node_after_507_and_429() {
 /// This test waits for the 10 s deadline of a command, which has no flag.
 #[test]
 fn the_refusal_of_a_lagging_replica_is_reported() {
+    timeouts::detect_silence();
     let (cluster, proxy) = Cluster::with_proxy(2);
     proxy.partition();
     let user = User(temp_dir());
     user.run(&[cluster[0].url()], &["put", "a", "1"])
         .expect_code(0);
+    cluster.await_views(TIMEOUT, &[1], &[1]);
     let output = user.run(&[cluster[1].url()], &["get", "a"]).expect_code(1);
     let expected = format!(
         "causet: no node served the request: {}: 503 Causal dependencies not satisfied; try again later; ",

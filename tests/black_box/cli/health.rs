@@ -1,7 +1,6 @@
 //! `causet health` exits with 0 or 1, and never with 2, which Docker reserves.
 
-use std::net::TcpListener;
-
+use crate::support::listener::Listener;
 use crate::support::ports::{self, loopback};
 use crate::support::{Process, causet, http, run};
 
@@ -9,11 +8,17 @@ use crate::support::{Process, causet, http, run};
 fn a_running_replica_is_healthy() {
     let port = ports::take();
     let address = loopback(port).to_string();
-    let _replica = Process::spawn(causet(&["replica", "--socket-address", &address]));
+    let _replica = Process::spawn(causet(&[
+        "replica",
+        "--listen=127.0.0.1",
+        "--socket-address",
+        &address,
+    ]));
     http::await_status(loopback(port), "/health", 200);
 
     let mut by_address = causet(&["health"]);
-    by_address.env("SOCKET_ADDRESS", format!("10.10.0.2:{port}"));
+    // Nothing listens at this IP address, so the command must use only the port.
+    by_address.env("SOCKET_ADDRESS", format!("127.0.0.9:{port}"));
     for command in [causet(&["health", "--port", &port.to_string()]), by_address] {
         let output = run(command);
         assert_eq!((output.code, output.stderr.as_str()), (Some(0), ""));
@@ -54,7 +59,7 @@ fn a_closed_port_is_reported_in_one_line() {
 #[test]
 fn a_server_that_accepts_but_never_responds_is_not_healthy() {
     let port = ports::take();
-    let _silent = TcpListener::bind(loopback(port)).unwrap();
+    let _silent = Listener::at(loopback(port));
     let output = run(causet(&["health", "--port", &port.to_string()]));
     assert_eq!(output.code, Some(1));
     assert!(

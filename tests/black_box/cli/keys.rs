@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::support::files::{TempDir, temp_dir};
 use crate::support::ports::{self, loopback};
 use crate::support::process::run_with_input;
+use crate::support::waiting::now;
 use crate::support::{Finished, Replica, TIMEOUT, causet, run, until};
 
 /// A replica, and a home directory for the commands that use it.
@@ -149,11 +150,13 @@ fn a_conditional_write_does_not_overwrite_a_newer_version() {
 #[test]
 fn a_key_with_a_ttl_reports_its_remaining_time_and_expires() {
     let fixture = Fixture::new();
+    let start = now();
     fixture.stdout_of(&["put", "code", "7", "--ttl", "1000"]);
     let ttl = fixture.json(&["get", "code", "--json"])["ttl"]
         .as_f64()
         .unwrap();
-    assert!(ttl > 0.0 && ttl <= 1000.0, "{ttl}");
+    let least = 999.0 - start.elapsed().as_secs_f64();
+    assert!((least..=1000.0).contains(&ttl), "{ttl}");
     fixture.stdout_of(&["put", "code", "7", "--ttl", "0.01"]);
     until(TIMEOUT, "the key has expired", || {
         fixture.run(&["get", "code"]).code == Some(3)
@@ -284,7 +287,9 @@ fn bad_arguments_give_one_line_and_exit_code_2() {
         &["put", "a", "1", "--if-unchanged", "7"],
         &["list", "--limit", "-1"],
     ] {
-        let output = run(causet(arguments));
+        let mut command = causet(arguments);
+        command.env("CAUSET_NODE", ports::unused_address());
+        let output = run(command);
         assert_eq!(output.code, Some(2), "{arguments:?}: {output:?}");
         assert!(output.stderr.starts_with("causet: "), "{output:?}");
         assert_eq!(output.stderr.lines().count(), 1, "{output:?}");

@@ -25,10 +25,8 @@ fn status_suggests_the_level_until_it_is_raised() {
 
     let raised = level(&["2"]).expect_code(0);
     assert_eq!(raised.stdout, "the level is raised to 2\n");
-    assert_eq!(
-        cluster[1].cli(&["level", "--json"]).stdout,
-        "{\"level\":2}\n"
-    );
+    let read = await_output(&cluster[1], &["level", "--json"], 0, "2");
+    assert_eq!(read.stdout, "{\"level\":2}\n");
     let again: Value = serde_json::from_str(&level(&["2", "--json"]).stdout).unwrap();
     assert_eq!(again, json!({"result": "unchanged", "level": 2}));
     let status = await_output(&cluster[0], &["status"], 0, "well").stdout;
@@ -61,13 +59,13 @@ fn a_member_that_is_down_is_named_and_keeps_the_level() {
 
 #[test]
 fn a_release_without_levels_has_level_1_but_another_server_has_none() {
-    let old = scripted_node::start(|_| (404, r#"{"error":"No such route"}"#.to_owned()));
-    let read = run(causet(&["level", "--node", &old])).expect_code(0);
+    let old = scripted_node::without_routes();
+    let read = run(causet(&["level", "--node", &old.url()])).expect_code(0);
     assert_eq!(read.stdout, "1\n");
-    let raised = run(causet(&["level", "2", "--node", &old])).expect_code(1);
+    let raised = run(causet(&["level", "2", "--node", &old.url()])).expect_code(1);
     assert!(raised.stderr.contains("upgrade it"), "{raised:?}");
-    let other = scripted_node::start(|_| (404, "<html>".to_owned()));
-    run(causet(&["level", "--node", &other])).expect_code(1);
+    let other = scripted_node::responding(404, "<html>");
+    run(causet(&["level", "--node", &other.url()])).expect_code(1);
 }
 
 #[test]
@@ -76,7 +74,7 @@ fn status_shows_a_node_without_the_gauge_at_level_1_and_suggests_nothing() {
     let old = scripted_node::editing(&replica, "/metrics", |_, body| {
         *body = body.replace("causet_level", "unknown");
     });
-    let status = replica.cli(&["status", "--node", &old]).stdout;
+    let status = replica.cli(&["status", "--node", &old.url()]).stdout;
     assert_eq!(levels(&status), ["1"]);
     assert!(!status.contains("note:"), "{status}");
 }

@@ -4,7 +4,7 @@ use causet::core::id::writer::Member;
 use causet::core::sharding::map::ShardMap;
 
 use super::await_output;
-use crate::support::{Cluster, Finished, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT};
+use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT};
 
 /// Prepares the nodes of two shards, in address order.
 fn builders(count: usize) -> Vec<ReplicaBuilder> {
@@ -21,13 +21,11 @@ fn start(builders: Vec<ReplicaBuilder>) -> Cluster {
     cluster
 }
 
+/// Asserts the exit code of a command, and that its standard error contains `text`.
 #[track_caller]
 fn assert_says(replica: &Replica, arguments: &[&str], code: i32, text: &str) {
-    let Finished { stdout, stderr, .. } = replica.cli(arguments).expect_code(code);
-    assert!(
-        stdout.contains(text) || stderr.contains(text),
-        "{stdout}{stderr}"
-    );
+    let output = replica.cli(arguments).expect_code(code);
+    assert!(output.stderr.contains(text), "{output:?}");
 }
 
 #[test]
@@ -53,7 +51,7 @@ fn members_that_are_away_count_as_down_until_an_operator_forgets_them() {
     cluster[3].kill();
     let node = &cluster[0];
     node.await_gauge("causet_member_away", 2);
-    assert_says(
+    await_output(
         node,
         &["status"],
         1,
@@ -81,7 +79,8 @@ fn members_that_are_away_count_as_down_until_an_operator_forgets_them() {
         assert!(refused.member("detail").is_none() && refused.header("retry-after").is_some());
         assert_says(node, &["forget", member, "--yes"], 0, "it is away");
     }
-    assert_says(node, &["reshard", "1"], 0, "resharded");
+    let resharded = node.cli(&["reshard", "1"]).expect_code(0);
+    assert!(resharded.stdout.starts_with("resharded"), "{resharded:?}");
     await_output(node, &["status"], 0, "well: 3 of 3");
 }
 

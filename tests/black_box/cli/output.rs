@@ -8,10 +8,11 @@ use std::process::Command;
 use super::redirect::redirected;
 use super::scripted_node;
 use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::{Cluster, Finished, Replica, causet, ports, run, tools};
+use crate::support::workloads::{VERIFY_FLAGS, finish_verify, key_requests};
+use crate::support::{Cluster, Finished, Process, Replica, causet, ports, run, tools};
 
 /// Commands that print and then exit. They work on a cluster of two replicas that has the key `a`.
-const PRINTING: [&str; 18] = [
+const PRINTING: [&str; 17] = [
     "--help",
     "--version",
     "get --help",
@@ -29,7 +30,6 @@ const PRINTING: [&str; 18] = [
     "shards",
     "add-member s0 PEER",
     "reshard 1",
-    "verify --seconds 1 --clients 2 --keys 2",
 ];
 
 struct Fixture {
@@ -65,6 +65,7 @@ fn every_command_fails_if_standard_output_is_full() {
     let others = [
         "put a 2 --json --if-unchanged null",
         "export",
+        "verify --seconds 1 --clients 2 --keys 2",
         "status --watch",
         "forget PEER --yes",
         &demo,
@@ -88,6 +89,11 @@ fn a_closed_pipe_changes_neither_the_exit_code_nor_standard_error() {
         assert!(!stderr.contains("causet:"), "{line}: {stderr}");
         assert_eq!(output.status.code(), Some(0), "{line}: {stderr}");
     }
+    let mut verify = fixture.command("verify --keys 2");
+    verify.args(VERIFY_FLAGS);
+    let (verify, _) = Process::spawn_piped(verify);
+    let output = finish_verify(verify, 100, || key_requests(fixture.cluster.iter()));
+    assert!(!output.expect_code(0).stderr.contains("causet:"));
 }
 
 /// Asserts that the command printed `escaped`, and no control character but line breaks.
@@ -100,7 +106,7 @@ fn assert_escaped(output: &Finished, escaped: &str) {
 
 #[test]
 fn the_error_text_of_a_server_is_escaped() {
-    let node = scripted_node::start(|_| (400, r#"{"error":"no\u001b[2J\u009b\nwell"}"#.to_owned()));
+    let node = scripted_node::responding(400, r#"{"error":"no\u001b[2J\u009b\nwell"}"#);
     for line in [
         "get a",
         "put a 1",
@@ -115,7 +121,7 @@ fn the_error_text_of_a_server_is_escaped() {
         "export",
     ] {
         let mut command = causet(&line.split(' ').collect::<Vec<_>>());
-        command.env("CAUSET_NODE", &node);
+        command.env("CAUSET_NODE", node.url());
         let output = run(command).expect_code(1);
         assert_escaped(&output, r"no\u001b[2J\u009b");
         assert_eq!(output.stderr.lines().count(), 1, "{output:?}");
@@ -137,7 +143,7 @@ fn status_escapes_the_text_that_a_node_reports() {
     });
     for node in [not_ready, odd_zone, gathered] {
         for format in ["--links", "--json"] {
-            let output = run(causet(&["status", format, "--node", &node]));
+            let output = run(causet(&["status", format, "--node", &node.url()]));
             assert_escaped(&output, r"a\u001b[2J\u009b");
         }
     }
@@ -147,12 +153,14 @@ fn status_escapes_the_text_that_a_node_reports() {
 fn arguments_and_file_names_in_errors_are_escaped() {
     let (directory, name) = (temp_dir(), "a\x1b[2J");
     let missing = path_in(&directory, name);
-    let node = scripted_node::start(|_| (500, String::new()));
+    let node = scripted_node::responding(500, "");
     for arguments in [
         &["man", name][..],
-        &["import", &missing, "--node", &node],
+        &["import", &missing],
         &["list", "--session", &missing, "--limit", "a\r\x07"],
     ] {
-        assert_escaped(&run(causet(arguments)), r"a\");
+        let mut command = causet(arguments);
+        command.env("CAUSET_NODE", node.url());
+        assert_escaped(&run(command), r"a\");
     }
 }

@@ -1,10 +1,11 @@
 //! The replica process: starting, failing to start, and stopping.
 
-use std::net::TcpListener;
+use std::net::Ipv6Addr;
 use std::process::{Command, Stdio};
 
 use causet::config::SETTINGS;
 
+use crate::support::listener::Listener;
 use crate::support::ports::{self, are_free, loopback};
 use crate::support::{Process, Signal, causet, http, run};
 
@@ -81,7 +82,7 @@ fn empty_variables_count_as_unset() {
     let child = start_ready(command, port);
     child.signal(Signal::TERM);
     let log = child.finish().stderr;
-    let has_ipv6 = std::net::TcpListener::bind("[::]:0").is_ok();
+    let has_ipv6 = Listener::try_at((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
     let all = if has_ipv6 { "[::]" } else { "0.0.0.0" };
     assert!(
         log.contains(&format!("{address} listens on {all}:{port}")),
@@ -111,7 +112,7 @@ fn alone_at_applies_only_without_an_address_or_a_view() {
     assert!(!child.finish().stderr.contains("alone"));
 
     let mut among_others = causet(&arguments);
-    among_others.env("VIEW", "10.10.0.3:8090");
+    among_others.env("VIEW", ports::unused_address());
     let refused = run(among_others);
     assert_eq!(refused.code, Some(2), "{refused:?}");
 }
@@ -134,7 +135,7 @@ fn a_limit_that_exceeds_the_memory_is_warned_about_at_startup() {
 #[test]
 fn a_port_in_use_is_reported_in_one_line() {
     let port = ports::take();
-    let _tcp = TcpListener::bind(loopback(port)).unwrap();
+    let _tcp = Listener::at(loopback(port));
     let output = run(replica(port));
     assert_eq!(output.code, Some(1), "{output:?}");
     let line = output.last_stderr_line();

@@ -1,62 +1,59 @@
-//! A server whose responses a test chooses.
+//! Mock nodes for the commands: with one fixed response, with edited responses, or of an earlier
+//! release.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
-use std::thread;
+use serde_json::json;
 
-use crate::support::{Replica, Request, http};
+use crate::support::listener::{Listener, Server};
+use crate::support::scripted_http::{self, Reply};
+use crate::support::{Replica, http};
 
-/// Starts a server that maps each request target to a status and a body, and returns its URL. It
-/// runs until the test process exits.
-pub(super) fn start(respond: impl Fn(&str) -> (u16, String) + Send + Sync + 'static) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let respond = Arc::new(respond);
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let respond = Arc::clone(&respond);
-            thread::spawn(move || serve_one_request(&stream, &*respond));
-        }
-    });
-    url
+const NO_SUCH_ROUTE: &str = r#"{"error":"No such route"}"#;
+
+/// Starts a server that gives the same response to every request.
+pub(super) fn responding(status: u16, body: &'static str) -> Server {
+    scripted_http::start(move |_| Reply::new(status, body))
 }
 
-/// Starts a server that passes GET requests to `replica`, and lets `edit` change the status and the
-/// body of the responses for `path`. Unless `path` names it, the server has no `/status`, like an
-/// older release, so `causet status` asks for each part of a report by its own route.
+/// Starts a mock of a release that lacks every route which a test's command needs.
+pub(super) fn without_routes() -> Server {
+    responding(404, NO_SUCH_ROUTE)
+}
+
+/// Starts a server that passes requests to `replica`, and lets `edit` change the status and the
+/// body of the responses for `target`. Unless `target` names it, the server has no `/status`, like
+/// an older release, so `causet status` asks for each part of a report by its own route.
 pub(super) fn editing(
     replica: &Replica,
-    path: &'static str,
+    target: &'static str,
     edit: fn(&mut u16, &mut String),
-) -> String {
+) -> Server {
     let upstream = replica.client_address();
-    start(move |target| {
-        let response = http::request(upstream, &Request::new("GET", target)).unwrap();
-        let (mut status, mut body) = (response.status, response.text().to_owned());
-        if target == path {
-            edit(&mut status, &mut body);
-        } else if target.starts_with("/status") {
-            (status, body) = (404, r#"{"error":"No such route"}"#.to_owned());
+    scripted_http::start(move |request| {
+        if request.target != target && request.path() == "/status" {
+            return Reply::new(404, NO_SUCH_ROUTE);
         }
-        (status, body)
+        let response = http::request(upstream, &request.to_request()).unwrap();
+        let mut status = response.status;
+        let mut body = response.text().to_owned();
+        if request.target == target {
+            edit(&mut status, &mut body);
+        }
+        Reply::new(status, body)
     })
 }
 
-fn serve_one_request(
-    mut stream: &TcpStream,
-    respond: &dyn Fn(&str) -> (u16, String),
-) -> io::Result<()> {
-    let mut input = BufReader::new(stream);
-    let lines = input.by_ref().lines().map_while(Result::ok);
-    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-    let target = head.first().and_then(|line| line.split(' ').nth(1));
-    let (status, body) = respond(target.ok_or(io::ErrorKind::UnexpectedEof)?);
-    let fields = format!("Content-Length: {}\r\nConnection: close", body.len());
-    write!(
-        stream,
-        "HTTP/1.1 {status} Scripted\r\n{fields}\r\n\r\n{body}"
-    )?;
-    // Closing a socket with an unread request body would reset the connection.
-    io::copy(&mut input, &mut io::sink()).map(drop)
+/// Starts a mock of a single replica of 0.1.0, which has no surveys and replies with `export` to
+/// the request for its keys.
+pub(super) fn exporting(export: fn() -> Reply) -> Server {
+    let listener = Listener::on_any_port();
+    let address = listener.address();
+    let member = json!({"socket-address": address, "up": true, "shard-id": "s0", "ready": true});
+    let status = json!({
+        "map": "0", "shard-count": 1, "settled": true, "nodes": [member], "this-node": member,
+    });
+    scripted_http::serve(listener, move |request| match request.path() {
+        "/shard/status" => Reply::new(200, status.to_string()),
+        "/internal/v1/export" => export(),
+        _ => Reply::new(404, ""),
+    })
 }

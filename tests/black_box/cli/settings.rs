@@ -1,6 +1,6 @@
 //! An invalid setting makes the process exit at once, with a one-line error (contract §1).
 
-use crate::support::{Replica, causet, run};
+use crate::support::{Replica, causet, run, timeouts};
 
 type Variables = &'static [(&'static str, &'static str)];
 
@@ -22,6 +22,7 @@ fn error_line(arguments: &[&str], variables: Variables) -> String {
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected() {
     const GOOD: (&str, &str) = ("SOCKET_ADDRESS", "127.0.0.1:9");
+    timeouts::use_defaults();
     let table: &[(&[&str], Variables, &str)] = &[
         (
             &["replica"],
@@ -80,7 +81,7 @@ fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected()
         ),
         (
             &[],
-            &[GOOD, ("VIEW", "10.10.0.2:8090,bob")],
+            &[GOOD, ("VIEW", "127.0.0.1:9,bob")],
             "causet: VIEW: \"bob\" is not an address; expected IP:PORT",
         ),
         (
@@ -206,7 +207,9 @@ fn a_node_warns_once_of_each_obsolete_setting_that_it_was_given() {
         ("CAUSET_PROBE_PERIOD_MS", "5000"),
     ];
     let builder = Replica::builder().settings(&flags).variables(&variables);
-    let log = builder.start().log();
+    let mut replica = builder.start();
+    replica.stop();
+    let log = replica.log();
     for name in [
         "--probe-rtt-ms",
         "--join-session-ms",

@@ -1,14 +1,12 @@
 //! `causet status` reports whether a cluster is healthy, and names the problem if it is not.
 
-use std::io::{Read, Write};
-use std::net::TcpListener;
-use std::thread;
-
 use serde_json::{Value, json};
 
 use super::{await_output, scripted_node};
+use crate::support::listener::{Listener, Server};
 use crate::support::ports::{self, loopback};
-use crate::support::{Cluster, Metadata, Request, TIMEOUT, causet, http, run, until};
+use crate::support::scripted_http::{self, Reply};
+use crate::support::{Cluster, Metadata, TIMEOUT, causet, http, run, timeouts, until};
 
 #[test]
 fn a_healthy_cluster_is_well_and_its_keys_are_counted() {
@@ -36,6 +34,7 @@ fn a_healthy_cluster_is_well_and_its_keys_are_counted() {
 
 #[test]
 fn a_frozen_replica_is_reported_as_down_until_it_resumes() {
+    timeouts::detect_silence();
     let cluster = Cluster::start(3);
     let frozen = cluster[2].name();
     cluster[2].freeze();
@@ -48,6 +47,7 @@ fn a_frozen_replica_is_reported_as_down_until_it_resumes() {
 
 #[test]
 fn a_replica_that_is_missing_writes_is_reported_as_behind_their_writer() {
+    timeouts::detect_silence();
     // Links take ten minutes to settle, so the replica stays behind after it resumes.
     let slow = [("settle-ms", "600000"), ("settle-at-most-ms", "600000")];
     let cluster = Cluster::with_settings(3, &slow);
@@ -84,16 +84,17 @@ fn a_replica_that_is_down_is_waited_for_until_it_is_forgotten() {
 fn a_forgotten_replica_that_missed_writes_gets_advice_and_is_not_reported_as_diverged() {
     let cluster = Cluster::start(3);
     let forgotten = cluster[2].name();
-    cluster[0].cli(&["forget", &forgotten, "--yes"]);
+    cluster[0]
+        .cli(&["forget", &forgotten, "--yes"])
+        .expect_code(0);
     cluster[0]
         .put("soup", "1", &Metadata::none())
         .expect_status(201);
     until(TIMEOUT, "the write has left the clock", || {
         cluster[0].digest()["clock"] == json!({})
     });
-    let output = run(causet(&["status", "--node", &forgotten]));
     let next = format!("causet view add {forgotten} takes it back");
-    assert!(output.stdout.contains(&next), "{output:?}");
+    let output = await_output(&cluster[2], &["status"], 1, &next);
     assert!(!output.stdout.contains("different values"), "{output:?}");
 }
 
@@ -111,10 +112,9 @@ fn an_unreachable_node_is_reported_with_advice() {
     );
 }
 
-/// Serves HTTP on `listener` as a mock replica in a cluster of three. It reports healthy links to
-/// both `peers`.
-fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
-    let own = listener.local_addr().unwrap().to_string();
+/// Starts a mock replica in a cluster of three. It reports healthy links to both `peers`.
+fn serve_mock_replica(listener: Listener, peers: [String; 2]) -> Server {
+    let own = listener.address().to_string();
     let node = |address: &String| json!({"socket-address": address, "up": true, "shard-id": "s0", "ready": true});
     let nodes: Vec<Value> = [&own, &peers[0], &peers[1]].map(node).into();
     let status = json!({"settled": true, "shard-count": 1, "nodes": nodes, "this-node": {"socket-address": own}});
@@ -123,20 +123,11 @@ fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
         "{}causet_stable_age_seconds 3\ncauset_keys 7\n",
         links.concat()
     );
-    loop {
-        let (mut stream, _) = listener.accept().unwrap();
-        let mut request = [0; 1_024];
-        let length = stream.read(&mut request).unwrap();
-        let request = String::from_utf8_lossy(&request[..length]);
-        let body = match request.split(' ').nth(1).unwrap() {
-            "/shard/status" => status.to_string(),
-            "/metrics" => metrics.clone(),
-            _ => "{}".to_owned(),
-        };
-        let length = body.len();
-        let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}");
-        stream.write_all(response.as_bytes()).unwrap();
-    }
+    scripted_http::serve(listener, move |request| match request.target.as_str() {
+        "/shard/status" => Reply::new(200, status.to_string()),
+        "/metrics" => Reply::new(200, &metrics),
+        _ => Reply::new(200, "{}"),
+    })
 }
 
 /// When replicas run in containers, `causet status` can often reach only one of them.
@@ -147,17 +138,17 @@ fn all_replicas_are_compared_through_one_published_port() {
     let (upstream, peers) = (cluster[0].client_address(), cluster.names_of(&[1, 2]));
     let closed = loopback(ports::take()).to_string();
     // The command learns the addresses that it contacts itself from `/shard/status`.
-    let node = scripted_node::start(move |target| {
-        let response = http::request(upstream, &Request::new("GET", target)).unwrap();
-        let hidden = peers.iter().filter(|_| target == "/shard/status");
+    let node = scripted_http::start(move |request| {
+        let response = http::request(upstream, &request.to_request()).unwrap();
+        let hidden = peers.iter().filter(|_| request.target == "/shard/status");
         let body = hidden.fold(response.text().to_owned(), |it, peer| {
             it.replace(peer, &closed)
         });
-        (response.status, body)
+        Reply::new(response.status, body)
     });
     let well = "well: 3 of 3 replicas are up and agree\n";
-    await_output(&cluster[0], &["status", "--node", &node], 0, well);
-    let output = cluster[0].cli(&["status", "--json", "--node", &node]);
+    await_output(&cluster[0], &["status", "--node", &node.url()], 0, well);
+    let output = cluster[0].cli(&["status", "--json", "--node", &node.url()]);
     let report: Value = serde_json::from_str(&output.stdout).unwrap();
     assert_eq!(report["replicas"][2]["keys"], 1, "{report}");
 }
@@ -172,7 +163,7 @@ fn a_replica_that_only_the_command_reaches_is_not_reported_as_down() {
         *body = responses.to_string();
     });
     let well = "well: 2 of 2 replicas are up and agree\n";
-    await_output(&cluster[0], &["status", "--node", &node], 0, well);
+    await_output(&cluster[0], &["status", "--node", &node.url()], 0, well);
 }
 
 /// An older release has no `/status`, so the figures of its unreachable peers are missing.
@@ -181,9 +172,7 @@ fn unreachable_peers_of_an_older_release_are_shown_as_it_sees_them() {
     let ports = ports::take_range(3);
     let node = loopback(ports.start);
     let peers = [1, 2].map(|index| loopback(ports.start + index).to_string());
-    let listener = TcpListener::bind(node).unwrap();
-    // The thread runs until the test process exits.
-    thread::spawn(move || serve_mock_replica(&listener, peers));
+    let _replica = serve_mock_replica(Listener::at(node), peers);
     let output = run(causet(&["status", "--node", &node.to_string()]));
     assert_eq!(output.code, Some(1), "{output:?}");
     assert!(
@@ -210,7 +199,7 @@ fn a_replica_with_a_large_digest_is_compared_like_any_other() {
     let node = scripted_node::editing(&cluster[0], "/internal/v1/digest", |_, body| {
         *body = body.replace(r#""hash":""#, r#""hash":"other "#) + &" ".repeat(5 << 20);
     });
-    let arguments = ["status", "--node", &node];
+    let arguments = ["status", "--node", &node.url()];
     await_output(&cluster[0], &arguments, 1, "but different values");
 }
 
@@ -220,7 +209,9 @@ fn a_cluster_is_not_well_if_a_digest_cannot_be_read() {
     let node = scripted_node::editing(&cluster[0], "/internal/v1/digest", |status, _| {
         *status = 500;
     });
-    let output = cluster[0].cli(&["status", "--node", &node]).expect_code(1);
+    let output = cluster[0]
+        .cli(&["status", "--node", &node.url()])
+        .expect_code(1);
     let problem = format!("{} sends no readable digest", cluster[0].name());
     assert!(output.stdout.contains(&problem), "{output:?}");
 }

@@ -1,15 +1,14 @@
 //! `causet status` gives the replicas of a distant cluster time to respond and to catch up.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use serde_json::json;
 
+use crate::support::listener::{Listener, Server};
 use crate::support::ports::{self, loopback};
+use crate::support::scripted_http::{self, Reply};
 use crate::support::waiting::sleep;
 use crate::support::{causet, run};
 
@@ -48,23 +47,12 @@ impl Mock {
         }
     }
 
-    /// Serves HTTP at `own` until the test process exits.
-    fn serve(self, own: SocketAddr, peer: SocketAddr) {
-        let (listener, mock) = (TcpListener::bind(own).unwrap(), Arc::new(self));
-        thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let mock = Arc::clone(&mock);
-                thread::spawn(move || {
-                    let mut request = [0; 1_024];
-                    let length = stream.read(&mut request).unwrap();
-                    let request = String::from_utf8_lossy(&request[..length]);
-                    let body = mock.body(request.split(' ').nth(1).unwrap(), own, peer);
-                    sleep(mock.delay);
-                    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}", body.len());
-                    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes())
-                });
-            }
-        });
+    fn serve(self, own: SocketAddr, peer: SocketAddr) -> Server {
+        scripted_http::serve(Listener::at(own), move |request| {
+            let body = self.body(&request.target, own, peer);
+            sleep(self.delay);
+            Reply::new(200, body)
+        })
     }
 }
 
@@ -72,8 +60,7 @@ impl Mock {
 fn assert_well_with(distant: Mock) {
     let ports = ports::take_range(2);
     let (near, far) = (loopback(ports.start), loopback(ports.start + 1));
-    Mock::default().serve(near, far);
-    distant.serve(far, near);
+    let _servers = [Mock::default().serve(near, far), distant.serve(far, near)];
     let output = run(causet(&["status", "--node", &near.to_string()])).expect_code(0);
     let well = "well: 2 of 2 replicas are up and agree\n";
     assert!(output.stdout.starts_with(well), "{output:?}");

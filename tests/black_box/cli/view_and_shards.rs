@@ -82,8 +82,7 @@ fn a_reshard_spreads_keys_and_replicas_over_the_requested_shards() {
     assert_eq!(keys, 20, "{output:?}");
     let mut members: Vec<&str> = rows.iter().flat_map(|row| &row[2..]).copied().collect();
     members.sort_unstable();
-    let all: Vec<String> = (0..4).map(|index| cluster[index].name()).collect();
-    assert_eq!(members, all);
+    assert_eq!(members, cluster.names());
 
     let member = rows[1][2];
     let output = cluster[0].cli(&["add-member", "s1", member]);
@@ -146,21 +145,21 @@ fn commands() -> Vec<String> {
 fn completions_and_manual_pages_cover_every_command() {
     let commands = commands();
     assert!(commands.len() > 10, "{commands:?}");
-    for arguments in [
-        &["completions", "bash"][..],
-        &["completions", "zsh"],
-        &["completions", "fish"],
-        &["man"],
+    for (arguments, entry) in [
+        (&["completions", "bash"][..], "causet,NAME)"),
+        (&["completions", "zsh"], "\n'NAME:"),
+        (&["completions", "fish"], "-a \"NAME\""),
+        (&["man"], "causet-NAME(1)"),
     ] {
-        let output = run(causet(arguments));
-        assert_eq!(output.code, Some(0), "{output:?}");
+        let output = run(causet(arguments)).expect_code(0);
         let text = output.stdout.replace("\\-", "-");
         for command in &commands {
-            assert!(text.contains(command.as_str()), "{arguments:?}: {command}");
+            let entry = entry.replace("NAME", command);
+            assert!(text.contains(&entry), "{arguments:?}: {entry}");
         }
     }
-    let page = run(causet(&["man", "status"]));
-    assert!(page.stdout.contains("--watch") || page.stdout.contains("\\-\\-watch"));
+    let page = run(causet(&["man", "status"])).expect_code(0);
+    assert!(page.stdout.contains(r"\-\-watch"), "{page:?}");
     let unknown = run(causet(&["man", "nothing"]));
     assert_eq!(unknown.code, Some(2), "{unknown:?}");
 }

@@ -110,11 +110,11 @@ fn an_outage_and_the_recovery_are_reported() {
 
 #[test]
 fn a_node_of_a_release_without_watches_is_named() {
-    let node = scripted_node::start(|_| (404, r#"{"error":"No such route"}"#.to_owned()));
-    let output = run(causet(&["watch", "--node", &node])).expect_code(1);
+    let node = scripted_node::without_routes();
+    let output = run(causet(&["watch", "--node", &node.url()])).expect_code(1);
     let line = output.last_stderr_line();
     assert!(
-        line.contains(&node) && line.contains("has no watches"),
+        line.contains(&node.url()) && line.contains("has no watches"),
         "{line}"
     );
 }

@@ -61,6 +61,13 @@ fn await_log(replica: &Replica, text: &str) {
     until(TIMEOUT, text, || replica.log().contains(text));
 }
 
+#[track_caller]
+fn await_outdated(replica: &Replica, gauge: f64) {
+    until(TIMEOUT, OUTDATED, || {
+        replica.metrics().value(OUTDATED) == Some(gauge)
+    });
+}
+
 /// Guards against missing the second swap of a mounted certificate, and against dropping the good
 /// certificate because of a half-written file.
 #[test]
@@ -72,7 +79,6 @@ fn every_swap_of_a_mount_is_followed_and_an_incomplete_one_changes_nothing() {
     let replica = start(&mount.path("tls.crt"), &mount.path("tls.key"));
     let endpoint = Endpoint::from(replica.address()).trusting(&authority.pem());
     let presents = |expected: &Certificate| endpoint.connect().certificate() == expected.der;
-    let is_outdated = || replica.metrics().value(OUTDATED) == Some(1.0);
     let mut old_connection = endpoint.connect();
     for next in [&second, &third] {
         mount.swap(&next.pem, &next.key_pem);
@@ -80,7 +86,7 @@ fn every_swap_of_a_mount_is_followed_and_an_incomplete_one_changes_nothing() {
         let response = old_connection.request(&Request::new("GET", "/view"));
         response.unwrap().expect_status(200);
     }
-    assert!(!is_outdated());
+    await_outdated(&replica, 0.0);
 
     let chain = fourth.pem.clone() + &authority.pem();
     let half_written = &chain[..fourth.pem.len() + 100];
@@ -90,11 +96,12 @@ fn every_swap_of_a_mount_is_followed_and_an_incomplete_one_changes_nothing() {
     ] {
         mount.swap(chain, key);
         await_log(&replica, cause);
-        assert!(presents(&third) && is_outdated(), "{cause}");
+        await_outdated(&replica, 1.0);
+        assert!(presents(&third), "{cause}");
     }
     fs::write(mount.path("tls.key"), &fourth.key_pem).unwrap();
     until(TIMEOUT, "the key has arrived", || presents(&fourth));
-    assert!(!is_outdated());
+    await_outdated(&replica, 0.0);
     assert_eq!(replica.log().matches("stays in use").count(), 2);
 }
 
@@ -135,7 +142,7 @@ fn a_certificate_that_clients_refuse_does_not_replace_a_valid_one() {
         let warning = format!("{cause}; the last good version stays in use");
         await_log(&replica, &warning);
         assert!(endpoint.connect().certificate() == valid.der, "{cause}");
-        assert_eq!(replica.metrics().value(OUTDATED), Some(1.0));
+        await_outdated(&replica, 1.0);
     }
 }
 

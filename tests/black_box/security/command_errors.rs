@@ -170,7 +170,11 @@ fn misplaced_and_unreadable_credentials_are_usage_errors_that_quote_no_token() {
             assert_fails(command, 2, text);
         }
     }
-    assert_fails(causet(&["status", token]), 2, "unexpected argument");
+    assert_fails(
+        replica.cli_command(&["status", token]),
+        2,
+        "unexpected argument",
+    );
     assert_fails(command(&replica, &format!("import {token}")), 2, "***");
 }
 

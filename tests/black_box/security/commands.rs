@@ -7,7 +7,10 @@ use rcgen::CertificateParams;
 use serde_json::Value;
 
 use crate::support::process::{COMMAND_TIMEOUT, run_with_input};
-use crate::support::{Cluster, Credentials, Finished, Process, Replica, eventually, run};
+use crate::support::workloads::{
+    BENCH_FLAG, VERIFY_FLAGS, VERIFY_STARTED, finish_bench, finish_verify, key_requests,
+};
+use crate::support::{Cluster, Credentials, Finished, Process, Replica, TIMEOUT, eventually, run};
 
 fn command_as(token: &str, replica: &Replica, arguments: &[&str]) -> Command {
     let mut command = replica.cli_command(arguments);
@@ -73,15 +76,16 @@ fn every_command_works_in_a_secured_sharded_cluster_with_the_grants_that_it_docu
         .map(Replica::url)
         .collect::<Vec<_>>()
         .join(",");
-    let verify = [
-        "verify",
-        "--seconds=2",
-        "--rate=200",
-        "--keys=8",
-        "--nodes",
-        &nodes,
-    ];
-    assert!(!succeed(&verifier, &verify).contains("not tested"));
+    let mut verify = command_as(
+        &verifier,
+        &cluster[0],
+        &["verify", "--keys=8", "--nodes", &nodes],
+    );
+    verify.args(VERIFY_FLAGS);
+    let report = finish_verify(Process::spawn(verify), 200, || key_requests(cluster.iter()));
+    let report = report.expect_code(0);
+    assert!(!report.stderr.contains("warning"), "{report:?}");
+    assert!(!report.stdout.contains("not tested"), "{report:?}");
 
     let shards: Value = serde_json::from_str(&succeed(&monitor, &["shards", "--json"])).unwrap();
     let members = shards["shards"][1]["members"].as_array().unwrap().iter();
@@ -100,18 +104,21 @@ fn bench_stays_within_the_prefix_of_its_token() {
     let app = credentials.add_token("app", &["--read", "app/", "--write", "app/"]);
     let reader = credentials.add_token("reader", &["--read", "bench-"]);
     let replica = Replica::builder().settings(&credentials.settings()).start();
-    let bench = |token: &str, flags: &[&str]| {
-        let brief = [
+    let spawn = |token: &str, flags: &[&str]| {
+        let common = [
             "bench",
-            "--duration=0.2",
+            BENCH_FLAG,
             "--warmup=0",
             "--keys=9",
             "--connections=2",
         ];
-        run(command_as(token, &replica, &[&brief, flags].concat()))
+        Process::spawn(command_as(token, &replica, &[&common, flags].concat()))
     };
-    assert_says(&bench(&own, &[]).expect_code(0), " 0 failed");
-    bench(&app, &["--prefix=app/bench/"]).expect_code(0);
+    for (token, flags) in [(&own, &[][..]), (&app, &["--prefix=app/bench/"])] {
+        let output = finish_bench(spawn(token, flags), 50, || key_requests([&replica]));
+        assert_says(&output, " 0 failed");
+    }
+    let bench = |token: &str, flags: &[&str]| spawn(token, flags).finish();
     assert_says(&bench(&app, &[]).expect_code(1), "or a --prefix that");
     for flags in [&[][..], &["--no-fill", "--reads=0"]] {
         let output = bench(&reader, flags).expect_code(1);
@@ -134,6 +141,7 @@ fn a_member_that_denies_a_command_is_not_called_down() {
         .map(|files| Replica::builder().settings(&files.settings()));
     let cluster = Cluster::spawn(builders.into());
     cluster.await_ready();
+    cluster.await_links(TIMEOUT);
     cluster[0].cli(&["reshard", "2"]).expect_code(0);
 
     let names = CertificateParams::new(["db.test".to_owned()]).unwrap();
@@ -207,7 +215,7 @@ fn a_token_that_is_removed_during_verify_makes_the_run_inconclusive() {
     let replica = Replica::builder().settings(&credentials.settings()).start();
     let arguments = ["verify", "--seconds=600", "--rate=30", "--clients=2"];
     let verify = Process::spawn(command_as(&token, &replica, &arguments));
-    verify.await_stderr_line("the clients are at work");
+    verify.await_stderr_line(VERIFY_STARTED);
     credentials.remove_token("brief");
     let output = verify.finish().expect_code(1);
     let line = output.last_stderr_line();

@@ -225,10 +225,13 @@ fn run_commands(audit: &mut Audit, node: &Replica, credentials: &Credentials) {
     let token = credentials.token();
     for arguments in [&["put", "k", "2"][..], &["status"], &["export"], &["view"]] {
         assert_eq!(audit.collect_command(node.cli_command(arguments)), Some(0));
-        for wrong in [&token[..token.len() - 1], &format!("{token}\n{token}")] {
+        for (wrong, code) in [
+            (&token[..token.len() - 1], 1),
+            (&format!("{token}\n{token}"), 2),
+        ] {
             let mut command = node.cli_command(arguments);
             command.env("CAUSET_TOKEN", wrong);
-            assert_ne!(audit.collect_command(command), Some(0), "{arguments:?}");
+            assert_eq!(audit.collect_command(command), Some(code), "{arguments:?}");
         }
     }
     let url = format!("https://user:{token}@{}", node.name());
@@ -312,7 +315,7 @@ fn a_failed_start_reveals_no_credential() {
             };
             command.arg(format!("--{flag}={value}"));
         }
-        assert_ne!(audit.collect_command(command), Some(0));
+        assert_eq!(audit.collect_command(command), Some(2), "{wrong_flag}");
     };
     for (flag, _) in credentials.settings() {
         for contents in bad_contents(&credentials) {

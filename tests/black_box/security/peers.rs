@@ -72,13 +72,12 @@ fn an_empty_node_without_the_secret_stays_not_ready_and_both_sides_say_why() {
     wrong.set_secrets(&[&right.secret]);
     corrected.await_ready();
     corrected.get_waiting("k", &written).expect_status(200);
-    let encrypted = format!("causet_link_encrypted{{peer=\"{}\"}}", holder.name());
-    assert_eq!(corrected.metrics().value(&encrypted), Some(1.0));
+    corrected.await_gauge("causet_link_encrypted", 1);
 
     right.set_secrets(&[&new_secret()]);
     await_log(&holder, "its entry was removed", 1);
     await_log(corrected, "does not share this node's cluster secret: ", 2);
-    assert_eq!(corrected.metrics().value(&encrypted), Some(0.0));
+    corrected.await_gauge("causet_link_encrypted", 0);
 }
 
 #[test]
@@ -87,8 +86,7 @@ fn links_and_pools_leave_the_first_entry_when_it_changes_and_no_link_breaks() {
     let (a, b) = (credentials.secret.as_str(), &new_secret());
     credentials.set_secrets(&["none", a]);
     let mut settings = credentials.secret_settings();
-    // A busy test machine must not break a link either.
-    settings.extend([("shard-count", "2"), ("link-break-ms", "10000")]);
+    settings.push(("shard-count", "2"));
     let cluster = Cluster::with_settings(4, &settings);
     let total = |word: &str| -> f64 {
         let sums = cluster.iter().map(|it| it.metrics().sum(&[word]));
@@ -173,7 +171,7 @@ fn a_secured_node_still_defends_its_address_and_its_data_directory() {
     ] {
         let mut command = causet(&["replica"]);
         command.args(flags).env("SOCKET_ADDRESS", address);
-        let stderr = run(command).stderr;
+        let stderr = run(command).expect_code(1).stderr;
         assert!(stderr.contains(cause), "{stderr}");
     }
 }
@@ -185,7 +183,7 @@ fn a_bad_secret_file_stops_the_start_with_its_name_its_line_and_the_cause() {
     credentials.set_secrets(&["\u{feff}# secrets\r", &credentials.secret, "hunter2\r"]);
     let mut command = causet(&["replica", "--cluster-secret-file", &credentials.secret_file]);
     command.env("SOCKET_ADDRESS", ports::unused_address());
-    let stderr = run(command).stderr;
+    let stderr = run(command).expect_code(2).stderr;
     let place = format!(
         "--cluster-secret-file {}, line 3: ",
         credentials.secret_file

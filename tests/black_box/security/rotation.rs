@@ -14,15 +14,6 @@ use crate::support::{
 
 const NODES: usize = CLIENTS;
 
-/// On a busy machine, a node can be silent for longer than the default limits. A forwarded
-/// conditional write would then fail for a reason that is not the rotation.
-const PATIENCE: &[(&str, &str)] = &[
-    ("CAUSET_LINK_BREAK_MS", "5000"),
-    ("CAUSET_OUTAGE_LONG_MS", "5000"),
-    ("CAUSET_SUSPICION_MS", "5000"),
-    ("CAUSET_CALL_TIMEOUT_MS", "5000"),
-];
-
 #[test]
 fn security_is_switched_on_and_rotated_under_load_without_a_failed_call() {
     slots::HEAVY.take_slot();
@@ -63,11 +54,13 @@ impl<'a> Operator<'a> {
         let builders = (0..NODES).map(|node| {
             let secret_file = secret_file(credentials, node);
             replace(&secret_file, "none\n");
-            Replica::builder().variables(PATIENCE).settings(&[
+            Replica::builder().settings(&[
                 ("shard-count", "2"),
                 ("cluster-secret-file", &secret_file),
                 ("data-dir", &credentials.path(&format!("data-{node}"))),
                 ("sync", "never"),
+                // A restart then counts as a short outage, after which the links settle sooner.
+                ("outage-long-ms", "5000"),
             ])
         });
         let cluster = Cluster::spawn(builders.collect());

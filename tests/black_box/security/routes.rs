@@ -121,6 +121,25 @@ fn refusal(caller: &str, allowed: Option<Allowed>) -> Option<(u16, &'static str)
     }
 }
 
+/// Returns the status of a request without a body that passes the check of access.
+fn status_if_permitted(method: &str, target: &str) -> u16 {
+    match (allowed_for(method, target), method) {
+        (None, _) if UNKNOWN_PATHS.contains(&target) => 404,
+        // The paths `/` and `/kvs` exist only for the console and for lists.
+        (None, _)
+            if [Route::Console, Route::ListKeys]
+                .map(|it| contract(it).1)
+                .contains(&target) =>
+        {
+            404
+        }
+        (None, _) => 405,
+        (Some(_), "GET" | "HEAD" | "DELETE") if target == "/kvs/app1" => 404,
+        (Some(_), "GET" | "HEAD") if !target.starts_with("/watch") => 200,
+        (Some(_), _) => 400,
+    }
+}
+
 fn exchange(connection: &mut Connection, method: &str, target: &str) -> Response {
     let mut request = Request::new(method, target);
     if target == contract(Route::Console).1 {
@@ -144,14 +163,8 @@ fn walk(caller: &str, endpoint: &Endpoint) {
             let response = exchange(&mut connection, method, target);
             let context = format!("{caller}: {method} {target}: {response:?}");
             let Some((status, error)) = refusal(caller, allowed) else {
-                let statuses: &[u16] = match allowed {
-                    Some(_) if target == "/kvs/app1" => &[400, 404],
-                    Some(_) if target.starts_with("/watch") => &[400],
-                    Some(_) if matches!(method, "GET" | "HEAD") => &[200],
-                    Some(_) => &[400],
-                    None => &[404, 405],
-                };
-                assert!(statuses.contains(&response.status), "{context}");
+                let status = status_if_permitted(method, target);
+                assert_eq!(response.status, status, "{context}");
                 continue;
             };
             assert_eq!(response.status, status, "{context}");

@@ -8,7 +8,7 @@ use std::{env, fs};
 use crate::support::files::{path_in, read_files, temp_dir};
 use crate::support::ports::{self, loopback};
 use crate::support::python::python;
-use crate::support::{Endpoint, Process, Replica, Signal, causet, run, tools};
+use crate::support::{Endpoint, Process, Replica, Signal, causet, run, tools, walkthrough};
 
 /// Requests `argv[2]` with the checks that are the default since Python 3.13.
 const STRICT_CLIENT: &str = "
@@ -97,12 +97,8 @@ impl SecureCluster {
         text.trim_end().to_owned()
     }
 
-    /// Returns the printed commands: all indented lines except the list of addresses.
     fn script(&self) -> String {
-        let stdout = self.process.stdout();
-        let indented = stdout.lines().filter_map(|line| line.strip_prefix("  "));
-        let commands = indented.filter(|line| !line.starts_with("http"));
-        commands.collect::<Vec<_>>().join("\n")
+        walkthrough::script(&self.process.stdout())
     }
 
     /// Returns everything that the command has printed.
@@ -151,6 +147,7 @@ fn the_lines_that_a_secure_cluster_prints_work_as_pasted() {
             .map(|it| it.unwrap().path())
     };
     let (mut command, port) = cluster(2);
+    walkthrough::stretch_timeouts(&mut command);
     command.env("TMPDIR", &temporary).env("CAUSET_LOG", "trace");
     command.env("CAUSET_TLS_CERT_FILE", "of-another-cluster");
     let cluster = SecureCluster::start(command, || entries().next().unwrap());

@@ -1,15 +1,14 @@
 //! How a node reads tokens from requests, refuses requests, and logs admin actions.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 
 use serde_json::json;
 
 use crate::support::requests::{change_view, put};
 use crate::support::{
-    Cluster, Credentials, Metadata, Replica, Request, Response, TIMEOUT, http, run, until,
+    Cluster, Credentials, Metadata, Replica, Request, Response, TIMEOUT, http, tools, until,
 };
 
 const UNKNOWN: &str = "Token is missing or unknown";
@@ -104,9 +103,9 @@ fn a_loading_node_checks_the_token_first() {
     let directory = credentials.path("data");
     fs::create_dir(&directory).unwrap();
     // Loading blocks at this file.
-    let mut mkfifo = Command::new("mkfifo");
-    mkfifo.arg(format!("{directory}/causet-format"));
-    run(mkfifo).expect_code(0);
+    if tools::require_program("mkfifo", &[&format!("{directory}/causet-format")]).is_none() {
+        return;
+    }
     let builder = Replica::builder().settings(&credentials.token_settings());
     let replica = builder.settings(&[("data-dir", &directory)]).spawn();
     let stranger = replica.endpoint().without_token();
@@ -176,7 +175,9 @@ fn a_removed_token_loses_its_open_connection_and_its_running_export() {
         open.request(&Request::new("GET", "/view")).unwrap().status == 401
     });
     let mut received = Vec::new();
-    let _ = export.read_to_end(&mut received);
+    if let Err(error) = export.read_to_end(&mut received) {
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    }
     let received = String::from_utf8_lossy(&received);
     assert!(!received.contains(r#"{"end":"#) && !received.ends_with("0\r\n\r\n"));
     await_log(&replica, "its token was revoked");
@@ -185,7 +186,7 @@ fn a_removed_token_loses_its_open_connection_and_its_running_export() {
 #[test]
 fn admin_actions_are_logged_even_if_they_fail_or_their_sender_leaves() {
     let credentials = Credentials::new();
-    let settings = vec![("shard-count", "2"), ("suspicion-ms", "60000")];
+    let settings = vec![("shard-count", "2")];
     let cluster = Cluster::with_settings(4, &[credentials.settings(), settings].concat());
     let (node, name) = (&cluster[0], cluster[0].name());
     let logged = |entry: &str| {
@@ -201,7 +202,7 @@ fn admin_actions_are_logged_even_if_they_fail_or_their_sender_leaves() {
     ));
     let body = json!({"socket-address": forget, "forget": true});
     node.request(&Request::new("DELETE", "/view").json(&body));
-    logged(&format!("forget {forget}: "));
+    logged(&format!("forget {forget}: failed"));
 
     // The reshard cannot finish while a node is frozen.
     cluster[3].freeze();

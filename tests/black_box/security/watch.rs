@@ -3,7 +3,7 @@
 use causet::core::watch::{Cursor, WatchQuery};
 
 use crate::support::events::{Watcher, changes, watch};
-use crate::support::{Cluster, Credentials, Metadata, Replica};
+use crate::support::{Cluster, Credentials, Metadata, Replica, TIMEOUT, until};
 
 const NOT_GRANTED: &str = "Token does not grant this request";
 
@@ -95,9 +95,8 @@ fn removing_a_token_ends_its_watches_and_no_others() {
     replica.await_gauge("causet_watchers", 1);
     replica.create("app%2F1", "1");
     kept.expect("put app/1");
-    let log = replica.log();
-    assert!(
-        log.contains("its token was revoked") && !log.contains(&token),
-        "{log}"
-    );
+    until(TIMEOUT, "the revocation is logged", || {
+        replica.log().contains("its token was revoked")
+    });
+    assert!(!replica.log().contains(&token));
 }

@@ -1,18 +1,19 @@
 //! An export holds the writes of every reachable replica, whichever replica it is sent through.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::{fs, iter, thread};
+use std::fs;
 
 use serde_json::json;
 
 use super::{assert_same, entries, many};
+use crate::cli::scripted_node;
 use crate::support::files::{path_in, read_files, temp_dir};
 use crate::support::name_server::{Mode, NameServer};
 use crate::support::proxy::Proxy;
+use crate::support::scripted_http::Reply;
 use crate::support::tools::require_program;
 use crate::support::{
-    Cluster, Finished, Process, Replica, ReplicaBuilder, TIMEOUT, causet, ports, run, slots, until,
+    Cluster, Finished, Process, Replica, ReplicaBuilder, TIMEOUT, causet, ports, run, slots,
+    timeouts, until,
 };
 
 fn write_many(replica: &Replica) {
@@ -42,9 +43,9 @@ fn write_during_freeze(cluster: &Cluster) {
 fn with_first_cut_off(count: usize, settings: &[(&str, &str)]) -> Option<(Cluster, Proxy)> {
     require_program("ss", &["--version"])?;
     slots::HEAVY.take_slot();
-    // Of two replicas, only the one with the smaller address may forget the other.
-    let mut clusters = iter::repeat_with(|| Cluster::with_proxy_and_settings(count, settings));
-    let (cluster, proxy) = clusters.find(|(it, _)| it[0].address() < it[1].address())?;
+    timeouts::detect_silence();
+    // The first replica has the smallest address, so it may forget its only peer.
+    let (cluster, proxy) = Cluster::with_proxy_and_settings(count, settings);
     proxy.isolate(&cluster[0]);
     let others: Vec<usize> = (1..count).collect();
     cluster.await_views(TIMEOUT, &[0], &[0]);
@@ -54,6 +55,7 @@ fn with_first_cut_off(count: usize, settings: &[(&str, &str)]) -> Option<(Cluste
 
 #[test]
 fn an_export_through_a_replica_that_has_just_woken_is_complete() {
+    timeouts::detect_silence();
     let cluster = Cluster::start(2);
     write_during_freeze(&cluster);
     assert_complete(&cluster[0].cli(&["export"]));
@@ -61,6 +63,7 @@ fn an_export_through_a_replica_that_has_just_woken_is_complete() {
 
 #[test]
 fn an_export_waits_for_a_woken_replica_if_it_reaches_no_other() {
+    timeouts::detect_silence();
     let (Some(inside), Some(outside)) = (
         NameServer::new(Mode::Healthy),
         NameServer::new(Mode::Failing),
@@ -178,35 +181,11 @@ fn an_export_through_a_removed_replica_is_complete() {
     assert_complete(&cluster[0].cli(&["export"]));
 }
 
-/// Starts a mock of a replica of 0.1.0 with one key, which runs until the test process exits.
-fn start_replica_without_surveys() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let member = json!({"socket-address": address, "up": true, "shard-id": "s0", "ready": true});
-    let status = json!({
-        "map": "0", "shard-count": 1, "settled": true, "nodes": [member], "this-node": member,
-    });
-    thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let (code, body) = match head[0].split([' ', '?']).nth(1) {
-                Some("/shard/status") => (200, status.to_string()),
-                Some("/internal/v1/export") => {
-                    (200, "{\"key\":\"k\",\"value\":1}\n{\"end\":1}\n".to_owned())
-                }
-                _ => (404, String::new()),
-            };
-            let headers = format!("connection: close\r\ncontent-length: {}", body.len());
-            write!(stream, "HTTP/1.1 {code} Mock\r\n{headers}\r\n\r\n{body}").unwrap();
-        }
-    });
-    address
-}
-
 #[test]
 fn an_earlier_version_is_exported_with_a_warning() {
-    let node = start_replica_without_surveys();
+    let server =
+        scripted_node::exporting(|| Reply::new(200, "{\"key\":\"k\",\"value\":1}\n{\"end\":1}\n"));
+    let node = server.address().to_string();
     let export = run(causet(&["export", "--node", &node]));
     assert_same(&entries(&export), &[("k".to_owned(), json!(1))].into());
     let warning = format!("{node} runs an earlier version");

@@ -1,20 +1,17 @@
 //! An export survives a slow reader and a terminal, and says in its output when it has failed.
 
 use std::fs;
-use std::io::{PipeReader, Read};
-use std::net::TcpListener;
+use std::io::{self, PipeReader, Read};
 use std::process::Command;
-use std::time::Duration;
-
-use serde_json::Value;
 
 use super::{failure, import, lines, many};
+use crate::cli::{redirect, scripted_node};
 use crate::support::files::{path_in, read_files, temp_dir};
-use crate::support::process::launched_by;
+use crate::support::listener::Listener;
+use crate::support::scripted_http::Reply;
 use crate::support::tools::require_program;
-use crate::support::waiting::sleep;
 use crate::support::{
-    Cluster, Finished, Process, Replica, Signal, TIMEOUT, causet, eventually, run,
+    Cluster, Finished, Process, Replica, Request, Signal, TIMEOUT, causet, run, until,
 };
 
 /// The number of values of 1 MB that exceed the buffers between a replica and a paused reader.
@@ -56,9 +53,7 @@ impl Paused {
 
 /// Returns an export whose output has these shell redirections.
 fn redirected(replica: &Replica, redirections: &str) -> Command {
-    let launcher = ["/bin/sh", "-c", &format!("exec \"$@\" {redirections}"), "-"];
-    let export = causet(&["export", "--node", &replica.url()]);
-    launched_by(&launcher.map(str::to_owned), export)
+    redirect::redirected(causet(&["export", "--node", &replica.url()]), redirections)
 }
 
 #[test]
@@ -77,7 +72,7 @@ fn an_export_whose_replica_dies_ends_with_a_line_that_import_refuses() {
 }
 
 #[test]
-fn a_signal_ends_an_export_with_a_failure_line_and_a_kill_with_half_a_line() {
+fn a_signal_ends_an_export_with_a_failure_line() {
     let replica = with_large_values(&[]);
     for (signal, name, code) in [(Signal::INT, "SIGINT", 130), (Signal::TERM, "SIGTERM", 143)] {
         let paused = Paused::start(&replica);
@@ -86,15 +81,23 @@ fn a_signal_ends_an_export_with_a_failure_line_and_a_kill_with_half_a_line() {
         assert_eq!(export.code, Some(code), "{}", export.stderr);
         assert!(failure(&export.stdout).ends_with(name));
     }
-    // With a frozen replica, the export has written all that it can when it is killed.
-    let mut paused = Paused::start(&replica);
-    replica.freeze();
-    let reader = std::thread::spawn(move || std::io::read_to_string(paused.output).unwrap());
-    sleep(Duration::from_millis(500));
-    paused.export.kill();
-    let output = reader.join().unwrap();
-    let last = output.lines().skip(1).last().unwrap_or(&output);
-    assert!(serde_json::from_str::<Value>(last).is_err());
+}
+
+#[test]
+fn a_kill_ends_an_export_with_half_a_line() {
+    const LINE: &str = "{\"key\":\"k\",\"value\":1}\n";
+    // The node stalls in its second line, so the export has written all that it can when it is
+    // killed.
+    let node = scripted_node::exporting(|| {
+        Reply::raw(format!(
+            "HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n{LINE}{{"
+        ))
+    });
+    let (mut export, mut output) = Process::spawn_piped(causet(&["export", "--node", &node.url()]));
+    output.read_exact(&mut [0]).unwrap();
+    export.kill();
+    let written = "{".to_owned() + &io::read_to_string(output).unwrap();
+    assert_eq!(written, LINE.strip_suffix("}\n").unwrap());
 }
 
 #[test]
@@ -108,19 +111,14 @@ fn a_signal_ends_an_export_whose_reader_never_resumes() {
 
 #[test]
 fn a_signal_leaves_the_old_file_and_no_temporary_one() {
-    let (dir, silent) = (temp_dir(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (file, node) = (path_in(&dir, "backup.jsonl"), silent.local_addr().unwrap());
+    let dir = temp_dir();
+    let file = path_in(&dir, "backup.jsonl");
+    let silent = Listener::on_any_port();
+    let node = silent.address().to_string();
     fs::write(&file, "old").unwrap();
     let before = read_files(dir.path());
-    let export = Process::spawn(causet(&[
-        "export",
-        "--node",
-        &node.to_string(),
-        "-o",
-        &file,
-    ]));
-    silent.set_nonblocking(true).unwrap();
-    let _request = eventually(TIMEOUT, "the export connects", || silent.accept());
+    let export = Process::spawn(causet(&["export", "--node", &node, "-o", &file]));
+    let _request = silent.accept();
     assert_eq!(read_files(dir.path()).len(), 2, "a temporary file");
     export.signal(Signal::TERM);
     export.finish().expect_code(143);
@@ -130,15 +128,32 @@ fn a_signal_leaves_the_old_file_and_no_temporary_one() {
 #[test]
 #[cfg(target_os = "linux")]
 fn four_readers_may_pause_for_longer_than_the_client_timeout_and_a_fifth_is_cut_off() {
-    let replica = with_large_values(&[("client-timeout-ms", "1000")]);
-    let readers = [(); 4].map(|()| Paused::start(&replica));
-    let fifth = Paused::start(&replica);
-    sleep(Duration::from_secs(4));
-    for export in readers.map(Paused::resume) {
-        assert_eq!(export.code, Some(0), "{}", export.stderr);
-        assert_eq!(export.stdout.lines().count(), LARGE_KEYS);
+    let replica = with_large_values(&[("client-timeout-ms", "3000")]);
+    let [readers @ .., fifth] = [(); 5].map(|()| {
+        let mut connection = replica.connect();
+        let export = Request::new("GET", "/internal/v1/export");
+        connection.send_request(&export).unwrap();
+        let head = connection.read_head().unwrap().expect_status(200);
+        (connection, head)
+    });
+    until(TIMEOUT, "a reader is cut off", || {
+        let connections = replica
+            .metrics()
+            .value(r#"causet_connections{kind="client"}"#);
+        // The request for the metrics has a connection too.
+        connections.unwrap() < 5.0 + 1.0
+    });
+    for (mut connection, head) in readers {
+        let export = connection.read_body(head).unwrap();
+        assert!(
+            export
+                .text()
+                .ends_with(&format!("{{\"end\":{LARGE_KEYS}}}\n"))
+        );
     }
-    assert!(failure(&fifth.resume().stdout).contains("was interrupted"));
+    let (mut connection, head) = fifth;
+    let error = connection.read_body(head).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{Contents, assert_says, contents, import, pairs, run_piped};
 use crate::support::ports::{self, loopback};
-use crate::support::{Cluster, Replica, Request, TIMEOUT, causet, eventually};
+use crate::support::{Cluster, Replica, Request, causet};
 
 /// Returns 40 lines for each of 25 keys, and the contents that their last lines give.
 fn repeated_keys() -> (String, Contents) {
@@ -34,10 +34,7 @@ fn the_later_line_wins_in_every_shard() {
     let (lines, expected) = repeated_keys();
     import(&cluster[0], &[], lines).expect_code(0);
     for replica in cluster.iter() {
-        eventually(TIMEOUT, "the last lines win", || {
-            let found = contents(replica);
-            (found == expected).then_some(()).ok_or(found)
-        });
+        assert_eq!(contents(replica), expected);
     }
 }
 

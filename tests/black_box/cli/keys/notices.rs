@@ -4,7 +4,7 @@ use std::fs;
 
 use super::Fixture;
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, Finished, TIMEOUT};
+use crate::support::{Cluster, Finished, TIMEOUT, eventually, timeouts};
 
 #[track_caller]
 fn assert_says(output: &Finished, text: &str) {
@@ -15,9 +15,18 @@ fn assert_says(output: &Finished, text: &str) {
 fn a_write_with_fewer_copies_than_requested_gets_a_warning() {
     let (cluster, proxy) = Cluster::with_proxy_and_settings(2, &[("replicas", "2")]);
     let (node, directory) = (&cluster[0], temp_dir());
-    assert_eq!(node.cli(&["put", "a", "1"]).expect_code(0).stderr, "");
-    let three = node.cli(&["put", "a", "1", "--replicas", "3"]);
-    assert_says(&three.expect_code(0), "only 2 of the 3 requested replicas");
+    // A node waits only briefly for copies, so a slow peer may miss some of these writes.
+    let await_stderr = |flags: &[&str], expected: &str| {
+        eventually(TIMEOUT, "a write reaches both replicas", || {
+            let output = node
+                .cli(&[&["put", "a", "1"], flags].concat())
+                .expect_code(0);
+            (output.stderr == expected).then_some(()).ok_or(output)
+        });
+    };
+    await_stderr(&[], "");
+    let warning = "causet: warning: the write has reached only 2 of the 3 requested replicas\n";
+    await_stderr(&["--replicas", "3"], warning);
     proxy.partition();
     for arguments in [&["put", "a", "2"][..], &["delete", "a"]] {
         let output = node.cli(arguments).expect_code(0);
@@ -31,6 +40,7 @@ fn a_write_with_fewer_copies_than_requested_gets_a_warning() {
 
 #[test]
 fn a_session_with_a_missing_write_is_served_on_request_with_a_warning() {
+    timeouts::detect_silence();
     let (cluster, proxy) = Cluster::with_proxy(2);
     let directory = temp_dir();
     let session = path_in(&directory, "session");

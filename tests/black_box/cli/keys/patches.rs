@@ -134,11 +134,11 @@ fn a_token_that_may_only_write_counts_but_sees_no_counter() {
 
 #[test]
 fn a_node_without_patches_is_named() {
-    let old = scripted_node::start(|_| (405, r#"{"error":"Method not allowed"}"#.to_owned()));
-    let output = Fixture::new().run(&["increment", "n", "--node", &old]);
+    let old = scripted_node::responding(405, r#"{"error":"Method not allowed"}"#);
+    let output = Fixture::new().run(&["increment", "n", "--node", &old.url()]);
     let stderr = output.expect_code(1).stderr;
     assert!(
-        stderr.contains("upgraded") && stderr.contains(&old),
+        stderr.contains("upgraded") && stderr.contains(&old.url()),
         "{stderr}"
     );
 }

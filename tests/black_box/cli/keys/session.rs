@@ -1,16 +1,15 @@
 //! The session file, while several commands use it at once.
 
 use std::fs;
-use std::io::{self, BufRead, BufReader, Read};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::symlink;
-use std::thread;
 
 use serde_json::{Value, json};
 
 use super::Fixture;
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, Metadata, Process, causet, run};
+use crate::support::scripted_http::{self, Reply};
+use crate::support::{Cluster, Metadata, Process, causet, http, run};
 
 /// More than a pipe holds, so that the command is still running when its first byte is read.
 fn large_value() -> String {
@@ -64,24 +63,18 @@ fn a_command_replaces_the_tokens_that_it_read_and_keeps_those_added_meanwhile() 
     // A session merges tokens of the known shape, but not one with an empty shard range.
     let added = json!({"stamp": 1, "clocks": {"0/2": {}}});
 
-    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
-    let node = relay.local_addr().unwrap().to_string();
     let file = fixture.session();
     let both = fs::read_to_string(&file)
         .unwrap()
         .replace(']', &format!(",{added}]"));
     let upstream = fixture.replica.client_address();
-    thread::spawn(move || {
-        // The command has loaded the file by the time it connects.
-        let (client, _) = relay.accept().unwrap();
-        fs::write(file, both).unwrap();
-        let server = TcpStream::connect(upstream).unwrap();
-        thread::scope(|scope| {
-            scope.spawn(|| io::copy(&mut &client, &mut &server));
-            let _ = io::copy(&mut &server, &mut &client);
-        });
+    let relay = scripted_http::start(move |request| {
+        // The command has loaded the file by the time it sends a request.
+        fs::write(&file, &both).unwrap();
+        let response = http::request(upstream, &request.to_request()).unwrap();
+        Reply::new(response.status, response.body)
     });
-    let written = version(&["put", "c", "1", "--json", "--node", &node]);
+    let written = version(&["put", "c", "1", "--json", "--node", &relay.url()]);
 
     let saved = fs::read_to_string(fixture.session()).unwrap();
     let saved: Vec<Value> = serde_json::from_str(&saved).unwrap();

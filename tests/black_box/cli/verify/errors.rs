@@ -6,6 +6,7 @@ use crate::support::ports;
 
 #[test]
 fn a_bad_argument_is_reported_by_name_in_one_line() {
+    let node = &ports::unused_address();
     let table: &[(&[&str], &str)] = &[
         (
             &[],
@@ -16,19 +17,19 @@ fn a_bad_argument_is_reported_by_name_in_one_line() {
             "causet: invalid value 'ftp://a:1' for '--nodes ",
         ),
         (
-            &["--nodes", "a:1", "--seconds", "0"],
+            &["--nodes", node, "--seconds", "0"],
             "causet: invalid value '0' for '--seconds ",
         ),
         (
-            &["--nodes", "a:1", "--clients", "x"],
+            &["--nodes", node, "--clients", "x"],
             "causet: invalid value 'x' for '--clients ",
         ),
         (
-            &["--nodes", "a:1", "--rate", "100000"],
+            &["--nodes", node, "--rate", "100000"],
             "causet: --rate 100000 for --seconds 60 makes more than 500000 requests",
         ),
         (
-            &["--nodes", "a:1", "--history", "/nowhere/at/all"],
+            &["--nodes", node, "--history", "/nowhere/at/all"],
             "causet: --history: cannot write /nowhere/at/all: ",
         ),
     ];

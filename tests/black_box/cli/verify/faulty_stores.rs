@@ -1,22 +1,17 @@
 //! `causet verify` detects stores that are not causally consistent, and names the broken property.
 
-use super::mock_store::{Fault, start, start_all};
+use super::mock_store::{Fault, MockStore};
 use super::{verdict, verify};
 use crate::support::Finished;
+use crate::support::workloads::VERIFY_FLAGS;
 
-fn run(fault: Fault, extra_arguments: &[&str]) -> Finished {
-    run_at(&start(fault).to_string(), extra_arguments)
-}
-
-fn run_at(nodes: &str, extra_arguments: &[&str]) -> Finished {
-    let mut arguments = vec!["--nodes", nodes, "--seconds=2", "--rate=300", "--settle=1"];
-    arguments.extend(extra_arguments);
-    verify(&arguments)
+fn run(faults: &[Fault], flags: &[&str]) -> Finished {
+    MockStore::start(faults).verify(600, &[&VERIFY_FLAGS, flags].concat())
 }
 
 #[test]
 fn stale_reads_break_read_your_writes_and_the_operations_are_named() {
-    let output = run(Fault::StaleReads, &[]).expect_code(1);
+    let output = run(&[Fault::StaleReads], &[]).expect_code(1);
     assert!(
         verdict(&output, "read your writes").starts_with("BROKEN"),
         "{}",
@@ -49,7 +44,7 @@ fn stale_reads_break_read_your_writes_and_the_operations_are_named() {
 /// The mock behaves like an in-memory replica that is killed and restarts without peers.
 #[test]
 fn lost_writes_are_reported_separately_and_can_be_allowed() {
-    let output = run(Fault::LosesDataAt(300), &["--keys=300"]).expect_code(1);
+    let output = run(&[Fault::LosesDataAt(300)], &["--keys=300"]).expect_code(1);
     assert_eq!(verdict(&output, "causal convergence"), "held");
     assert!(
         verdict(&output, "no write lost").starts_with("BROKEN: "),
@@ -62,7 +57,7 @@ fn lost_writes_are_reported_separately_and_can_be_allowed() {
         output.stdout
     );
     assert_eq!(verdict(&output, "every node caught up"), "held");
-    let output = run(Fault::LosesDataAt(300), &["--keys=300", "--allow-lost"]).expect_code(0);
+    let output = run(&[Fault::LosesDataAt(300)], &["--keys=300", "--allow-lost"]).expect_code(0);
     assert!(
         verdict(&output, "no write lost").starts_with("BROKEN: "),
         "{}",
@@ -74,8 +69,8 @@ fn lost_writes_are_reported_separately_and_can_be_allowed() {
 /// verify` must fail even with `--allow-lost`.
 #[test]
 fn a_node_that_never_catches_up_is_distinguished_from_a_lost_write() {
-    let [one, other] = start_all([Fault::LosesDataAt(u64::MAX), Fault::RefusesMetadata]);
-    let output = run_at(&format!("{one},{other}"), &["--allow-lost"]).expect_code(1);
+    let faults = [Fault::LosesDataAt(u64::MAX), Fault::RefusesMetadata];
+    let output = run(&faults, &["--allow-lost"]).expect_code(1);
     assert_eq!(verdict(&output, "replicas converged"), "held");
     assert_eq!(verdict(&output, "no write lost"), "held");
     let behind = verdict(&output, "every node caught up");
@@ -87,15 +82,16 @@ fn a_node_that_never_catches_up_is_distinguished_from_a_lost_write() {
 /// A node refuses a request at once while it is overloaded or cannot reach an owner.
 #[test]
 fn a_node_that_refuses_only_at_times_has_caught_up() {
-    let [one, other] = start_all([Fault::LosesDataAt(u64::MAX), Fault::RefusesAtTimes]);
-    let output = run_at(&format!("{one},{other}"), &[]).expect_code(0);
+    let faults = [Fault::LosesDataAt(u64::MAX), Fault::RefusesAtTimes];
+    let output = run(&faults, &[]).expect_code(0);
     assert_eq!(verdict(&output, "every node caught up"), "held");
     assert!(output.number_before("refused") > 0, "{}", output.stdout);
 }
 
 #[test]
 fn a_server_that_only_returns_500_is_rejected_before_the_run() {
-    let output = run(Fault::AlwaysFails, &[]).expect_code(1);
+    let store = MockStore::start(&[Fault::AlwaysFails]);
+    let output = verify(&[&store.nodes_flag()]).expect_code(1);
     assert!(
         output.stderr.starts_with("causet: no node responds: ")
             && output.stderr.contains("GET returned 500"),

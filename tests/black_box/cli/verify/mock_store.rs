@@ -1,13 +1,16 @@
 //! A mock server that implements the key API with a chosen fault.
 
 use std::collections::HashMap;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
 use super::mock_patches::{PatchFault, PatchedKeys};
+use super::spawn_verify;
+use crate::support::Finished;
+use crate::support::listener::Server;
+use crate::support::scripted_http::{self, Incoming, Reply};
+use crate::support::workloads::finish_verify;
 
 /// The way in which a mock store misbehaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +32,9 @@ pub(crate) enum Fault {
 
 #[derive(Debug)]
 struct State {
+    /// The number of requests of any kind.
+    received: u32,
+    /// The number of requests for keys that are no counters or sets.
     requests: u64,
     /// Increases each time the store loses its data. The store returns this number as its metadata.
     generation: u64,
@@ -36,90 +42,75 @@ struct State {
     patched: PatchedKeys,
 }
 
-/// Starts a mock store, which runs until the test process exits.
-pub(crate) fn start(fault: Fault) -> SocketAddr {
-    start_all([fault])[0]
+/// Servers that share the same data, each with a fault of its own.
+pub(super) struct MockStore {
+    servers: Vec<Server>,
+    state: Arc<Mutex<State>>,
 }
 
-/// Starts one server for each fault. All of them share the same data.
-pub(crate) fn start_all<const COUNT: usize>(faults: [Fault; COUNT]) -> [SocketAddr; COUNT] {
-    let state = State {
-        requests: 0,
-        generation: 1,
-        values: HashMap::new(),
-        patched: PatchedKeys::default(),
-    };
-    let state = Arc::new(Mutex::new(state));
-    faults.map(|fault| listen(fault, Arc::clone(&state)))
-}
-
-fn listen(fault: Fault, state: Arc<Mutex<State>>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
+impl MockStore {
+    pub(super) fn start(faults: &[Fault]) -> Self {
+        let state = Arc::new(Mutex::new(State {
+            received: 0,
+            requests: 0,
+            generation: 1,
+            values: HashMap::new(),
+            patched: PatchedKeys::default(),
+        }));
+        let serve = |&fault: &Fault| {
             let state = Arc::clone(&state);
-            std::thread::spawn(move || serve(stream, fault, &state));
-        }
-    });
-    address
-}
+            scripted_http::start(move |request| {
+                let (status, body) = state.lock().unwrap().route(fault, request);
+                Reply::new(status, body.to_string())
+            })
+        };
+        let servers = faults.iter().map(serve).collect();
+        Self { servers, state }
+    }
 
-/// Serves one connection until the client closes it.
-fn serve(stream: TcpStream, fault: Fault, state: &Mutex<State>) -> io::Result<()> {
-    let mut stream = BufReader::new(stream);
-    loop {
-        let mut line = String::new();
-        if stream.read_line(&mut line)? == 0 {
-            return Ok(());
-        }
-        let (mut length, mut header) = (0, Value::Null);
-        loop {
-            let mut field = String::new();
-            stream.read_line(&mut field)?;
-            let Some((name, value)) = field.trim_end().split_once(": ") else {
-                break;
-            };
-            match name.to_ascii_lowercase().as_str() {
-                "content-length" => length = value.parse().map_err(io::Error::other)?,
-                "causal-metadata" => header = serde_json::from_str(value)?,
-                _ => {}
-            }
-        }
-        let mut body = vec![0; length];
-        stream.read_exact(&mut body)?;
-        let body = serde_json::from_slice(&body).unwrap_or_default();
-        let (status, response) = state.lock().unwrap().route(fault, &line, &body, &header);
-        let response = response.to_string();
-        write!(
-            stream.get_mut(),
-            "HTTP/1.1 {status} Mock\r\nContent-Length: {}\r\n\r\n{response}",
-            response.len()
-        )?;
+    /// Returns the flag of `causet verify` that names all servers.
+    pub(super) fn nodes_flag(&self) -> String {
+        let urls: Vec<String> = self.servers.iter().map(Server::url).collect();
+        format!("--nodes={}", urls.join(","))
+    }
+
+    /// Runs `causet verify` against all servers, until its clients have sent `count` requests.
+    #[track_caller]
+    pub(super) fn verify(&self, count: u32, flags: &[&str]) -> Finished {
+        let nodes = self.nodes_flag();
+        // No server catches up with another later, so waiting for agreement would be useless.
+        let verify = spawn_verify(&[&[&nodes, "--settle=0"], flags].concat());
+        finish_verify(verify, count, || self.state.lock().unwrap().received.into())
     }
 }
 
 impl State {
-    fn route(&mut self, fault: Fault, line: &str, body: &Value, header: &Value) -> (u16, Value) {
-        let mut words = line.split(' ');
-        let (method, path) = (words.next().unwrap(), words.next().unwrap());
+    fn route(&mut self, fault: Fault, request: &Incoming) -> (u16, Value) {
+        self.received += 1;
+        let method = request.method.as_str();
+        let path = request.path();
+        let body = &serde_json::from_slice(&request.body).unwrap_or_default();
         let is_patched = path.contains("-counter") || path.contains("-set");
         match fault {
             Fault::Patches(_) if path == "/level" => (200, json!({"level": 2})),
             Fault::Patches(fault) if is_patched => self.patched.respond(fault, method, path, body),
             _ if path == "/level" => (404, json!({"error": "No such route"})),
             _ if method == "PATCH" => (405, json!({"error": "Method not allowed"})),
-            _ => self.respond(fault, line, body, header),
+            _ => self.respond(fault, request, body),
         }
     }
 
-    fn respond(&mut self, fault: Fault, line: &str, body: &Value, header: &Value) -> (u16, Value) {
+    fn respond(&mut self, fault: Fault, request: &Incoming, body: &Value) -> (u16, Value) {
         self.requests += 1;
         if fault == Fault::LosesDataAt(self.requests) {
             self.values.clear();
             self.generation += 1;
         }
-        let metadata = [&body["causal-metadata"], header];
+        let header = request.header("causal-metadata").unwrap_or("null");
+        let metadata = [
+            &body["causal-metadata"],
+            &serde_json::from_str(header).unwrap(),
+        ];
         let is_refused = |generation: &&Value| {
             fault == Fault::RefusesMetadata
                 || fault == Fault::RefusesAtTimes && self.requests.is_multiple_of(2)
@@ -134,15 +125,14 @@ impl State {
                 json!({"error": "Causal dependencies not satisfied; try again later"}),
             );
         }
-        let (method, key) = line.split_once(' ').unwrap();
-        let versions = self.values.entry(key.to_owned()).or_default();
+        let versions = self.values.entry(request.path().to_owned()).or_default();
         let current = match fault {
             Fault::StaleReads => versions.first(),
             Fault::AlwaysFails => return (500, json!({})),
             _ => versions.last(),
         };
         let current = current.filter(|value| !value.is_null()).cloned();
-        match (method, current) {
+        match (request.method.as_str(), current) {
             ("PUT", _) => versions.push(body["value"].clone()),
             ("DELETE", Some(_)) => versions.push(Value::Null),
             (_, Some(value)) => {

@@ -8,18 +8,12 @@ mod mock_patches;
 mod mock_store;
 mod patches;
 
-use std::time::Duration;
-
 use crate::support::{Finished, Process, causet};
-
-/// The deadline for `causet verify` to exit. It is long enough for any test's workload and for the
-/// consistency check that follows.
-const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `causet verify` until it exits.
 #[track_caller]
 fn verify(arguments: &[&str]) -> Finished {
-    spawn_verify(arguments).finish_within(RUN_TIMEOUT)
+    spawn_verify(arguments).finish()
 }
 
 fn spawn_verify(arguments: &[&str]) -> Process {

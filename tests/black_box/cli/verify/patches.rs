@@ -4,10 +4,11 @@ use causet::checker::{check, text};
 
 use super::clusters::nodes;
 use super::mock_patches::PatchFault;
-use super::mock_store::{Fault, start, start_all};
-use super::{verdict, verify};
+use super::mock_store::{Fault, MockStore};
+use super::{spawn_verify, verdict};
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, Credentials, Finished, Replica, TIMEOUT, run, slots};
+use crate::support::workloads::{VERIFY_FLAGS, finish_verify, key_requests};
+use crate::support::{Cluster, Credentials, Finished, Process, Replica, TIMEOUT, slots};
 
 const ALL: &str = "counters and sets";
 const CLAIMS: [&str; 7] = [
@@ -20,21 +21,11 @@ const CLAIMS: [&str; 7] = [
     "no member returned",
 ];
 
-/// Runs about 2,000 requests. They come from many clients, so that a slow machine still sends
-/// enough of each kind.
-fn run_at(nodes: &str, extra_arguments: &[&str]) -> Finished {
-    let arguments = [
-        "--nodes",
-        nodes,
-        "--seconds=2",
-        "--clients=100",
-        "--settle=1",
-    ];
-    verify(&[&arguments, extra_arguments].concat())
-}
-
-fn run_with(fault: PatchFault, extra_arguments: &[&str]) -> Finished {
-    run_at(&start(Fault::Patches(fault)).to_string(), extra_arguments)
+/// Runs 2,000 requests from many clients, which is enough for every fault to show.
+fn run_with(faults: &[PatchFault], flags: &[&str]) -> Finished {
+    let faults: Vec<Fault> = faults.iter().copied().map(Fault::Patches).collect();
+    let load = ["--seconds=39", "--clients=100"];
+    MockStore::start(&faults).verify(2_000, &[&load, flags].concat())
 }
 
 /// Asserts that exactly the claims in `broken` are broken, and that the others have held.
@@ -53,14 +44,14 @@ fn assert_broken(output: &Finished, broken: &[&str]) {
 
 #[test]
 fn patches_with_open_outcomes_may_take_effect_or_not() {
-    let output = run_with(PatchFault::OpenOutcomes, &[]).expect_code(0);
+    let output = run_with(&[PatchFault::OpenOutcomes], &[]).expect_code(0);
     assert_broken(&output, &[]);
     assert!(output.number_before("without an answer") > 0, "{output:?}");
 }
 
 #[test]
 fn dropped_patches_lose_increments_and_members_and_their_stale_reads_are_never_allowed() {
-    let output = run_with(PatchFault::DropsPatches, &["--allow-lost"]).expect_code(1);
+    let output = run_with(&[PatchFault::DropsPatches], &["--allow-lost"]).expect_code(1);
     let lost = ["no increment lost", "no member lost", "no member returned"];
     assert_broken(&output, &[&lost[..], &["no stale reads"]].concat());
     let explanation = "VIOLATION lost increment: verify-";
@@ -69,7 +60,7 @@ fn dropped_patches_lose_increments_and_members_and_their_stale_reads_are_never_a
 
 #[test]
 fn an_id_that_counts_twice_is_a_doubled_increment() {
-    let output = run_with(PatchFault::IgnoresIds, &[]).expect_code(1);
+    let output = run_with(&[PatchFault::IgnoresIds], &[]).expect_code(1);
     assert_broken(&output, &["no increment doubled"]);
     assert_eq!(output.last_stderr_line(), "causet: verification failed");
 }
@@ -77,25 +68,28 @@ fn an_id_that_counts_twice_is_a_doubled_increment() {
 #[test]
 fn a_replica_with_other_counts_disagrees() {
     let faults = [PatchFault::OpenOutcomes, PatchFault::HidesCounts];
-    let [one, other] = start_all(faults.map(Fault::Patches));
-    let output = run_at(&format!("{one},{other}"), &[]).expect_code(1);
+    let output = run_with(&faults, &[]).expect_code(1);
     let broken = ["replicas agree", "no stale reads", "no increment lost"];
     assert_broken(&output, &broken);
 }
 
 #[test]
 fn no_patch_is_sent_beside_a_release_without_levels_or_on_request() {
-    let faulty = Fault::Patches(PatchFault::DropsPatches);
-    let [new, old] = start_all([faulty, Fault::LosesDataAt(u64::MAX)]);
-    for (nodes, mode, reason) in [
-        (format!("{new},{old}"), "auto", "the cluster is at level 1"),
-        (new.to_string(), "never", "--patches is never"),
+    let new = Fault::Patches(PatchFault::DropsPatches);
+    let old = Fault::LosesDataAt(u64::MAX);
+    let run = |faults: &[Fault], mode: &str| {
+        let flags = [&VERIFY_FLAGS[..], &["--keys=2", "--patches", mode]].concat();
+        MockStore::start(faults).verify(150, &flags)
+    };
+    for (faults, mode, reason) in [
+        (&[new, old][..], "auto", "the cluster is at level 1"),
+        (&[new], "never", "--patches is never"),
     ] {
-        let output = run_at(&nodes, &["--patches", mode]).expect_code(0);
+        let output = run(faults, mode).expect_code(0);
         let skipped = format!("skipped: {reason}");
         assert!(verdict(&output, ALL).starts_with(&skipped), "{output:?}");
     }
-    let output = run_at(&old.to_string(), &["--patches=always"]).expect_code(1);
+    let output = run(&[old], "always").expect_code(1);
     assert_eq!(verdict(&output, ALL), "not tested");
     let inconclusive = "causet: inconclusive: no PATCH was acknowledged";
     assert!(output.last_stderr_line().starts_with(inconclusive));
@@ -108,9 +102,9 @@ fn a_sharded_cluster_passes_once_its_level_is_raised_and_keeps_no_key() {
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
     let (nodes, path) = (nodes(&cluster), path_in(&dir, "history"));
     for mode in ["always", "auto"] {
-        let arguments = ["--nodes", &nodes, "--seconds=2", "--rate=300"];
-        let extra = ["--patches", mode, "--history", &path];
-        let output = verify(&[&arguments[..], &extra].concat()).expect_code(0);
+        let flags = ["--nodes", &nodes, "--patches", mode, "--history", &path];
+        let verify = spawn_verify(&[&flags[..], &VERIFY_FLAGS].concat());
+        let output = finish_verify(verify, 400, || key_requests(cluster.iter())).expect_code(0);
         assert_broken(&output, &[]);
         assert!(output.number_before("increments") > 0, "{}", output.stdout);
     }
@@ -128,9 +122,10 @@ fn a_token_that_may_not_read_the_level_sends_no_patch_and_the_report_says_so() {
     let credentials = Credentials::new();
     let token = credentials.add_token("verify", &["--read", "verify-", "--write", "verify-"]);
     let replica = Replica::builder().settings(&credentials.settings()).start();
-    let mut command = replica.cli_command(&["verify", "--seconds=1", "--keys=2"]);
-    command.env("CAUSET_TOKEN", token);
-    let output = run(command).expect_code(0);
+    let mut command = replica.cli_command(&["verify", "--keys=2"]);
+    command.args(VERIFY_FLAGS).env("CAUSET_TOKEN", token);
+    let verify = Process::spawn(command);
+    let output = finish_verify(verify, 100, || key_requests([&replica])).expect_code(0);
     assert!(verdict(&output, ALL).contains("--monitor"), "{output:?}");
     assert_eq!(replica.level(), 1);
 }
