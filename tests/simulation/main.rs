@@ -18,5 +18,6 @@ mod script;
 mod seeds;
 mod several_faults;
 mod steady;
+mod waiting;
 mod watch;
 mod wrong_clocks;

@@ -20,4 +20,5 @@ mod rigs;
 )]
 #[path = "../support/mod.rs"]
 mod support;
+mod waiting;
 mod web;
