@@ -4,7 +4,7 @@
 //! `data` line. It reads from its socket only when a test asks for an event.
 
 use std::fmt;
-use std::io::ErrorKind;
+use std::io::{BufRead, ErrorKind};
 
 use serde_json::Value;
 
@@ -32,7 +32,8 @@ impl Event {
     /// Parses the lines of one event. Returns `None` for a comment.
     fn parse(text: &str) -> Option<Self> {
         // A carriage return also ends a line of an event stream.
-        let lines: Vec<&str> = text.split(['\n', '\r']).collect();
+        assert!(!text.contains('\r'), "{text:.600}");
+        let lines: Vec<&str> = text.split('\n').collect();
         let field = |line: usize, name| lines[line].strip_prefix(name).expect(name);
         if lines == [":"] {
             return None;
@@ -178,8 +179,7 @@ impl Watcher {
     fn next_block(&mut self) -> Option<String> {
         let mut searched = 0;
         loop {
-            let mut pairs = self.unparsed[searched..].windows(2);
-            if let Some(offset) = pairs.position(|pair| pair == b"\n\n") {
+            if let Some(offset) = find_empty_line(&self.unparsed[searched..]) {
                 let rest = self.unparsed.split_off(searched + offset + 2);
                 let mut block = std::mem::replace(&mut self.unparsed, rest);
                 block.truncate(searched + offset);
@@ -201,28 +201,27 @@ impl Watcher {
     }
 
     /// Returns the events up to the first that satisfies `is_last`, and including it. `is_last` gets
-    /// `None` at the end of the stream. Panics after [`TIMEOUT`], even if that event then arrives.
+    /// `None` at the end of the stream. Panics if any other event arrives after [`TIMEOUT`].
     #[track_caller]
     fn read_until(
         &mut self,
         what: &str,
         is_last: impl Fn(Option<&Event>, &Contents) -> bool,
     ) -> Vec<Event> {
-        let (start, mut events) = (now(), Vec::new());
+        let start = now();
+        let mut events = Vec::new();
         loop {
             let event = self.next_event();
-            let (is_done, has_ended) = (
-                is_last(event.as_ref(), &self.position.copy),
-                event.is_none(),
-            );
+            let is_done = is_last(event.as_ref(), &self.position.copy);
+            let has_ended = event.is_none();
             events.extend(event);
+            if is_done {
+                return events;
+            }
             assert!(
                 start.elapsed() < TIMEOUT,
                 "not in time: {what}; got {events:?}"
             );
-            if is_done {
-                return events;
-            }
             assert!(!has_ended, "the stream ended before {what}; got {events:?}");
         }
     }
@@ -258,4 +257,16 @@ impl Watcher {
         assert_eq!(changes(&events), [expected]);
         events.pop().expect("the last event")
     }
+}
+
+/// Returns the position of the first two consecutive newlines. It uses the standard library's
+/// search, because an unoptimized loop over a large value takes seconds.
+fn find_empty_line(bytes: &[u8]) -> Option<usize> {
+    let mut rest = bytes;
+    while rest.skip_until(b'\n').expect("a slice can be read") > 0 {
+        if rest.starts_with(b"\n") {
+            return Some(bytes.len() - rest.len() - 1);
+        }
+    }
+    None
 }

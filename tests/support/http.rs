@@ -14,15 +14,40 @@ use serde_json::value::RawValue;
 
 use super::endpoint::{Endpoint, Stream};
 use super::metadata::Metadata;
-use super::waiting::{TIMEOUT, eventually, sleep};
+use super::waiting::{TIMEOUT, eventually, now, pause};
 
-/// The deadline for a response. It exceeds any wait that a test requests from a replica.
+/// The deadline for a response. It exceeds the default cap on a request's wait.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The error of a write that a replica has refused because its process was just paused.
+pub(crate) const PAUSED: &str = "Replica was paused; try again later";
 
 /// Sends one request on a new connection.
+///
+/// A busy machine can pause a replica at any time, so the request is repeated if it is refused with
+/// [`PAUSED`]. Such a refusal has no effect. A test that expects it must use a [`Connection`].
 pub(crate) fn request(to: impl Into<Endpoint>, request: &Request) -> io::Result<Response> {
-    Connection::open(to)?.request(request)
+    let to = to.into();
+    let is_paused = |response: &Response| {
+        response.status == 503 && String::from_utf8_lossy(&response.body).contains(PAUSED)
+    };
+    repeat_while(is_paused, || Connection::open(&to)?.request(request))
+}
+
+/// Calls `send` until its response is not refused, or [`TIMEOUT`] has passed. Returns the last
+/// response.
+fn repeat_while(
+    is_refused: impl Fn(&Response) -> bool,
+    mut send: impl FnMut() -> io::Result<Response>,
+) -> io::Result<Response> {
+    let start = now();
+    loop {
+        let response = send()?;
+        if !is_refused(&response) || start.elapsed() >= TIMEOUT {
+            return Ok(response);
+        }
+        pause();
+    }
 }
 
 /// Returns the status of a GET, or `None` if no response arrives.
@@ -62,6 +87,11 @@ impl Request {
     pub(crate) fn header(mut self, name: &str, value: &str) -> Self {
         self.head.extend([name, ": ", value, "\r\n"]);
         self
+    }
+
+    /// Lets the replica wait up to [`TIMEOUT`] for the request's dependencies.
+    pub(crate) fn waiting(self) -> Self {
+        self.header("Prefer", &format!("wait={}", TIMEOUT.as_secs()))
     }
 
     /// Sets the body and `Content-Length`.
@@ -115,7 +145,7 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn open(to: impl Into<Endpoint>) -> io::Result<Self> {
         let to = to.into();
-        let stream = TcpStream::connect_timeout(&to.address, CONNECT_TIMEOUT)?;
+        let stream = TcpStream::connect_timeout(&to.address, TIMEOUT)?;
         Self::over(stream, to)
     }
 
@@ -180,17 +210,9 @@ impl Connection {
         response.map_err(|error| sent.err().unwrap_or(error))
     }
 
-    /// Sends a request, and retries up to seven times while the response is a 503. The delay starts
-    /// at 10 ms and doubles each time, for a total of 1.27 s.
+    /// Sends a request, and repeats it for up to [`TIMEOUT`] while the response is a 503.
     pub(crate) fn request_with_retries(&mut self, request: &Request) -> Response {
-        for retry in 0..7 {
-            let response = self.request(request).unwrap();
-            if response.status != 503 {
-                return response;
-            }
-            sleep(Duration::from_millis(10 << retry));
-        }
-        self.request(request).unwrap()
+        repeat_while(|response| response.status == 503, || self.request(request)).unwrap()
     }
 
     pub(crate) fn read_response(&mut self) -> io::Result<Response> {
@@ -261,7 +283,7 @@ fn read_head(input: &mut impl BufRead) -> io::Result<Response> {
 fn read_body(input: &mut impl BufRead, head: &Response) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     if let Some(length) = head.header("content-length") {
-        body.resize(length.parse().map_err(io::Error::other)?, 0);
+        body = vec![0; length.parse().map_err(io::Error::other)?];
         input.read_exact(&mut body)?;
     } else if head.header("transfer-encoding") == Some("chunked") {
         while read_chunk(input, &mut body)? {}
@@ -274,9 +296,9 @@ fn read_body(input: &mut impl BufRead, head: &Response) -> io::Result<Vec<u8>> {
 /// Appends one chunk to `body`. Returns false after the last chunk.
 fn read_chunk(input: &mut impl BufRead, body: &mut Vec<u8>) -> io::Result<bool> {
     let length = usize::from_str_radix(&read_line(input)?, 16).map_err(io::Error::other)?;
-    let start = body.len();
-    body.resize(start + length, 0);
-    input.read_exact(&mut body[start..])?;
+    let mut chunk = vec![0; length];
+    input.read_exact(&mut chunk)?;
+    body.append(&mut chunk);
     read_line(input)?;
     Ok(length > 0)
 }

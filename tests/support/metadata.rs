@@ -14,6 +14,10 @@ pub(crate) const UNSHARDED: &str = "0/1";
 /// A writer ID (`IP:PORT@GENERATION`) whose node is in no test cluster.
 pub(crate) const UNKNOWN_WRITER: &str = "127.0.0.9:9@1f";
 
+/// How far in the future forged writes are dated, in milliseconds. It is within the clock drift
+/// that replicas allow.
+pub(crate) const AHEAD_MS: u64 = 30_000;
+
 /// For each shard range, the timestamp of the latest write of each writer.
 pub(crate) type Clocks = BTreeMap<String, BTreeMap<String, u64>>;
 
@@ -45,7 +49,7 @@ impl Metadata {
     /// Returns metadata that depends on a write that does not exist. The write is dated 30 s in the
     /// future, so no replica can report it as lost for 30 s.
     pub(crate) fn unsatisfiable() -> Self {
-        Self::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(30_000))])
+        Self::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(AHEAD_MS))])
     }
 
     /// Returns metadata that depends on these writers and timestamps in one shard range.
@@ -58,6 +62,12 @@ impl Metadata {
     /// Returns metadata that has a timestamp but no dependencies.
     pub(crate) fn with_timestamp(timestamp: u64) -> Self {
         Self::raw(json!({"stamp": timestamp, "clocks": {}}).to_string())
+    }
+
+    /// Returns metadata that dates its client's writes 30 s in the future. Replicas drop the entry
+    /// of an ordinary write from metadata after about two seconds, but keep those of these writes.
+    pub(crate) fn ahead() -> Self {
+        Self::with_timestamp(timestamp_in(AHEAD_MS))
     }
 
     /// Returns this metadata with the dependencies of `other` added.
@@ -112,7 +122,7 @@ impl Metadata {
         let (range, clock) = self.clocks().pop_first().expect("one shard range");
         let writers: Vec<&String> = clock.keys().collect();
         assert_eq!(writers.len(), 1, "{self:?}");
-        Self::in_shard(&range, &[(writers[0], timestamp_in(30_000))])
+        Self::in_shard(&range, &[(writers[0], timestamp_in(AHEAD_MS))])
     }
 
     /// True if this metadata includes every dependency of `other`.

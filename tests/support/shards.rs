@@ -43,8 +43,7 @@ pub(crate) fn write_chain_from(
     let replicas: Vec<&Replica> = cluster.iter().collect();
     for n in keys {
         let put = requests::put(&format!("key{n}"), &n.to_string(), &metadata);
-        let put = put.header("Prefer", "wait=15");
-        let response = replicas[n % replicas.len()].request(&put);
+        let response = replicas[n % replicas.len()].request(&put.waiting());
         metadata = response.expect_result(201, "created").metadata();
     }
     metadata
