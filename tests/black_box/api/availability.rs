@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::setup::noticing_partitions;
 use crate::support::requests::{delete, get, put};
 use crate::support::shards::{shard_of_node, sharded};
 use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually};
@@ -9,13 +10,14 @@ use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eve
 const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
 fn send_available(replica: &Replica, request: Request) -> Response {
-    replica.request(&request.header("Prefer", "wait=0, Available"))
+    replica.request(&request.header("Prefer", "handling=lenient, Available"))
 }
 
 #[test]
 fn a_client_is_served_without_a_missing_write_and_gets_it_when_it_returns() {
-    let (cluster, proxy) = Cluster::with_proxy(2);
-    let (here, there) = (&cluster[0], &cluster[1]);
+    let (cluster, proxy) = noticing_partitions(2);
+    let here = &cluster[0];
+    let there = &cluster[1];
     let shared = there.create("k", "1");
     here.get_waiting("k", &shared).expect_status(200);
     proxy.partition();
@@ -26,6 +28,7 @@ fn a_client_is_served_without_a_missing_write_and_gets_it_when_it_returns() {
     let refusal = here.get("k", &seen).expect_error(503, UNSATISFIED);
     let read = send_available(here, get("k", &seen)).expect_status(200);
     assert_eq!(read.json()["value"], 1);
+    assert!(refusal.json()["missing"].is_object(), "{refusal:?}");
     assert_eq!(read.json()["missing"], refusal.json()["missing"]);
     let list = Request::new("GET", "/kvs").header("Causal-Metadata", seen.text());
     let listed = send_available(here, list).expect_status(200);
@@ -68,14 +71,16 @@ fn a_write_passes_on_no_missing_dependency_of_another_shard() {
         };
         (0..100).map(|n| format!("k{n}")).find(is_wanted).unwrap()
     };
-    let (own, foreign) = (key_where(true), key_where(false));
+    let own = key_where(true);
+    let foreign = key_where(false);
     let ahead = cluster[0].create(&own, "1").with_future_write();
     cluster.await_convergence(TIMEOUT);
     cluster[0].kill();
     eventually(TIMEOUT, "the node has left the view", || {
         send_available(&cluster[1], get(&own, &ahead)).check_status(200)
     });
-    let written = send_available(&cluster[1], put(&foreign, "1", &ahead)).expect_status(201);
+    let write = put(&foreign, "1", &ahead).waiting();
+    let written = send_available(&cluster[1], write).expect_status(201);
     assert!(written.member("missing").is_some());
     let reader = eventually(TIMEOUT, "the write is read", || {
         let read = cluster[1].get(&foreign, &Metadata::none());

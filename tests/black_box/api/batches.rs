@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
+use super::setup::noticing_partitions;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::requests::{batch_get, batch_write, unordered_batch_write};
 use crate::support::shards::sharded;
-use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT};
+use crate::support::{Metadata, Replica, Request, Response, TIMEOUT};
 
 fn keys(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("k{number:04}")).collect()
@@ -32,12 +33,13 @@ pub(crate) fn column(response: &Response, member: &str) -> Value {
 }
 
 fn send(replica: &Replica, request: Request) -> Response {
-    replica.request(&request.header("Prefer", "wait=15"))
+    replica.request(&request.waiting())
 }
 
 #[test]
 fn every_node_reads_what_a_batch_has_written_to_all_shards() {
-    let (cluster, keys) = (sharded(4, 2), keys(1_000));
+    let cluster = sharded(4, 2);
+    let keys = keys(1_000);
     let written = send(
         &cluster[0],
         unordered_batch_write(&puts(&keys), &Metadata::none()),
@@ -78,7 +80,7 @@ fn the_results_follow_the_request_and_tell_null_from_absent() {
     assert!(
         column(&read, "ttl")[0]
             .as_f64()
-            .is_some_and(|ttl| ttl <= 600.0)
+            .is_some_and(|ttl| (500.0..=600.0).contains(&ttl))
     );
     let empty = send(&replica, batch_get(&keys(0), &Metadata::none()));
     assert_eq!(column(&empty, "key"), json!([]));
@@ -86,7 +88,8 @@ fn the_results_follow_the_request_and_tell_null_from_absent() {
 
 #[test]
 fn a_failed_condition_ends_only_an_ordered_batch() {
-    let (cluster, keys) = (sharded(4, 2), keys(12));
+    let cluster = sharded(4, 2);
+    let keys = keys(12);
     let first = send(
         &cluster[0],
         batch_write(&puts(&keys[..2]), &Metadata::none()),
@@ -172,7 +175,8 @@ fn values_that_exceed_the_body_limit_together_are_refused() {
 
 #[test]
 fn an_acknowledged_batch_survives_a_crash() {
-    let (dir, keys) = (temp_dir(), keys(100));
+    let dir = temp_dir();
+    let keys = keys(100);
     let data = path_in(&dir, "data");
     let mut replica = Replica::builder().settings(&[("data-dir", &data)]).start();
     let written = send(&replica, batch_write(&puts(&keys), &Metadata::none()));
@@ -185,7 +189,8 @@ fn an_acknowledged_batch_survives_a_crash() {
 
 #[test]
 fn batches_wait_for_replicas_and_can_prefer_availability() {
-    let ((cluster, proxy), keys) = (Cluster::with_proxy(2), keys(3));
+    let (cluster, proxy) = noticing_partitions(2);
+    let keys = keys(3);
     let write = |keys, metadata: &Metadata| batch_write(&puts(keys), metadata);
     let to_both = write(&keys[..1], &Metadata::none()).header("Prefer", "replicas=2, wait=15");
     assert_eq!(cluster[1].request(&to_both).json()["replicas"], 2);
@@ -196,6 +201,7 @@ fn batches_wait_for_replicas_and_can_prefer_availability() {
     let send_available = |request: Request| {
         let refusal = cluster[0].request(&request).expect_status(503);
         let served = cluster[0].request(&request.header("Prefer", "available"));
+        assert!(refusal.json()["missing"].is_object(), "{refusal:?}");
         assert_eq!(served.json()["missing"], refusal.json()["missing"]);
         served
     };
@@ -209,7 +215,8 @@ fn batches_wait_for_replicas_and_can_prefer_availability() {
 
 #[test]
 fn a_list_can_be_reversed_and_counted_across_shards() {
-    let (cluster, mut keys) = (sharded(4, 2), keys(25));
+    let cluster = sharded(4, 2);
+    let mut keys = keys(25);
     let others = ["j".to_owned(), "l".to_owned()];
     let writes = puts(&[&keys[..], &others].concat());
     let seen = send(&cluster[0], batch_write(&writes, &Metadata::none())).metadata();
@@ -219,7 +226,8 @@ fn a_list_can_be_reversed_and_counted_across_shards() {
             .expect_status(200)
             .json()
     };
-    let (mut listed, mut after) = (Vec::new(), json!(""));
+    let mut listed = Vec::new();
+    let mut after = json!("");
     while let Some(key) = after.as_str() {
         let mut page = list(&format!("reverse=true&limit=10&after={key}"));
         assert_eq!(page["snapshot"], true);

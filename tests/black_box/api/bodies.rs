@@ -1,6 +1,6 @@
 //! Malformed, oddly encoded and compressed request bodies (contract §2).
 
-use crate::support::{Metadata, Replica, Request, ports};
+use crate::support::{Metadata, Replica, Request, Response, ports};
 
 const NOT_AN_OBJECT: &str = "Request body is not a JSON object";
 const NO_VALUE: &str = "PUT request does not specify a value";
@@ -121,10 +121,10 @@ fn a_duplicate_member_gets_a_json_response_and_the_replica_keeps_working() {
         r#"{"value":1,"causal-metadata":null,"causal-metadata":7}"#,
     ] {
         let response = replica.request(&Request::new("PUT", "/kvs/k").body(body));
-        assert!([200, 201, 400].contains(&response.status), "{response:?}");
-        response.json();
+        let detail = response.expect_error(400, NO_VALUE).member("detail");
+        assert!(detail.unwrap().contains("duplicate"), "{body}");
     }
-    replica.put("k", "3", &Metadata::none());
+    replica.create("k", "3");
     assert_eq!(
         replica.get("k", &Metadata::none()).member("value").unwrap(),
         "3"
@@ -154,15 +154,19 @@ fn requests(replica: &Replica) -> [(&'static str, &'static str, String, &'static
 
 #[test]
 fn a_byte_order_mark_before_a_body_does_not_matter() {
-    let (plain, marked) = (Replica::start(), Replica::start());
+    let plain = Replica::start();
+    let marked = Replica::start();
+    let outcome = |response: &Response| response.member("result").or(response.member("error"));
     let without = requests(&plain).map(|(method, path, body, _)| {
         let response = plain.request(&Request::new(method, path).body(body));
-        (response.status, response.member("result"))
+        (response.status, outcome(&response))
     });
     let with = requests(&marked).map(|(method, path, body, _)| {
         let response = marked.request(&Request::new(method, path).body(format!("\u{feff}{body}")));
-        (response.status, response.member("result"))
+        (response.status, outcome(&response))
     });
+    let statuses = with.each_ref().map(|(status, _)| *status);
+    assert_eq!(statuses, [201, 200, 200, 200, 404, 200, 400]);
     assert_eq!(with, without);
     let alone = Request::new("GET", "/kvs/k").body("\u{feff}\r\n");
     marked
@@ -271,10 +275,11 @@ fn a_compressed_body_is_refused_and_the_detail_names_its_encoding() {
 #[test]
 fn a_content_encoding_that_means_no_compression_is_accepted() {
     let replica = Replica::start();
+    replica.create("k", "0");
     for encoding in ["identity", "", "Identity", "identity, identity", "UTF-8"] {
         let put = Request::new("PUT", "/kvs/k").header("Content-Encoding", encoding);
         let status = replica.request(&put.body(r#"{"value":1}"#)).status;
-        assert!([200, 201].contains(&status), "{encoding}");
+        assert_eq!(status, 200, "{encoding}");
     }
     let without_body = Request::new("GET", "/kvs/k").header("Content-Encoding", "gzip");
     replica.request(&without_body).expect_result(200, "found");

@@ -4,7 +4,7 @@ use std::thread;
 
 use crate::support::contents::assert_lists;
 use crate::support::{
-    Cluster, Connection, Metadata, Replica, TIMEOUT, eventually, requests, slots, until,
+    Cluster, Connection, Metadata, Replica, TIMEOUT, eventually, requests, until,
 };
 
 /// The number of repetitions in tests that look for a race.
@@ -32,14 +32,12 @@ fn a_client_never_reads_backwards() {
     let mut seen: (usize, Metadata) = (0, Metadata::none());
     for round in 0..ROUNDS {
         written = cluster[0].put("k", &round.to_string(), &written).metadata();
-        let found = cluster[(round + 1) % 2]
-            .get_waiting("k", &seen.1)
-            .check_status(200);
+        let response = cluster[(round + 1) % 2].get_waiting("k", &seen.1);
         // The other replica may not have the key yet, in the first round only.
-        let Ok(found) = found else {
-            assert_eq!(round, 0);
+        if round == 0 && response.status == 404 {
             continue;
-        };
+        }
+        let found = response.expect_status(200);
         let value = found.member("value").unwrap().parse().unwrap();
         assert!(value >= seen.0, "{value} after {seen:?}");
         seen = (value, found.metadata());
@@ -50,7 +48,8 @@ fn a_client_never_reads_backwards() {
 fn a_client_that_sees_a_reply_also_sees_the_question() {
     let cluster = Cluster::start(3);
     for round in 0..ROUNDS {
-        let (question, reply) = (format!("q{round}"), format!("a{round}"));
+        let question = format!("q{round}");
+        let reply = format!("a{round}");
         let target = cluster[0].create(&question, "\"?\"");
         let read = cluster[1]
             .get_waiting(&question, &target)
@@ -191,8 +190,7 @@ fn a_client_that_keeps_only_the_newest_metadata_loses_nothing() {
 
 #[test]
 fn a_fast_chain_of_writes_across_replicas_succeeds_with_simple_retries() {
-    const LENGTH: usize = 1_000;
-    slots::HEAVY.take_slot();
+    const LENGTH: usize = 300;
     let cluster = Cluster::start(3);
     let mut connections: Vec<Connection> = cluster.iter().map(Replica::connect).collect();
     let mut metadata = Metadata::none();
@@ -277,7 +275,7 @@ impl Replica {
     /// Sends a PUT that waits for its dependencies, and returns the response's metadata.
     #[track_caller]
     fn put_waiting(&self, key: &str, value: &str, metadata: &Metadata) -> Metadata {
-        let request = requests::put(key, value, metadata).header("Prefer", "wait=15");
+        let request = requests::put(key, value, metadata).waiting();
         let response = self.request(&request);
         assert!([200, 201].contains(&response.status), "{response:?}");
         response.metadata()

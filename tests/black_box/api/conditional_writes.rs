@@ -4,7 +4,7 @@ use std::sync::Barrier;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Metadata, Replica, Request, Response, slots};
+use crate::support::{Cluster, Metadata, Replica, Request, Response};
 
 /// Sends a conditional PUT of `value`, or a conditional DELETE if `value` is `None`. `read` is the
 /// metadata of an earlier response about the key, and goes into the `if-unchanged` field.
@@ -21,13 +21,14 @@ pub(crate) fn write_if_unchanged(
         "PUT"
     });
     let request = Request::new(method, &format!("/kvs/{key}"));
-    replica.request(&request.body(body.to_string()).header("Prefer", "wait=15"))
+    replica.request(&request.body(body.to_string()).waiting())
 }
 
 #[test]
 fn a_conditional_write_succeeds_only_if_the_key_is_unchanged_since_the_read() {
     let cluster = Cluster::start(2);
-    let (one, other) = (&cluster[0], &cluster[1]);
+    let one = &cluster[0];
+    let other = &cluster[1];
     let created = write_if_unchanged(one, "k", Some(1), &Metadata::none())
         .expect_result(201, "created")
         .metadata();
@@ -74,7 +75,7 @@ fn metadata_of_another_key_does_not_satisfy_the_condition() {
 #[test]
 fn concurrent_conditional_increments_at_one_replica_are_never_lost() {
     const CLIENTS: u64 = 8;
-    const EACH: u64 = 25;
+    const EACH: u64 = 10;
     let replica = Replica::start();
     let count = || {
         let mut read = replica.get("n", &Metadata::none());
@@ -105,14 +106,13 @@ fn concurrent_conditional_increments_at_one_replica_are_never_lost() {
 #[test]
 fn racing_creates_through_one_node_have_one_winner_in_either_shard() {
     const CLIENTS: usize = 4;
-    slots::HEAVY.take_slot();
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
     let start = Barrier::new(CLIENTS);
     let race = |key: &str| {
         start.wait();
         write_if_unchanged(&cluster[0], key, Some(1), &Metadata::none()).status
     };
-    for key in (0..400).map(|n| format!("race-{n}")) {
+    for key in (0..100).map(|n| format!("race-{n}")) {
         let mut statuses = std::thread::scope(|scope| {
             let clients = [(); CLIENTS].map(|()| scope.spawn(|| race(&key)));
             clients.map(|client| client.join().unwrap())

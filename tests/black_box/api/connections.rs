@@ -66,8 +66,16 @@ fn pipelined_requests_are_answered_in_order() {
     let mut connection = replica.connect();
     let bytes = requests.map(|request| connection.encode(&request)).concat();
     connection.send(&bytes).unwrap();
-    for status in [201, 200, 200, 200, 200, 404] {
-        connection.read_response().unwrap().expect_status(status);
+    for (status, value) in [
+        (201, None),
+        (200, Some("1")),
+        (200, None),
+        (200, Some("2")),
+        (200, None),
+        (404, None),
+    ] {
+        let response = connection.read_response().unwrap().expect_status(status);
+        assert_eq!(response.member("value").as_deref(), value);
     }
 }
 
@@ -111,8 +119,16 @@ fn a_body_may_come_in_two_parts() {
 #[test]
 fn a_client_that_expects_100_continue_is_served() {
     let replica = Replica::start();
-    let request = put("k", "1", &Metadata::none()).header("Expect", "100-continue");
-    replica.request(&request).expect_result(201, "created");
+    let body = br#"{"value":1}"#;
+    let head = Request::new("PUT", "/kvs/k")
+        .header("Content-Length", &body.len().to_string())
+        .header("Expect", "100-continue");
+    let mut connection = replica.connect();
+    connection.send_request(&head).unwrap();
+    connection.read_head().unwrap().expect_status(100);
+    connection.send(body).unwrap();
+    let response = connection.read_response().unwrap();
+    response.expect_result(201, "created");
 }
 
 #[test]
@@ -133,8 +149,8 @@ fn an_http_1_0_client_is_served() {
 #[test]
 fn invalid_http_closes_only_its_own_connection() {
     let replica = Replica::start();
+    let mut bystander = replica.connect();
     let garbage: &[&[u8]] = &[
-        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
         b"nonsense\r\n\r\n",
         b"GET /kvs/k SPDY/9\r\n\r\n",
         b"GET /kvs/k HTTP/1.1\r\nContent-Length: -1\r\n\r\n",
@@ -144,27 +160,31 @@ fn invalid_http_closes_only_its_own_connection() {
     for bytes in garbage {
         let mut connection = replica.connect();
         connection.send_start(bytes).unwrap();
-        match connection.read_response() {
-            Ok(response) => assert!((400..500).contains(&response.status), "{response:?}"),
-            Err(_) => assert!(connection.gets_closed()),
-        }
+        let text = String::from_utf8_lossy(bytes);
+        let response = connection.read_response().expect(&text);
+        assert_eq!(response.status, 400, "{text}");
+        assert!(connection.gets_closed(), "{text}");
     }
-    replica
-        .put("k", "1", &Metadata::none())
-        .expect_result(201, "created");
+    let mut connection = replica.endpoint().without_tls().connect();
+    let broken_handshake = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
+    connection.send(broken_handshake).unwrap();
+    // The replica may send a TLS alert, which is no HTTP response.
+    connection.read_response().unwrap_err();
+    assert!(connection.gets_closed());
+
+    let response = bystander.request(&put("k", "1", &Metadata::none()));
+    response.unwrap().expect_result(201, "created");
 }
 
 #[test]
 fn an_endless_request_head_is_refused() {
     let replica = Replica::start();
     let mut connection = replica.connect();
-    // A send fails if the server has already refused the request and closed the connection.
-    let _ = connection.send(b"GET /kvs/k HTTP/1.1\r\n");
+    connection.send(b"GET /kvs/k HTTP/1.1\r\n").unwrap();
     let line = format!("X-Filler: {}\r\n", "x".repeat(1_000)).into_bytes();
+    // A send fails if the server has already refused the request and closed the connection.
     while connection.send(&line).is_ok() && !connection.has_input() {}
-    if let Ok(response) = connection.read_response() {
-        assert!((400..500).contains(&response.status), "{response:?}");
-    }
+    connection.read_response().unwrap().expect_status(431);
     replica.fetch("/health").expect_status(200);
 }
 
@@ -195,7 +215,7 @@ fn every_error_once_the_head_has_parsed_is_json() {
     for request in requests {
         let response = replica.request(&request);
         assert!(
-            (400..600).contains(&response.status),
+            (400..500).contains(&response.status),
             "{request:?}: {response:?}"
         );
         assert!(

@@ -49,9 +49,10 @@ fn puts_and_deletes_are_refused_exactly_as_gets_are() {
     }
     let found = replica.get("k", &metadata).expect_status(200);
     assert_eq!(found.member("value").unwrap(), "1");
-    assert!(
-        metadata.covers(&found.metadata()),
-        "a refused write left a trace: {found:?}"
+    assert_eq!(
+        found.metadata().timestamp(),
+        metadata.timestamp(),
+        "a refused write left a trace"
     );
 }
 

@@ -181,7 +181,13 @@ fn a_long_key_is_reported_before_an_absent_one() {
 fn a_refused_write_changes_nothing() {
     let replica = Replica::start();
     let metadata = replica.create("k", "1");
-    let before = replica.data_summary();
+    // The digest's clock and watermarks change with time alone.
+    let state = || {
+        let [_, data @ ..] = replica.data_summary();
+        let writes = replica.metrics().value("causet_writes_accepted_total");
+        (data, writes.unwrap())
+    };
+    let before = state();
     replica
         .put("k", "2", &Metadata::unsatisfiable())
         .expect_status(503);
@@ -193,5 +199,5 @@ fn a_refused_write_changes_nothing() {
         .delete("k", &Metadata::unsatisfiable())
         .expect_status(503);
     replica.delete("absent", &metadata).expect_status(404);
-    assert_eq!(replica.data_summary(), before);
+    assert_eq!(state(), before);
 }

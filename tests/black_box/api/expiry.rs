@@ -1,7 +1,10 @@
 //! Keys with a time to live (contract §2).
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
+use crate::support::waiting::now;
 use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually};
 
 #[track_caller]
@@ -21,17 +24,24 @@ pub(crate) fn put_with_ttl(
 #[test]
 fn once_a_client_has_seen_a_key_expire_no_replica_returns_it() {
     let cluster = Cluster::start(3);
-    let metadata = put_with_ttl(&cluster[0], "k", "0.7", &Metadata::none())
+    let metadata = put_with_ttl(&cluster[0], "k", "3600", &Metadata::none())
         .expect_status(201)
         .metadata();
     let found = cluster[1]
         .get_waiting("k", &metadata)
         .expect_result(200, "found");
     let left = found.json()["ttl"].as_f64().unwrap();
-    assert!(left > 0.0 && left <= 0.7, "{left}");
+    assert!((3_500.0..=3_600.0).contains(&left), "{left}");
+
+    let start = now();
+    let metadata = put_with_ttl(&cluster[0], "k", "0.2", &metadata)
+        .expect_status(200)
+        .metadata();
     let absent = eventually(TIMEOUT, "the key expires", || {
         cluster[0].get("k", &metadata).check_status(404)
     });
+    // The replica rounds the time of the write down to a millisecond.
+    assert!(start.elapsed() >= Duration::from_millis(199));
     for replica in cluster.iter() {
         replica
             .get_waiting("k", &absent.metadata())
@@ -40,14 +50,22 @@ fn once_a_client_has_seen_a_key_expire_no_replica_returns_it() {
     }
     let keys = cluster[2].fetch("/kvs").expect_status(200).json();
     assert_eq!(keys["keys"], json!([]));
-    cluster[1]
-        .put("k", "2", &absent.metadata())
-        .expect_result(201, "created");
     eventually(TIMEOUT, "the expired version is collected", || {
         let digest = cluster[2].digest();
         let left = (digest["keys"].clone(), digest["tombstones"].clone());
-        (left == (json!(1), json!(0))).then_some(()).ok_or(left)
+        (left == (json!(0), json!(0))).then_some(()).ok_or(left)
     });
+}
+
+#[test]
+fn a_put_creates_an_expired_key_anew() {
+    let replica = Replica::start();
+    put_with_ttl(&replica, "k", "0.01", &Metadata::none()).expect_status(201);
+    let absent = eventually(TIMEOUT, "the key expires", || {
+        replica.get("k", &Metadata::none()).check_status(404)
+    });
+    let response = replica.put("k", "2", &absent.metadata());
+    response.expect_result(201, "created");
 }
 
 #[test]
@@ -60,11 +78,13 @@ fn a_put_without_a_ttl_removes_the_ttl() {
         .put("k", "2", &metadata)
         .expect_result(200, "replaced")
         .metadata();
-    assert_eq!(replica.get("k", &metadata).json().get("ttl"), None);
+    let found = replica.get("k", &metadata).expect_status(200);
+    assert_eq!(found.member("ttl"), None);
     let metadata = put_with_ttl(&replica, "k", "null", &metadata)
         .expect_status(200)
         .metadata();
-    assert_eq!(replica.get("k", &metadata).json().get("ttl"), None);
+    let found = replica.get("k", &metadata).expect_status(200);
+    assert_eq!(found.member("ttl"), None);
 }
 
 #[test]

@@ -3,11 +3,10 @@
 
 use std::process::Command;
 
-use super::shards::{await_parked, remote_future_write};
+use super::shards::{await_parked, begin_slow_stop, remote_future_write};
 use crate::support::requests::{delete, get, put};
 use crate::support::{
-    Metadata, Process, Replica, ReplicaBuilder, Request, Response, TIMEOUT, run, secured_mode,
-    tools, until,
+    Metadata, Process, Replica, Request, TIMEOUT, eventually, run, secured_mode, tools, until,
 };
 
 /// Adds the headers that `curl --http2` and Java's `HttpClient` send with every request.
@@ -49,8 +48,8 @@ fn curl_with_http2_gets_a_close_header_on_every_response() {
     assert_eq!(statuses, "201 close\n".repeat(300));
 }
 
-/// A Python script that uses urllib3. By default, urllib3 retries a 503 that has `Retry-After`,
-/// even for a PUT or DELETE.
+/// A Python script that prints the status of a PUT and the number of its retries. By default,
+/// urllib3 retries a 503 that has `Retry-After`, even for a PUT or DELETE.
 const URLLIB3: &str = r#"
 import os, sys, urllib3
 url, metadata = sys.argv[1:]
@@ -59,7 +58,8 @@ headers = {"Prefer": "wait=20"}
 if "CAUSET_TOKEN" in os.environ:
     headers["Authorization"] = "Bearer " + os.environ["CAUSET_TOKEN"]
 pool = urllib3.PoolManager(ca_certs=os.environ.get("CAUSET_CA_FILE"))
-print(pool.request("PUT", url, body=body, headers=headers).status)"#;
+response = pool.request("PUT", url, body=body, headers=headers)
+print(response.status, len(response.retries.history))"#;
 
 #[test]
 fn urllib3_does_not_retry_a_write_that_may_have_been_applied() {
@@ -70,15 +70,14 @@ fn urllib3_does_not_retry_a_write_that_may_have_been_applied() {
     let Some(mut python) = tools::require("Python with urllib3", python.map(Command::new)) else {
         return;
     };
-    let (cluster, key, metadata) = remote_future_write(&[]);
+    let (cluster, key, metadata) = remote_future_write();
     let url = format!("{}/kvs/{key}", cluster[0].url());
     python.envs(cluster[0].client_variables());
     python.args(["-c", URLLIB3, &url, metadata.text()]);
     let client = Process::spawn(python);
     await_parked(&cluster, &[1, 2, 3]);
-    cluster[0].terminate();
-    // A retry would fail to connect, and print no status.
-    assert_eq!(client.finish().stdout, "503\n");
+    begin_slow_stop(&cluster);
+    assert_eq!(client.finish().stdout, "503 0\n");
 }
 
 #[test]
@@ -124,13 +123,16 @@ fn head_returns_the_headers_of_get_without_a_body() {
         "/nowhere",
     ] {
         let send = |method| Request::new(method, target).header("Causal-Metadata", metadata);
-        let full = replica.request(&send("GET"));
-        connection.send_request(&send("HEAD")).unwrap();
-        let head = connection.read_head().unwrap();
-        assert_eq!(head.status, full.status, "{target}");
-        for name in ["content-type", "content-length", "causal-metadata"] {
-            assert_eq!(head.header(name), full.header(name), "{name} of {target}");
-        }
+        // Digests and metadata change with time, possibly between the two requests.
+        eventually(TIMEOUT, target, || {
+            let full = replica.request(&send("GET"));
+            connection.send_request(&send("HEAD")).unwrap();
+            let head = connection.read_head().unwrap();
+            assert_eq!(head.status, full.status, "{target}");
+            let names = ["content-type", "content-length", "causal-metadata"];
+            let is_same = names.iter().all(|it| head.header(it) == full.header(it));
+            is_same.then_some(()).ok_or((head, full))
+        });
     }
     connection
         .send_request(&Request::new("HEAD", "/metrics"))
@@ -225,7 +227,10 @@ fn preflight(origin: &str) -> Request {
 #[test]
 fn scripts_from_allowed_origins_can_write_and_read_the_metadata_header() {
     let page = "https://example.org";
-    for allowed in ["http://other.example, HTTPS://example.org/", "*"] {
+    for (allowed, origin) in [
+        ("http://other.example, HTTPS://example.org/", page),
+        ("*", "*"),
+    ] {
         let replica = Replica::builder().settings(&[("allowed-origins", allowed)]);
         let replica = replica.start();
         let mut browser = replica.connect();
@@ -233,11 +238,7 @@ fn scripts_from_allowed_origins_can_write_and_read_the_metadata_header() {
             .request(&preflight(page))
             .unwrap()
             .expect_status(200);
-        let allows_page = |response: &Response| {
-            let origin = response.header("access-control-allow-origin");
-            origin.is_some_and(|origin| [page, "*"].contains(&origin))
-        };
-        assert!(allows_page(&response), "{response:?}");
+        assert_eq!(response.header("access-control-allow-origin"), Some(origin));
         let methods = response.header("access-control-allow-methods").unwrap();
         assert!(methods.contains("PUT"), "{methods}");
         assert!(methods.contains("PATCH"), "{methods}");
@@ -245,7 +246,7 @@ fn scripts_from_allowed_origins_can_write_and_read_the_metadata_header() {
             .header("Origin", page)
             .header("Causal-Metadata", "null");
         let response = browser.request(&put).unwrap().expect_result(201, "created");
-        assert!(allows_page(&response), "{response:?}");
+        assert_eq!(response.header("access-control-allow-origin"), Some(origin));
         let exposed = response.header("access-control-expose-headers").unwrap();
         assert!(exposed.contains("causal-metadata"), "{exposed}");
     }
@@ -253,16 +254,16 @@ fn scripts_from_allowed_origins_can_write_and_read_the_metadata_header() {
 
 #[test]
 fn scripts_from_other_origins_are_refused() {
-    let replicas = [
-        Replica::builder(),
-        Replica::builder().settings(&[("allowed-origins", "https://example.org")]),
-    ];
-    for replica in replicas.map(ReplicaBuilder::start) {
-        let page = "https://example.com";
-        let preflight = replica.request(&preflight(page));
+    let page = "https://example.com";
+    let allowing_another =
+        Replica::builder().settings(&[("allowed-origins", "https://example.org")]);
+    for (builder, status) in [(Replica::builder(), 405), (allowing_another, 400)] {
+        let replica = builder.start();
+        replica.create("k", "1");
+        let preflight = replica.request(&preflight(page)).expect_status(status);
+        // A browser sends a simple GET without a preflight, and hides the response from the script.
         let read = replica.request(&get("k", &Metadata::none()).header("Origin", page));
-        for response in [preflight, read] {
-            assert!((400..500).contains(&response.status), "{response:?}");
+        for response in [preflight, read.expect_status(200)] {
             assert_eq!(response.header("access-control-allow-origin"), None);
         }
     }

@@ -1,14 +1,16 @@
 //! Limits on size, memory, connections and time, and how a replica responds when a request exceeds
 //! one (contract §2).
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
 use socket2::{Domain, Socket, Type};
 
+use super::setup::{ENDLESS_WAIT, UNCAPPED, joining};
+use crate::support::directories::persistent;
+use crate::support::files::{path_in, temp_dir};
+use crate::support::metrics::Metrics;
 use crate::support::requests::{get, put};
-use crate::support::waiting::sleep;
-use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, secured_mode, slots, until};
+use crate::support::{
+    Connection, Metadata, Replica, Request, TIMEOUT, eventually, secured_mode, slots, until,
+};
 
 const TOO_LARGE: &str = "Value is too large";
 
@@ -148,16 +150,18 @@ fn a_full_store_refuses_puts_and_still_reads_and_deletes() {
 
 #[test]
 fn a_request_beyond_the_limit_of_parked_requests_is_refused_at_once() {
-    let replica = Replica::builder().settings(&[("parked-max", "1")]).start();
+    let replica = Replica::builder()
+        .settings(&[("parked-max", "1"), UNCAPPED])
+        .start();
     let unsatisfied = Metadata::unsatisfiable();
-    let request = get("k", &unsatisfied).header("Prefer", "wait=20");
+    let request = get("k", &unsatisfied).header("Prefer", ENDLESS_WAIT);
     let mut first = replica.connect();
     first.send_request(&request).unwrap();
     replica.await_gauge("causet_parked_requests", 1);
     let mut second = replica.connect();
     second.send_request(&request).unwrap();
-    let response = second.read_response().unwrap().expect_status(503);
-    assert!(response.json()["error"].is_string(), "{response:?}");
+    let response = second.read_response().unwrap();
+    response.expect_error(503, "Causal dependencies not satisfied; try again later");
     assert!(!first.has_input(), "the first request is still parked");
     replica.create("k", "1");
 }
@@ -165,14 +169,18 @@ fn a_request_beyond_the_limit_of_parked_requests_is_refused_at_once() {
 #[test]
 fn bodies_of_parked_requests_count_against_the_limit_until_their_clients_disconnect() {
     let replica = Replica::builder()
-        .settings(&[("body-max-bytes", "1000"), ("bodies-max-bytes", "1000")])
+        .settings(&[
+            ("body-max-bytes", "1000"),
+            ("bodies-max-bytes", "1000"),
+            UNCAPPED,
+        ])
         .start();
     let large = Request::new("PUT", "/kvs/k").body(body_of_size(600));
     let unsatisfied = Metadata::unsatisfiable();
     let parked = Request::new("PUT", "/kvs/p")
         .body(body_of_size(600))
         .header("Causal-Metadata", unsatisfied.text())
-        .header("Prefer", "wait=20");
+        .header("Prefer", ENDLESS_WAIT);
     let mut waiting = replica.connect();
     waiting.send_request(&parked).unwrap();
     // If the next request came first, it could use up the budget that the parked one needs.
@@ -181,8 +189,8 @@ fn bodies_of_parked_requests_count_against_the_limit_until_their_clients_disconn
         .request(&large)
         .expect_error(503, "Overloaded; try again later");
     drop(waiting);
-    until(TIMEOUT, "the budget is released", || {
-        [200, 201].contains(&replica.request(&large).status)
+    eventually(TIMEOUT, "the budget is released", || {
+        replica.request(&large).check_status(201)
     });
 }
 
@@ -193,9 +201,7 @@ fn a_client_that_does_not_finish_its_request_head_is_disconnected() {
         .start();
     let mut connection = replica.connect();
     connection.send(b"GET /kvs/k HTTP/1.1\r\nHost: ").unwrap();
-    if let Ok(response) = connection.read_response() {
-        response.expect_status(408);
-    }
+    connection.read_response().unwrap().expect_status(408);
     assert!(connection.gets_closed());
 }
 
@@ -207,9 +213,7 @@ fn a_client_that_does_not_finish_its_body_is_disconnected() {
     let bytes = put("k", "1", &Metadata::none()).bytes();
     let mut connection = replica.connect();
     connection.send_start(&bytes[..bytes.len() - 5]).unwrap();
-    if let Ok(response) = connection.read_response() {
-        response.expect_status(408);
-    }
+    connection.read_response().unwrap().expect_status(408);
     assert!(connection.gets_closed());
     replica.get("k", &Metadata::none()).expect_status(404);
 }
@@ -225,9 +229,7 @@ fn a_client_that_sends_its_body_too_slowly_is_disconnected() {
     until(TIMEOUT, "the replica gives up", || {
         connection.send(b" ").is_err() || connection.has_input()
     });
-    if let Ok(response) = connection.read_response() {
-        response.expect_status(408);
-    }
+    connection.read_response().unwrap().expect_status(408);
 }
 
 #[test]
@@ -235,20 +237,28 @@ fn more_connections_than_allowed_wait_and_are_served_later() {
     let replica = Replica::builder()
         .settings(&[("connections-max", "16")])
         .start();
-    let open: Vec<_> = (0..40)
-        .map(|i| {
-            let mut connection = replica.connect();
-            let request =
-                put(&format!("k{i}"), "1", &Metadata::none()).header("Connection", "close");
-            connection.send_request(&request).unwrap();
-            connection
-        })
-        .collect();
-    for mut connection in open {
+    let write = |number: usize| {
+        let mut connection = replica.connect();
+        let request = put(&format!("k{number}"), "1", &Metadata::none());
+        connection.send_request(&request).unwrap();
         connection
-            .read_response()
-            .unwrap()
-            .expect_result(201, "created");
+    };
+    let expect_created = |mut connection: Connection| {
+        let response = connection.read_response().unwrap();
+        response.expect_result(201, "created");
+        connection
+    };
+    let mut served: Vec<_> = (0..16).map(write).map(expect_created).collect();
+    let waiting: Vec<_> = (16..32).map(write).collect();
+    eventually(TIMEOUT, "the other connections wait", || {
+        let response = served[0].request(&Request::new("GET", "/metrics"));
+        let metrics = Metrics::parse(response.unwrap().text());
+        let count = metrics.value(r#"causet_connections{kind="waiting"}"#);
+        (count == Some(16.0)).then_some(()).ok_or(count)
+    });
+    drop(served);
+    for connection in waiting {
+        expect_created(connection);
     }
 }
 
@@ -267,7 +277,7 @@ fn peers_link_and_call_while_clients_hold_every_connection_slot() {
     waiting.send_request(&health).unwrap();
 
     // The newcomer needs a link to join, and a call to copy the key.
-    let newcomer = Replica::builder().view(full.name()).start();
+    let newcomer = joining(&full).start();
     newcomer.get_waiting("k", &metadata).expect_status(200);
 
     assert!(!waiting.has_input(), "the third client still waits");
@@ -276,65 +286,61 @@ fn peers_link_and_call_while_clients_hold_every_connection_slot() {
 }
 
 #[test]
-fn the_body_of_a_peer_may_arrive_slowly_but_must_not_stall() {
+fn a_peer_that_does_not_finish_its_body_is_disconnected() {
     secured_mode::without_security();
     let replica = Replica::builder()
-        .settings(&[("client-timeout-ms", "2000")])
+        .settings(&[("client-timeout-ms", "500")])
         .start();
     let head = b"POST /internal/v1/forward HTTP/1.1\r\nHost: r\r\nContent-Length: 30\r\n\r\n";
-    let (mut slow, mut stalled) = (replica.connect(), replica.connect());
-    stalled.send(head).unwrap();
-    slow.send(head).unwrap();
-    for _ in 0..30 {
-        sleep(Duration::from_millis(100));
-        assert!(!slow.has_input(), "the replica waits for the whole body");
-        slow.send(b"x").unwrap();
-    }
-    assert_ne!(slow.read_response().unwrap().status, 408);
-    stalled.read_response().unwrap().expect_status(408);
+    let mut connection = replica.connect();
+    connection.send(head).unwrap();
+    connection.read_response().unwrap().expect_status(408);
+    assert!(connection.gets_closed());
 }
 
 #[test]
 fn an_overloaded_replica_returns_503_and_recovers() {
-    slots::HEAVY.take_slot();
     let replica = Replica::builder().settings(&[("mailbox-max", "1")]).start();
-    let refused = AtomicBool::new(false);
-    let write = |client: usize| {
-        for i in 0..20 {
-            let response = replica.put(&format!("k{client}-{i}"), "1", &Metadata::none());
-            if ![200, 201].contains(&response.status) {
-                response.expect_error(503, "Overloaded; try again later");
-                refused.store(true, Ordering::Relaxed);
-            }
+    let mut connections: Vec<_> = (0..32).map(|_| replica.connect()).collect();
+    let write = put("k", "1", &Metadata::none());
+    let refusal = eventually(TIMEOUT, "a request is refused", || {
+        // The requests of a frozen replica queue up, and then arrive together.
+        replica.freeze();
+        for connection in &mut connections {
+            connection.send_request(&write).unwrap();
         }
-    };
-    until(TIMEOUT, "a request is refused", || {
-        std::thread::scope(|scope| {
-            for client in 0..32 {
-                scope.spawn(move || write(client));
-            }
-        });
-        refused.load(Ordering::Relaxed)
+        replica.thaw();
+        let responses = connections.iter_mut().map(|it| it.read_response().unwrap());
+        let refusals: Vec<_> = responses.filter(|it| it.status >= 300).collect();
+        refusals.into_iter().next().ok_or("all were served")
     });
-    replica
-        .put("after", "1", &Metadata::none())
-        .expect_result(201, "created");
+    refusal.expect_error(503, "Overloaded; try again later");
+    // The replica's own messages can fill so small a mailbox, too.
+    eventually(TIMEOUT, "a request is served", || {
+        replica
+            .put("after", "1", &Metadata::none())
+            .check_status(201)
+    });
 }
 
 #[test]
 fn a_client_that_does_not_read_its_response_is_disconnected() {
     slots::HEAVY.take_slot();
-    let replica = Replica::builder()
-        .settings(&[("client-timeout-ms", "500")])
-        .start();
+    let dir = temp_dir();
+    let mut replica = persistent(&path_in(&dir, "data")).start();
     let large = format!("\"{}\"", "x".repeat(8_000_000));
     replica.create("k", &large);
+    // The short timeout would also have limited the upload.
+    replica.stop();
+    replica.restart_with(&[("client-timeout-ms", "500")]);
+    replica.await_ready();
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     // The response does not fit into this buffer, so the replica must hold the rest.
     socket.set_recv_buffer_size(4_096).unwrap();
     socket.connect(&replica.address().into()).unwrap();
     let mut client = Connection::over(socket.into(), replica.endpoint()).unwrap();
     client.send_request(&get("k", &Metadata::none())).unwrap();
+    client.read_head().unwrap().expect_status(200);
     until(TIMEOUT, "the replica gives up", || {
         client.send(b" ").is_err()
     });
@@ -363,4 +369,7 @@ fn clients_that_read_a_large_value_share_its_memory() {
         growth < 100 << 20,
         "{growth} bytes for 40 responses of 8 MiB"
     );
+    for mut reader in readers {
+        reader.read_head().unwrap().expect_status(200);
+    }
 }

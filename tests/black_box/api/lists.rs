@@ -14,13 +14,14 @@ use crate::support::{
 fn list(replica: &Replica, query: &str, metadata: &Metadata) -> Response {
     let body = format!(r#"{{"causal-metadata":{}}}"#, metadata.text());
     let request = Request::new("GET", &format!("/kvs?{query}")).body(body);
-    replica.request(&request.header("Prefer", "wait=15"))
+    replica.request(&request.waiting())
 }
 
 /// Returns the keys and values of all pages, requesting the pages from the replicas in turn.
 #[track_caller]
 fn list_all(replicas: &[&Replica], query: &str, mut metadata: Metadata) -> Vec<(String, Value)> {
-    let (mut found, mut after) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut after = String::new();
     for replica in replicas.iter().cycle() {
         let query = format!("{query}&values=true&after={after}");
         let page = list(replica, &query, &metadata).expect_result(200, "listed");
@@ -115,7 +116,7 @@ fn any_node_lists_the_keys_of_all_shards_before_and_after_a_reshard() {
         let key = format!("key{n:02}");
         let put = requests::put(&key, &n.to_string(), &metadata);
         metadata = nodes[n % 4]
-            .request(&put.header("Prefer", "wait=15"))
+            .request(&put.waiting())
             .expect_status(201)
             .metadata();
         written.insert(key, json!(n));

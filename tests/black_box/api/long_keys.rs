@@ -2,6 +2,8 @@
 
 use serde_json::json;
 
+use super::setup::joining;
+use crate::support::requests::put;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT};
 
 const TOO_LONG: &str = "Key is too long";
@@ -16,7 +18,8 @@ fn longest_key(number: usize) -> (String, String) {
 /// Lists all keys with the longest possible prefix, page by page.
 fn list_all(replica: &Replica) -> Vec<String> {
     let prefix = "%F0%9F%98%80".repeat(1_020);
-    let (mut keys, mut after) = (Vec::new(), String::new());
+    let mut keys = Vec::new();
+    let mut after = String::new();
     loop {
         let page = replica.fetch(&format!("/kvs?limit=1000&prefix={prefix}&after={after}"));
         let mut page = page.expect_status(200).json();
@@ -72,7 +75,7 @@ fn longer_keys_open_replicate_list_and_export_under_a_lower_setting() {
     first.restart_with(&[("key-max-chars", "50")]);
     first.await_ready();
 
-    let second = Replica::builder().view(first.name()).start();
+    let second = joining(&first).start();
     for replica in [&first, &second] {
         let page = replica.fetch("/kvs?values=true").expect_status(200).json();
         assert_eq!(
@@ -85,7 +88,7 @@ fn longer_keys_open_replicate_list_and_export_under_a_lower_setting() {
     let export = second.cli(&["export"]).expect_code(0);
     assert!(export.stdout.contains(&key), "{export:?}");
 
-    let third = Replica::builder().view(first.name()).settings(&[HIGHEST]);
+    let third = joining(&first).settings(&[HIGHEST]);
     let third = third.start();
     third.delete(&encoded, &Metadata::none()).expect_status(200);
     first.await_gauge("causet_keys", 0);
@@ -102,8 +105,10 @@ fn owners_with_a_lower_setting_take_longer_keys_by_push_reshard_and_forwarding()
     cluster.await_ready();
     cluster.await_links(TIMEOUT);
     let (keys, encoded): (Vec<_>, Vec<_>) = (0..KEYS).map(longest_key).unzip();
+    let mut connection = cluster[0].connect();
     for key in &encoded {
-        cluster[0].create(key, "1");
+        let response = connection.request(&put(key, "1", &Metadata::none()));
+        response.unwrap().expect_status(201);
     }
     cluster.await_convergence(TIMEOUT);
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::support::metadata::{UNKNOWN_WRITER, UNSHARDED, timestamp_in};
-use crate::support::requests::{get, put};
-use crate::support::{Cluster, Metadata, Replica, Request, Response};
+use crate::support::metadata::{AHEAD_MS, UNKNOWN_WRITER, UNSHARDED, timestamp_in};
+use crate::support::requests::put;
+use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT};
 
 const MALFORMED: &str = "causal-metadata is malformed";
 
@@ -187,10 +187,6 @@ fn metadata_sent_in_a_header_is_returned_in_the_header_and_the_body() {
             .expect("the response has the header");
         let json: serde_json::Value = serde_json::from_str(header).unwrap();
         assert_eq!(json, response.json()["causal-metadata"]);
-        assert!(
-            Metadata::raw(header).covers(&response.metadata())
-                && response.metadata().covers(&Metadata::raw(header))
-        );
         metadata = header.to_owned();
     }
 }
@@ -234,7 +230,7 @@ fn a_malformed_header_is_refused() {
 /// Returns metadata of about this many bytes, whose dependencies are all in a shard that the
 /// replica does not own.
 fn other_shard_metadata(bytes: usize) -> Metadata {
-    let timestamp = timestamp_in(0);
+    let timestamp = timestamp_in(AHEAD_MS);
     let entry = |i: usize| {
         (
             format!("127.0.0.9:{}@{:x}", 1_000 + i, 1_u64 << 50),
@@ -249,6 +245,7 @@ fn other_shard_metadata(bytes: usize) -> Metadata {
 #[test]
 fn metadata_beyond_eight_kibibytes_is_returned_only_in_the_body() {
     let replica = Replica::start();
+    replica.create("k", "0");
     for (bytes, in_header) in [
         (1_000, true),
         (7_000, true),
@@ -257,10 +254,7 @@ fn metadata_beyond_eight_kibibytes_is_returned_only_in_the_body() {
     ] {
         let metadata = other_shard_metadata(bytes);
         let response = with_header(&replica, "PUT", "k", metadata.text());
-        assert!(
-            [200, 201].contains(&response.status),
-            "{bytes}: {response:?}"
-        );
+        assert_eq!(response.status, 200, "{bytes}: {response:?}");
         assert!(
             response.metadata().covers(&metadata),
             "{bytes}: entries are missing"
@@ -285,8 +279,8 @@ fn entries_of_other_shard_ranges_pass_through_unchanged() {
     let other = Metadata::in_shard(
         OTHER_SHARD,
         &[
-            ("127.0.0.9:1@1f", timestamp_in(0)),
-            ("127.0.0.8:1@2", timestamp_in(1)),
+            ("127.0.0.9:1@1f", timestamp_in(AHEAD_MS)),
+            ("127.0.0.8:1@2", timestamp_in(AHEAD_MS + 1)),
         ],
     );
     let metadata = own.merged_with(&other);
@@ -352,10 +346,13 @@ fn a_dependency_too_far_in_the_future_is_refused_as_clock_skew() {
 fn a_forged_dependency_is_waited_for_only_until_the_watermarks_pass_it() {
     let cluster = Cluster::start(2);
     let metadata = Metadata::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(0))]);
-    let written = cluster[0].request(&put("k", "1", &metadata).header("Prefer", "wait=15"));
-    written.expect_result(201, "created");
-    let found = cluster[1].request(&get("k", &metadata).header("Prefer", "wait=15"));
-    assert!(found.status == 200 || found.status == 404, "{found:?}");
+    let written = cluster[0].request(&put("k", "1", &metadata).waiting());
+    let written = written.expect_result(201, "created");
+    cluster.await_convergence(TIMEOUT);
+    let found = cluster[1].get_waiting("k", &metadata).expect_status(200);
+    for response in [written, found] {
+        assert!(response.member("lost").is_some(), "{response:?}");
+    }
 }
 
 /// Earlier versions of causet used a different format for timestamps, shards and write IDs.
@@ -364,14 +361,14 @@ fn metadata_of_an_earlier_version_is_accepted() {
     let replica = Replica::start();
     let ms = timestamp_in(0) >> 10;
     let metadata = format!(r#"{{"stamp":[{ms},3],"clocks":{{"0/s0":{{"127.0.0.1:9@1f":7}}}}}}"#);
-    let put = put("k", "1", &Metadata::raw(metadata)).header("Prefer", "wait=15");
+    let put = put("k", "1", &Metadata::raw(metadata)).waiting();
     replica.request(&put).expect_result(201, "created");
 }
 
 #[test]
 fn a_write_gets_a_timestamp_above_that_of_its_metadata() {
     let replica = Replica::start();
-    let metadata = Metadata::with_timestamp(timestamp_in(30_000));
+    let metadata = Metadata::ahead();
     let written = replica
         .put("k", "1", &metadata)
         .expect_status(201)

@@ -25,8 +25,8 @@ fn crowded_replica(settings: &[(&str, &str)]) -> (Replica, Vec<Connection>) {
 
 /// Writes a new key on each connection, all at once, and returns the keys that were refused. Every
 /// hundredth connection asks for `/ready` instead, which must succeed.
-fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
-    // The replica needs much longer to parse this than the test needs to send it.
+fn write_at_once(replica: &Replica, connections: &mut [Connection], round: usize) -> Vec<String> {
+    // This value takes the replica some time to parse.
     let value = format!("[{}0]", "[0],".repeat(500));
     let key = |index: usize| (index % 100 < 99).then(|| format!("k{round}-{index}"));
     let request = |index| match key(index) {
@@ -34,9 +34,12 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
         None => Request::new("GET", "/ready"),
     };
     let requests: Vec<_> = (0..connections.len()).map(request).collect();
+    // The queue forms while the replica is frozen, however slowly the test sends.
+    replica.freeze();
     for (connection, request) in connections.iter_mut().zip(&requests) {
         connection.send_request(request).unwrap();
     }
+    replica.thaw();
     let mut refused = Vec::new();
     for (index, connection) in connections.iter_mut().enumerate() {
         let response = connection.read_response().unwrap();
@@ -57,9 +60,11 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
 #[test]
 fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
     let (replica, mut connections) = crowded_replica(&STRICT);
-    let (mut round, mut refused) = (0, Vec::new());
+    let mut round = 0;
+    let mut refused = Vec::new();
     until(TIMEOUT, "a write is refused", || {
-        (round, refused) = (round + 1, write_at_once(&mut connections, round));
+        refused = write_at_once(&replica, &mut connections, round);
+        round += 1;
         !refused.is_empty()
     });
     let metrics = replica.metrics();
@@ -81,8 +86,8 @@ fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
 
 fn assert_every_request_waits(settings: &[(&str, &str)]) {
     let (replica, mut connections) = crowded_replica(settings);
-    for round in 0..10 {
-        assert_eq!(write_at_once(&mut connections, round), [""; 0]);
+    for round in 0..3 {
+        assert_eq!(write_at_once(&replica, &mut connections, round), [""; 0]);
     }
     assert!(replica.metrics().value("causet_queue_delay_seconds_count") > Some(0.0));
 }

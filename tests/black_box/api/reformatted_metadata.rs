@@ -22,9 +22,9 @@ fn reformatted(json: &serde_json::Value) -> String {
 #[test]
 fn metadata_that_a_client_has_reformatted_is_equivalent() {
     let cluster = Cluster::start(3);
-    let mut metadata = Metadata::none();
+    let mut metadata = Metadata::ahead();
     for (i, replica) in cluster.iter().enumerate() {
-        let put = put("k", &i.to_string(), &metadata).header("Prefer", "wait=15");
+        let put = put("k", &i.to_string(), &metadata).waiting();
         metadata = replica.request(&put).metadata();
     }
     assert_eq!(metadata.clocks()[UNSHARDED].len(), 3, "{metadata:?}");
@@ -58,7 +58,8 @@ fn with_numbers(metadata: &Metadata, spelling: Spelling) -> Metadata {
         format!("{shard:?}:{{{}}}", entries.join(","))
     };
     let clocks: Vec<_> = metadata.clocks().into_iter().map(clock).collect();
-    let (timestamp, base) = (spelling(metadata.timestamp()), spelling(metadata.base()));
+    let timestamp = spelling(metadata.timestamp());
+    let base = spelling(metadata.base());
     Metadata::raw(format!(
         r#"{{"stamp":{timestamp},"base":{base},"clocks":{{{}}}}}"#,
         clocks.join(",")
@@ -102,7 +103,10 @@ fn an_empty_object_in_metadata_may_come_back_as_an_array_or_null() {
             .get("k", &Metadata::raw(again))
             .expect_status(404)
             .metadata();
-        assert_eq!(returned, metadata, "{empty}");
+        assert_eq!(returned.timestamp(), metadata.timestamp(), "{empty}");
+        assert!(returned.clocks().is_empty(), "{empty}: {returned:?}");
+        // The base follows the GC horizon, which rises with time.
+        assert!(returned.base() >= metadata.base(), "{empty}: {returned:?}");
     }
     for empty in ["[]", "[ ]", r#"{"stamp":null,"clocks":null}"#] {
         let response = replica.get("k", &Metadata::raw(empty));

@@ -123,9 +123,10 @@ fn old_metadata_is_always_satisfiable() {
         let metadata = replica.put("k", value, all.last().unwrap()).metadata();
         all.push(metadata);
     }
-    for old in &all {
+    for (number, old) in all.iter().enumerate() {
         replica.get("k", old).expect_result(200, "found");
-        replica.put("other", "1", old);
+        let response = replica.put(&format!("other{number}"), "1", old);
+        response.expect_result(201, "created");
     }
     for old in &all {
         replica.put("k", "4", old).expect_result(200, "replaced");
@@ -136,7 +137,8 @@ fn old_metadata_is_always_satisfiable() {
 fn a_key_is_not_changed_by_writes_to_others() {
     let replica = Replica::start();
     for i in 0..100 {
-        let (key, value) = (format!("k{i}"), i.to_string());
+        let key = format!("k{i}");
+        let value = i.to_string();
         replica
             .put(&key, &value, &Metadata::none())
             .expect_result(201, "created");
@@ -153,6 +155,7 @@ fn a_key_is_not_changed_by_writes_to_others() {
 #[test]
 fn the_content_type_of_a_request_does_not_matter() {
     let replica = Replica::start();
+    replica.create("k", "0");
     for content_type in [
         "application/x-www-form-urlencoded",
         "text/plain",
@@ -161,10 +164,7 @@ fn the_content_type_of_a_request_does_not_matter() {
     ] {
         let put = Request::new("PUT", "/kvs/k").header("Content-Type", content_type);
         let response = replica.request(&put.body(format!("{{\"value\":{content_type:?}}}")));
-        assert!(
-            [200, 201].contains(&response.status),
-            "{content_type}: {response:?}"
-        );
+        assert_eq!(response.status, 200, "{content_type}: {response:?}");
         assert_eq!(response.header("content-type"), Some("application/json"));
         let found = replica.get("k", &Metadata::none()).expect_status(200);
         assert_eq!(found.member("value").unwrap(), format!("{content_type:?}"));

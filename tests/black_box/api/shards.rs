@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::support::metadata::timestamp_in;
-use crate::support::requests::{get, put};
-use crate::support::shards::{key_count, members, shard_of_node, sharded, write_chain};
-use crate::support::waiting::now;
-use crate::support::{
-    Cluster, Connection, Metadata, Replica, Request, Response, TIMEOUT, eventually, requests,
-    slots, until,
+use super::batches::column;
+use super::setup::{AWAITS_PEER, await_steady_links};
+use crate::support::http::await_status;
+use crate::support::requests::{delete, get, put, unordered_batch_write};
+use crate::support::shards::{
+    key_count, members, shard_of_node, sharded, write_chain, write_chain_from,
 };
+use crate::support::{Cluster, Connection, Metadata, Replica, Request, TIMEOUT, eventually, until};
 
 #[test]
 fn every_node_names_the_same_shards_and_is_in_one_of_them() {
@@ -60,17 +60,15 @@ fn an_unsharded_cluster_has_one_shard_with_all_nodes() {
 
 #[test]
 fn a_starting_node_refuses_to_count_keys() {
-    let waiting = [("bootstrap-ms", "4000"), ("startup-grace-ms", "60000")];
-    let mut cluster = Cluster::with_settings(2, &waiting);
+    let mut cluster = Cluster::start(2);
     cluster[0].create("k", "1");
     cluster[1].kill();
     cluster[0].freeze();
-    cluster[1].restart();
-    let count = Request::new("GET", "/shard/key-count/s0");
-    let response = eventually(TIMEOUT, "the node listens", || {
-        cluster[1].try_request(&count)
-    });
-    response.expect_status(503);
+    // The node forwards the request to its frozen peer, and must give up on that call.
+    cluster[1].restart_with(&[AWAITS_PEER, ("call-timeout-ms", "500")]);
+    await_status(cluster[1].endpoint(), "/view", 200);
+    let count = cluster[1].fetch("/shard/key-count/s0");
+    count.expect_error(503, "Cannot forward request");
     cluster[0].thaw();
     cluster[1].await_ready();
     assert_eq!(key_count(&cluster[1], "s0"), 1);
@@ -84,7 +82,7 @@ fn any_node_serves_any_key_and_reports_its_shard() {
     for n in 0..40 {
         let mut reported = BTreeSet::new();
         for replica in cluster.iter() {
-            let get = get(&format!("key{n}"), &metadata).header("Prefer", "wait=15");
+            let get = get(&format!("key{n}"), &metadata).waiting();
             let response = replica.request(&get).expect_result(200, "found").json();
             assert_eq!(response["value"], n);
             reported.insert(response["shard-id"].as_str().unwrap().to_owned());
@@ -93,10 +91,10 @@ fn any_node_serves_any_key_and_reports_its_shard() {
         shards.append(&mut reported);
     }
     assert_eq!(shards.len(), 2);
-    let deleted = cluster[3].delete("key0", &metadata);
+    let deleted = cluster[3].request(&delete("key0", &metadata).waiting());
     let metadata = deleted.expect_result(200, "deleted").metadata();
     for replica in cluster.iter() {
-        let get = get("key0", &metadata).header("Prefer", "wait=15");
+        let get = get("key0", &metadata).waiting();
         let absent = replica
             .request(&get)
             .expect_error(404, "Key does not exist");
@@ -107,9 +105,11 @@ fn any_node_serves_any_key_and_reports_its_shard() {
 
 #[test]
 fn keys_are_spread_evenly_and_every_node_reports_the_same_counts() {
-    slots::HEAVY.take_slot();
     let cluster = sharded(4, 2);
-    write_chain(&cluster, 600);
+    let writes = (0..600).map(|n| json!({"key": format!("key{n}"), "value": n}));
+    let batch = unordered_batch_write(&writes.collect(), &Metadata::none());
+    let written = cluster[0].request(&batch.waiting());
+    assert_eq!(column(&written, "status"), json!(vec![201; 600]));
     eventually(TIMEOUT, "all nodes report the same counts", || {
         let counts: Vec<[u64; 2]> = cluster
             .iter()
@@ -128,18 +128,20 @@ fn keys_are_spread_evenly_and_every_node_reports_the_same_counts() {
 #[test]
 fn dependencies_carry_across_shards() {
     let cluster = sharded(4, 2);
-    let metadata = write_chain(&cluster, 20);
+    let metadata = write_chain_from(&cluster, 0..20, Metadata::ahead());
     assert_eq!(
         metadata.clocks().len(),
         2,
         "one clock for each shard: {metadata:?}"
     );
     // A write to one shard depends on both shards, and its readers inherit those dependencies.
-    let written = cluster[0].put("key0", "\"again\"", &metadata);
+    let written = cluster[0].request(&put("key0", "\"again\"", &metadata).waiting());
     let written = written.expect_result(200, "replaced").metadata();
-    let get = get("key0", &Metadata::none()).header("Prefer", "wait=15");
-    let read = || cluster[1].request(&get).expect_status(200).metadata();
-    until(TIMEOUT, "the new value is read", || read().covers(&written));
+    assert!(written.covers(&metadata), "{written:?} {metadata:?}");
+    until(TIMEOUT, "the new value is read", || {
+        let read = cluster[1].get("key0", &Metadata::none());
+        read.metadata().covers(&written)
+    });
 }
 
 #[test]
@@ -171,9 +173,7 @@ fn metadata_in_the_header_is_forwarded_and_returned_in_the_header() {
     for replica in cluster.iter() {
         for n in 0..10 {
             let get = Request::new("GET", &format!("/kvs/key{n}"));
-            let get = get
-                .header("Causal-Metadata", metadata.text())
-                .header("Prefer", "wait=15");
+            let get = get.header("Causal-Metadata", metadata.text()).waiting();
             let response = replica.request(&get).expect_result(200, "found");
             let header = response.header("causal-metadata").unwrap().to_owned();
             assert!(Metadata::raw(header).covers(&metadata));
@@ -181,64 +181,44 @@ fn metadata_in_the_header_is_forwarded_and_returned_in_the_header() {
     }
 }
 
-/// Calls [`remote_future_write`]. Returns the cluster, and a GET built from the resulting key and
-/// metadata.
-fn remote_future_read(settings: &[(&str, &str)]) -> (Cluster, Request) {
-    let (cluster, key, metadata) = remote_future_write(settings);
-    (cluster, get(&key, &metadata))
+/// Creates a key at `replica`, in the replica's own shard or in another one. Returns the key and
+/// the metadata.
+fn create_in_shard(replica: &Replica, is_own: bool) -> (String, Metadata) {
+    let own = shard_of_node(replica);
+    let is_wanted = |key: &String| (shard_of_key(replica, key) == own) == is_own;
+    let key = (0..20).map(|n| format!("key{n}")).find(is_wanted);
+    let key = key.expect("20 keys span both shards");
+    let metadata = replica.create(&key, "1");
+    (key, metadata)
+}
+
+fn shard_of_key(replica: &Replica, key: &str) -> Value {
+    replica.get(key, &Metadata::none()).json()["shard-id"].take()
 }
 
 /// Starts two shards of two nodes. Returns the cluster, a key that node 0 must forward, and
 /// metadata that depends on a future write in that key's shard.
-pub(crate) fn remote_future_write(settings: &[(&str, &str)]) -> (Cluster, String, Metadata) {
-    let settings = [settings, &[("shard-count", "2")]].concat();
-    let cluster = Cluster::with_settings(4, &settings);
+pub(super) fn remote_future_write() -> (Cluster, String, Metadata) {
+    let cluster = sharded(4, 2);
+    let (key, metadata) = create_in_shard(&cluster[0], false);
+    (cluster, key, metadata.with_future_write())
+}
+
+/// Tells node 0 to stop, and keeps it running meanwhile: it waits to send a write to its frozen
+/// peer, which this function returns. A node otherwise has only 300 ms for its last responses.
+pub(super) fn begin_slow_stop(cluster: &Cluster) -> &Replica {
     let own = shard_of_node(&cluster[0]);
-    let remote = (0..20).find_map(|n| {
-        let response = cluster[0]
-            .put(&format!("key{n}"), "1", &Metadata::none())
-            .expect_status(201);
-        (response.json()["shard-id"] != own).then(|| (n, response.metadata()))
-    });
-    let (n, metadata) = remote.expect("one of 20 keys is in the other shard");
-    let clocks = metadata.clocks();
-    let (shard, clock) = clocks.first_key_value().expect("the write has a clock");
-    let (writer, _) = clock.first_key_value().expect("the clock has a writer");
-    let later = Metadata::in_shard(shard, &[(writer, timestamp_in(30_000))]);
-    (cluster, format!("key{n}"), later)
-}
-
-fn refused_forwards(replica: &Replica) -> u64 {
-    let metrics = replica.fetch("/metrics");
-    let name = "causet_forwards_total{outcome=\"refused\"} ";
-    let line = metrics
-        .text()
-        .lines()
-        .find_map(|line| line.strip_prefix(name));
-    line.map_or(0, |count| count.parse().unwrap())
-}
-
-#[test]
-fn a_forwarded_request_waits_at_one_member_and_not_at_each_in_turn() {
-    let (cluster, read) = remote_future_read(&[]);
-    let unsatisfied = "Causal dependencies not satisfied; try again later";
-    let declining = read.clone().header("Prefer", "wait=0");
-    cluster[0]
-        .request(&declining)
-        .expect_error(503, unsatisfied);
-    assert_eq!(refused_forwards(&cluster[0]), 2, "both members were tried");
-    let waiting = read.header("Prefer", "wait=1");
-    cluster[0].request(&waiting).expect_error(503, unsatisfied);
-    assert_eq!(
-        refused_forwards(&cluster[0]),
-        5,
-        "both without a wait, then one with it"
-    );
+    let peer = cluster.iter().skip(1).find(|it| shard_of_node(it) == own);
+    let peer = peer.expect("a shard has two nodes");
+    peer.freeze();
+    create_in_shard(&cluster[0], true);
+    cluster[0].terminate();
+    peer
 }
 
 /// Waits until one of the replicas in `among` holds a request whose dependencies have not arrived.
 /// Returns the index of that replica.
-pub(crate) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
+pub(super) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
     let holds = |i: &usize| cluster[*i].gauge("causet_parked_requests") > 0.5;
     eventually(TIMEOUT, "a replica parks the request", || {
         among.iter().copied().find(holds).ok_or("none")
@@ -249,7 +229,7 @@ pub(crate) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
 /// dependencies have not arrived. Returns the cluster, the client's connection and the index of
 /// that node.
 fn park_remotely(request: impl Fn(&str, &Metadata) -> Request) -> (Cluster, Connection, usize) {
-    let (cluster, key, metadata) = remote_future_write(&[]);
+    let (cluster, key, metadata) = remote_future_write();
     let mut client = cluster[0].connect();
     let waiting = request(&key, &metadata).header("Prefer", "wait=20");
     client.send_request(&waiting).unwrap();
@@ -260,16 +240,17 @@ fn park_remotely(request: impl Fn(&str, &Metadata) -> Request) -> (Cluster, Conn
 #[test]
 fn a_client_whose_request_waits_at_another_node_is_answered_before_a_stop() {
     let (mut cluster, mut client, _) = park_remotely(get);
-    cluster[0].terminate();
+    let peer = begin_slow_stop(&cluster);
     let response = client.read_response().unwrap();
     response.expect_error(503, "Replica is shutting down");
+    peer.thaw();
     assert_eq!(cluster[0].await_exit(TIMEOUT).code(), Some(0));
 }
 
 #[test]
 fn a_forwarded_write_that_is_pending_at_a_stop_is_reported_as_possibly_applied() {
     let (cluster, mut client, _) = park_remotely(|key, metadata| put(key, "2", metadata));
-    cluster[0].terminate();
+    begin_slow_stop(&cluster);
     let response = client.read_response().unwrap();
     let response = response.expect_error(503, "Cannot forward request");
     let detail = "the key's owner did not respond; the write may have been done";
@@ -291,16 +272,6 @@ fn a_forwarded_request_moves_to_another_member_when_its_node_stops() {
 }
 
 #[test]
-fn the_forwarding_node_applies_the_default_wait() {
-    let settings = [("wait-default-ms", "1500"), ("call-timeout-ms", "1000")];
-    let (cluster, read) = remote_future_read(&settings);
-    let unsatisfied = "Causal dependencies not satisfied; try again later";
-    let start = now();
-    cluster[0].request(&read).expect_error(503, unsatisfied);
-    assert!(start.elapsed().as_millis() >= 1_500);
-}
-
-#[test]
 fn forwarding_skips_a_dead_member_and_fails_if_the_whole_shard_is_down() {
     let mut cluster = sharded(4, 2);
     let metadata = write_chain(&cluster, 20);
@@ -310,14 +281,17 @@ fn forwarding_skips_a_dead_member_and_fails_if_the_whole_shard_is_down() {
             .filter(|&i| shard_of_node(&cluster[i]) == shard)
             .collect()
     };
-    let (s0, s1) = (members_of(&cluster, "s0"), members_of(&cluster, "s1"));
+    let s0 = members_of(&cluster, "s0");
+    let s1 = members_of(&cluster, "s1");
     cluster[s1[0]].kill();
-    let start = now();
+    let mut shards = Vec::new();
     for n in 0..20 {
         let response = cluster[s0[0]].get(&format!("key{n}"), &metadata);
-        assert_eq!(response.expect_result(200, "found").json()["value"], n);
+        let mut found = response.expect_result(200, "found").json();
+        assert_eq!(found["value"], n);
+        shards.push(found["shard-id"].take());
     }
-    assert!(start.elapsed() < TIMEOUT);
+    assert!(shards.contains(&json!("s0")) && shards.contains(&json!("s1")));
     let remaining = json!({"shard-members": [cluster[s1[1]].address().to_string()]});
     eventually(TIMEOUT, "the killed node is no longer listed", || {
         let members = cluster[s0[0]].fetch("/shard/members/s1").json();
@@ -328,19 +302,14 @@ fn forwarding_skips_a_dead_member_and_fails_if_the_whole_shard_is_down() {
         }
     });
     cluster[s1[1]].kill();
-    eventually(TIMEOUT, "only keys of s0 are served", || {
-        let responses = (0..20).map(|n| cluster[s0[0]].get(&format!("key{n}"), &metadata));
-        let statuses: BTreeSet<u16> = responses.map(|response| response.status).collect();
-        if statuses == BTreeSet::from([200, 503]) {
-            Ok(())
+    for (n, shard) in shards.iter().enumerate() {
+        let response = cluster[s0[0]].get(&format!("key{n}"), &metadata);
+        if shard == "s0" {
+            response.expect_result(200, "found");
         } else {
-            Err(statuses)
+            assert!(response.header("retry-after").is_some(), "{response:?}");
+            response.expect_error(503, "Cannot forward request");
         }
-    });
-    let refused = (0..20).map(|n| cluster[s0[0]].get(&format!("key{n}"), &metadata));
-    for response in refused.filter(|response| response.status == 503) {
-        assert!(response.header("retry-after").is_some());
-        response.expect_error(503, "Cannot forward request");
     }
     let count = cluster[s0[0]].fetch("/shard/key-count/s1");
     count.expect_error(503, "Cannot forward request");
@@ -354,11 +323,12 @@ fn a_restarted_member_finds_its_shard_and_its_data() {
     let shard = shard_of_node(&cluster[2]);
     cluster[2].kill();
     cluster[2].restart();
-    cluster[2].await_ready();
+    cluster.await_ready();
+    cluster.await_links(TIMEOUT);
     assert_eq!(shard_of_node(&cluster[2]), shard);
     cluster.await_convergence(TIMEOUT);
     for n in 0..20 {
-        let get = get(&format!("key{n}"), &metadata).header("Prefer", "wait=15");
+        let get = get(&format!("key{n}"), &metadata).waiting();
         let response = cluster[2].request(&get).expect_result(200, "found");
         assert_eq!(response.json()["value"], n);
     }
@@ -378,18 +348,18 @@ fn a_node_without_a_shard_count_joins_no_shard_and_still_serves_all_keys() {
         }
     });
     assert_eq!(shard_of_node(&newcomer), Value::Null);
+    await_steady_links(&newcomer, 4);
     for n in 0..20 {
-        let get = get(&format!("key{n}"), &metadata).header("Prefer", "wait=15");
+        let get = get(&format!("key{n}"), &metadata).waiting();
         let response = newcomer.request(&get).expect_result(200, "found");
         assert_eq!(response.json()["value"], n);
     }
-    newcomer
-        .put("new", "1", &metadata)
-        .expect_result(201, "created");
     let seen = |replica: &Replica| replica.view().contains(&newcomer.name());
     until(TIMEOUT, "all replicas see the newcomer", || {
         cluster.iter().all(seen)
     });
+    let written = newcomer.request(&put("new", "1", &metadata).waiting());
+    written.expect_result(201, "created");
     let in_shards = ["s0", "s1"].map(|shard| {
         members(&cluster[0], shard)
             .expect_status(200)

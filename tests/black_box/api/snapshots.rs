@@ -1,13 +1,19 @@
 //! Batch reads and lists show no effect without its cause, under writers that never pause.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::support::requests::{batch_get, put};
 use crate::support::shards::sharded;
+use crate::support::waiting::now;
 use crate::support::{Cluster, Connection, Metadata, Replica, Request, TIMEOUT, eventually, slots};
+
+/// The number of different states that the reads of each kind must show.
+const STATES_MIN: usize = 3;
 
 /// The outcomes of the reads of one kind.
 #[derive(Debug, Default)]
@@ -16,13 +22,27 @@ struct Tally {
     anomalies: usize,
     /// Refusals, and lists that are no snapshot.
     failures: usize,
+    /// The first few states that the snapshots have shown.
+    states: BTreeSet<String>,
 }
 
 impl Tally {
-    fn add(&mut self, is_anomaly: Option<bool>) {
+    fn add_snapshot(&mut self, state: String, is_anomaly: bool) {
         self.reads += 1;
-        self.anomalies += usize::from(is_anomaly == Some(true));
-        self.failures += usize::from(is_anomaly.is_none());
+        self.anomalies += usize::from(is_anomaly);
+        if self.states.len() < STATES_MIN {
+            self.states.insert(state);
+        }
+    }
+
+    fn add_failure(&mut self) {
+        self.reads += 1;
+        self.failures += 1;
+    }
+
+    /// True once `count` reads were snapshots, and the writers have changed the keys meanwhile.
+    fn has_judged(&self, count: usize) -> bool {
+        self.reads - self.failures >= count && self.states.len() == STATES_MIN
     }
 }
 
@@ -56,40 +76,50 @@ fn write_on<'a>(
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        let request = put(key, &value.to_string(), &metadata).header("Prefer", "wait=15");
+        let request = put(key, &value.to_string(), &metadata).waiting();
         metadata = connections[node].request_with_retries(&request).metadata();
     }
 }
 
-/// Reads the album and lists the pair, at all nodes in turn, until `is_done` for the number of reads.
+/// Reads the album and lists the pair, at all nodes in turn, until `is_done`.
 fn read(
     cluster: &Cluster,
     album: &[String],
-    [batches, lists]: &mut [Tally; 2],
-    is_done: impl Fn(usize) -> bool,
+    tallies: &mut [Tally; 2],
+    is_done: impl Fn(&[Tally; 2]) -> bool,
 ) {
     let mut connections: Vec<Connection> = cluster.iter().map(Replica::connect).collect();
     let batch = batch_get(album, &Metadata::none());
     let list = Request::new("GET", "/kvs?prefix=pair&values=true");
-    while !is_done(batches.reads) {
+    while !is_done(tallies) {
+        let [batches, lists] = tallies;
         let node = batches.reads % connections.len();
         let results = connections[node].request(&batch).unwrap().json()["results"].take();
-        let is_leaked = results[0]["value"] == "open" && results[1]["value"] == "secret";
-        batches.add(results.is_array().then_some(is_leaked));
+        let [access, photos] = [0, 1].map(|index| &results[index]["value"]);
+        if results.is_array() {
+            let is_leaked = access == "open" && photos == "secret";
+            batches.add_snapshot(format!("{access} {photos}"), is_leaked);
+        } else {
+            batches.add_failure();
+        }
         let page = connections[node].request(&list).unwrap().json();
-        let is_ahead = page["values"][1].as_u64() > page["values"][0].as_u64();
-        lists.add((page["snapshot"] == true).then_some(is_ahead));
+        if page["snapshot"] == true {
+            let is_ahead = page["values"][1].as_u64() > page["values"][0].as_u64();
+            lists.add_snapshot(page["values"].to_string(), is_ahead);
+        } else {
+            lists.add_failure();
+        }
     }
 }
 
-/// Returns the tallies of `count` reads of each kind, first without reshards and then with them.
-fn read_under_load(count: usize) -> Vec<Tally> {
+/// Reads until `count` snapshots of each kind are judged, first without reshards and then with
+/// them. Returns the tallies. Panics after `timeout`.
+fn read_under_load(count: usize, timeout: Duration) -> Vec<Tally> {
     slots::HEAVY.take_slot();
-    let (cluster, stop) = (&sharded(6, 2), &AtomicBool::new(false));
-    let (album, pair) = (
-        keys_apart(&cluster[0], "album"),
-        keys_apart(&cluster[0], "pair"),
-    );
+    let cluster = &sharded(6, 2);
+    let stop = &AtomicBool::new(false);
+    let album = keys_apart(&cluster[0], "album");
+    let pair = keys_apart(&cluster[0], "pair");
     thread::scope(|scope| {
         let _stop = StopOnDrop(stop);
         let [access, photos] = &album;
@@ -108,9 +138,14 @@ fn read_under_load(count: usize) -> Vec<Tally> {
         scope.spawn(move || write_on(cluster, cycle, stop));
         scope.spawn(move || write_on(cluster, counts, stop));
         let [mut before, mut during] = <[[Tally; 2]; 2]>::default();
-        read(cluster, &album, &mut before, |reads| reads == count);
+        let start = now();
+        let is_done = |tallies: &[Tally; 2]| {
+            assert!(start.elapsed() < timeout, "too few snapshots: {tallies:?}");
+            tallies.iter().all(|tally| tally.has_judged(count))
+        };
+        read(cluster, &album, &mut before, is_done);
         let mut shard_counts = [3, 2].into_iter().cycle();
-        while during[0].reads < count {
+        while !is_done(&during) {
             let body = json!({"shard-count": shard_counts.next()});
             let reshard = Request::new("PUT", "/shard/reshard").json(&body);
             let reshard = scope.spawn(move || {
@@ -127,16 +162,15 @@ fn read_under_load(count: usize) -> Vec<Tally> {
 
 #[test]
 fn no_read_shows_an_effect_without_its_cause_even_during_a_reshard() {
-    for tally in read_under_load(100) {
+    for tally in read_under_load(100, 10 * TIMEOUT) {
         assert_eq!(tally.anomalies, 0, "{tally:?}");
-        assert!(tally.failures < tally.reads, "{tally:?}");
     }
 }
 
 #[test]
 #[ignore = "takes minutes, and its share of failures needs a machine without other load"]
 fn of_ten_thousand_reads_none_is_wrong_and_at_most_ten_fail() {
-    let tallies = read_under_load(10_000);
+    let tallies = read_under_load(10_000, 100 * TIMEOUT);
     println!("batches and lists, without reshards and with them: {tallies:?}");
     for tally in tallies {
         assert_eq!(tally.anomalies, 0, "{tally:?}");

@@ -1,5 +1,6 @@
 //! Any JSON value can be stored, and its text is returned exactly as it was sent (contract §2).
 
+use super::setup::joining;
 use crate::support::{Cluster, Metadata, Replica};
 
 const SCALARS: &[&str] = &[
@@ -111,7 +112,7 @@ fn values_come_back_the_same_from_a_replica_that_joined_later() {
     for (i, text) in texts.iter().enumerate() {
         first.create(&format!("k{i}"), text);
     }
-    let second = Replica::builder().view(first.name()).start();
+    let second = joining(&first).start();
     for (i, text) in texts.iter().enumerate() {
         let found = second
             .get(&format!("k{i}"), &Metadata::none())

@@ -23,7 +23,7 @@ fn contents(object: Value) -> Contents {
 /// Deletes a key whose last write `metadata` covers, and returns the new metadata.
 #[track_caller]
 fn delete(replica: &Replica, key: &str, metadata: &Metadata) -> Metadata {
-    let request = requests::delete(key, metadata).header("Prefer", "wait=15");
+    let request = requests::delete(key, metadata).waiting();
     replica.request(&request).expect_status(200).metadata()
 }
 

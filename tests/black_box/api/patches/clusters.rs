@@ -82,7 +82,8 @@ fn patches_on_both_sides_of_a_partition_merge() {
 
 /// Changes every key through every node. Returns the resulting contents, and the last metadata.
 fn patch_everywhere(cluster: &Cluster) -> (Contents, Metadata) {
-    let (mut contents, mut metadata) = (Contents::new(), Metadata::none());
+    let mut contents = Contents::new();
+    let mut metadata = Metadata::none();
     let mut shards = BTreeSet::new();
     for (node, replica) in cluster.iter().enumerate() {
         for number in 0..KEYS {
@@ -119,7 +120,7 @@ fn assert_every_read_shows(replica: &Replica, contents: &Contents, metadata: &Me
     let counted = replica.fetch("/kvs?count=true").expect_status(200).json();
     assert_eq!(counted["count"], contents.len());
     let keys: Vec<&String> = contents.keys().collect();
-    let snapshot = replica.request(&batch_get(&keys, metadata).header("Prefer", "wait=15"));
+    let snapshot = replica.request(&batch_get(&keys, metadata).waiting());
     let values: Value = contents.values().cloned().collect();
     assert_eq!(column(&snapshot, "value"), values);
     Watcher::start(&replica.endpoint(), "values=true").until_copy_is(contents);
@@ -144,7 +145,7 @@ fn check_forwarded_outcomes(replica: &Replica, contents: &mut Contents, metadata
         writes.push(json!({"key": key, "increment": 10}));
         contents.insert(key.clone(), json!(contents[&key].as_u64().unwrap() + 10));
     }
-    let batch = batch_write(&writes.into(), metadata).header("Prefer", "wait=15");
+    let batch = batch_write(&writes.into(), metadata).waiting();
     let response = replica.request(&batch);
     assert_eq!(
         column(&response, "value"),

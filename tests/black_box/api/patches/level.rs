@@ -1,4 +1,4 @@
-//! `/level` and `--level`. `level_upgrade.rs` has the tests that need an earlier release.
+//! `/level` and `--level`. `operations/level_upgrade.rs` tests them with an earlier release.
 
 use serde_json::json;
 

@@ -111,7 +111,8 @@ fn empty_patches_and_null_members_change_nothing() {
 
 #[test]
 fn values_from_a_put_can_be_patched_and_a_put_or_delete_erases_patches() {
-    let (replica, none) = (Replica::start(), Metadata::none());
+    let replica = Replica::start();
+    let none = Metadata::none();
     let fields = r#""fields":{"b":null,"c":3}"#;
     for (initial, members, merged) in [
         ("40", r#""increment":2,"id":"a""#, "42"),
@@ -143,7 +144,10 @@ fn a_ttl_applies_only_if_the_patch_creates_the_key() {
     ] {
         let returned = patch(&replica, "n", members).json()["ttl"].as_f64();
         for left in [returned, ttl("n")] {
-            assert!(left.is_some_and(|it| it > 0.0 && it <= 600.0), "{left:?}");
+            assert!(
+                left.is_some_and(|it| (500.0..=600.0).contains(&it)),
+                "{left:?}"
+            );
         }
     }
     patch(&replica, "lasting", INCREMENT).expect_status(201);
@@ -189,7 +193,8 @@ fn the_metadata_of_a_patch_is_a_condition_for_the_whole_key() {
 
 #[test]
 fn a_patch_takes_its_dependencies_from_the_body_or_the_header() {
-    let (replica, missing) = (Replica::start(), Metadata::unsatisfiable());
+    let replica = Replica::start();
+    let missing = Metadata::unsatisfiable();
     let in_header = Request::new("PATCH", "/kvs/n").json(&json!({"increment": 1}));
     let in_header = in_header.header("Causal-Metadata", missing.text());
     for request in [requests::patch("n", INCREMENT, &missing), in_header.clone()] {
@@ -204,7 +209,8 @@ fn a_patch_takes_its_dependencies_from_the_body_or_the_header() {
 
 #[test]
 fn a_batch_takes_patches_and_an_ordered_one_ends_at_a_rejection() {
-    let (replica, none) = (Replica::start(), Metadata::none());
+    let replica = Replica::start();
+    let none = Metadata::none();
     let writes = json!([
         {"key": "n", "increment": 2, "id": "a", "ttl": 600},
         {"key": "n", "increment": 2, "id": "a"},

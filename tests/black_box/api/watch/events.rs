@@ -7,11 +7,12 @@ use super::{QUERY, contents, delete};
 use crate::api::conditional_writes::write_if_unchanged;
 use crate::api::expiry::put_with_ttl;
 use crate::support::events::{Watcher, changes, watch};
-use crate::support::{Cluster, Metadata, Replica, Request, secured_mode};
+use crate::support::{Cluster, Metadata, Replica, Request};
 
 #[test]
 fn a_watch_lists_its_prefix_and_then_reports_puts_deletes_and_expiries() {
-    let (replica, none) = (Replica::start(), Metadata::none());
+    let replica = Replica::start();
+    let none = Metadata::none();
     for key in ["j", "k1", "k2", "k3", "l"] {
         replica.create(key, "1");
     }
@@ -97,7 +98,8 @@ fn event_syntax_in_keys_and_values_stays_data() {
 #[test]
 fn the_metadata_of_an_event_serves_for_a_get_and_a_conditional_write() {
     let cluster = Cluster::start(2);
-    let (near, far) = (&cluster[0], &cluster[1]);
+    let near = &cluster[0];
+    let far = &cluster[1];
     let mut watcher = Watcher::synced(&near.endpoint(), QUERY);
     let cause = near.create("cause", "1");
     near.put("k", "1", &cause).expect_status(201);

@@ -71,7 +71,8 @@ fn watchers_leave_half_of_the_connections_to_requests() {
 /// A listing that had copied the store would send the old states of the keys after the large value.
 #[test]
 fn the_listing_reads_each_page_only_when_the_client_is_ready_for_it() {
-    let (replica, none) = (with_large_value(&[]), Metadata::none());
+    let replica = with_large_value(&[]);
+    let none = Metadata::none();
     let filler = json!("v".repeat(20_000));
     let mut expected = contents(json!({"k-a": "é".repeat(LARGE / 2), "k-changed": "new"}));
     for key in (0..40).map(|number| format!("k-filler{number}")) {

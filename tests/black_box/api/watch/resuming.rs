@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{QUERY, contents, delete, distinct_changes};
 use crate::api::expiry::put_with_ttl;
+use crate::api::setup::noticing_partitions;
 use crate::support::events::{Watcher, changes, watch};
 use crate::support::{Cluster, Metadata, TIMEOUT, eventually};
 
@@ -11,7 +12,8 @@ const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
 #[test]
 fn resuming_at_the_gc_horizon_keeps_a_collected_delete_and_a_collected_expiry() {
-    let (cluster, none) = (Cluster::start(2), Metadata::none());
+    let cluster = Cluster::start(2);
+    let none = Metadata::none();
     for key in ["k-deleted", "k-expired", "k-kept"] {
         cluster[0].create(key, "1");
     }
@@ -73,7 +75,7 @@ fn resuming_elsewhere_while_a_member_is_down_repeats_no_old_key() {
 
 #[test]
 fn an_isolated_node_reports_unreachable_owners_until_the_partition_heals() {
-    let (cluster, proxy) = Cluster::with_proxy(3);
+    let (cluster, proxy) = noticing_partitions(3);
     cluster.await_gc_horizon();
     let mut watcher = Watcher::synced(&cluster[0].endpoint(), QUERY);
     let mut until_unreachable = |count: u64| {
@@ -112,11 +114,12 @@ fn a_lagging_node_refuses_a_cursor_or_metadata_until_it_has_caught_up() {
     assert_eq!(stale.copy, contents(json!({"k": 1})));
 
     proxy.heal();
-    for (request, has_reset) in [(by_metadata, true), (by_cursor, false)] {
-        let request = request.header("Prefer", "wait=15");
-        let events = Watcher::open(&lagging, &request).unwrap().until_synced();
-        assert_eq!(events[0].name == "reset", has_reset, "{events:?}");
-        let mut puts = events.iter().filter(|event| event.name == "put");
-        assert!(puts.all(|put| put.data["value"] == 2), "{events:?}");
-    }
+    let mut listed = Watcher::open(&lagging, &by_metadata.waiting()).unwrap();
+    assert_eq!(changes(&listed.until_synced()), ["reset", "put k"]);
+    assert_eq!(listed.position().copy, contents(json!({"k": 2})));
+    // The resumed watch may repeat the change that its cursor has seen, but no older one.
+    let mut resumed = Watcher::open(&lagging, &by_cursor.waiting()).unwrap();
+    let mut events = resumed.until_synced();
+    events.retain(|event| !event.is_synced() && event.data["value"] != 2);
+    assert_eq!(changes(&events), [""; 0]);
 }

@@ -6,12 +6,13 @@ use std::thread::available_parallelism;
 use serde_json::json;
 
 use super::{QUERY, delete, distinct_changes};
+use crate::api::setup::await_steady_links;
 use crate::operations::add_member::start_newcomer;
 use crate::operations::reshard_data::reshard;
 use crate::support::contents::Contents;
 use crate::support::events::{Watcher, changes};
 use crate::support::shards::{shard_of_node, sharded, write_chain, write_chain_from};
-use crate::support::{Replica, TIMEOUT, until};
+use crate::support::{Replica, TIMEOUT, eventually, until};
 
 /// Returns the keys that `write_chain_from` writes for these numbers. Any ten span both shards.
 fn chain(numbers: Range<usize>) -> Contents {
@@ -22,6 +23,7 @@ fn chain(numbers: Range<usize>) -> Contents {
 fn every_node_serves_a_watch_of_all_shards_even_if_it_is_in_none() {
     let mut cluster = sharded(4, 2);
     let newcomer = start_newcomer(&cluster);
+    await_steady_links(&newcomer, 4);
     let mut metadata = write_chain(&cluster, 20);
     cluster.await_gc_horizon();
     let nodes = cluster.iter().chain([&newcomer]);
@@ -100,15 +102,21 @@ fn many_watchers_of_a_remote_shard_share_a_few_connections() {
 
     let start = |_| Watcher::start(&cluster[0].endpoint(), QUERY);
     let mut watchers: Vec<_> = (0..count).map(start).collect();
-    write_chain(&cluster, 10);
+    // A write without dependencies travels on a link, and opens no connection.
+    for (key, value) in chain(0..10) {
+        cluster[0].create(&key, &value.to_string());
+    }
     for watcher in &mut watchers {
         watcher.until_copy_is(&chain(0..10));
     }
     until(TIMEOUT, "the owners count the feeds", || {
         total("causet_watch_feeds") > f64::from(count) - 0.5
     });
-    let connections = total("causet_connections");
-    assert!(connections <= allowed, "{connections} of {allowed}");
+    // The test's own connections take a moment to close, and those between nodes stay open.
+    eventually(TIMEOUT, &format!("at most {allowed} connections"), || {
+        let connections = total("causet_connections");
+        (connections <= allowed).then_some(()).ok_or(connections)
+    });
 
     drop(watchers);
     for owner in owners {
