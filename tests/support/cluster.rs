@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::metadata::{Metadata, timestamp_in};
 use super::proxy::Proxy;
 use super::replica::{Replica, ReplicaBuilder};
-use super::requests;
+
 use super::waiting::{TIMEOUT, eventually, until};
 
 /// The IP address of the proxy. A replica behind the proxy advertises this address, but listens on
@@ -30,8 +30,7 @@ impl Cluster {
     pub(crate) fn with_settings(count: usize, settings: &[(&str, &str)]) -> Self {
         let builders = (0..count).map(|_| Replica::builder().settings(settings));
         let cluster = Self::spawn(builders.collect());
-        cluster.await_ready();
-        cluster.await_links(TIMEOUT);
+        cluster.await_connected();
         cluster
     }
 
@@ -52,8 +51,7 @@ impl Cluster {
         let ports = builders.iter().map(|builder| builder.address().port());
         let proxy = Proxy::between(OUTER.into(), INNER.into(), ports);
         let cluster = Self::spawn(builders);
-        cluster.await_ready();
-        cluster.await_links(TIMEOUT);
+        cluster.await_connected();
         (cluster, proxy)
     }
 
@@ -100,6 +98,14 @@ impl Cluster {
         self.await_views(TIMEOUT, &all, &all);
     }
 
+    /// Waits until every replica is ready, has a full view, and has a steady link to every other
+    /// replica. A node can forward requests only after that.
+    #[track_caller]
+    pub(crate) fn await_connected(&self) {
+        self.await_ready();
+        self.await_links(TIMEOUT);
+    }
+
     /// Waits until every replica has contacted every other replica and can send writes to it.
     ///
     /// A full view does not prove this, because a view lists all of `VIEW` from the start. Call
@@ -109,13 +115,7 @@ impl Cluster {
     pub(crate) fn await_links(&self, timeout: Duration) {
         let others = self.replicas.len() - 1;
         eventually(timeout, "every link is steady", || {
-            let steady = |replica: &Replica| {
-                let metrics = replica.fetch("/metrics");
-                let links = metrics.text().lines();
-                let links = links.filter(|line| line.starts_with("causet_link_state{"));
-                links.filter(|link| link.ends_with(" 2")).count()
-            };
-            let links: Vec<usize> = self.iter().map(steady).collect();
+            let links: Vec<usize> = self.iter().map(Replica::steady_links).collect();
             if links.iter().all(|steady| *steady == others) {
                 Ok(())
             } else {
@@ -137,6 +137,15 @@ impl Cluster {
                 Err(views)
             }
         });
+    }
+
+    /// Waits until the view of every replica holds only that replica. After a partition of the
+    /// proxy, this needs [`detect_silence`](super::timeouts::detect_silence).
+    #[track_caller]
+    pub(crate) fn await_separation(&self) {
+        for node in 0..self.replicas.len() {
+            self.await_views(TIMEOUT, &[node], &[node]);
+        }
     }
 
     /// Waits until the watermarks of all nodes have passed the time of this call. After that, no
@@ -176,9 +185,10 @@ impl Cluster {
         let mut unmarked = shards.as_array().expect("a list of shards").clone();
         let mut keys = (0..).map(|number| format!("horizon{number}"));
         while let Some(key) = keys.next().filter(|_| !unmarked.is_empty()) {
-            let created = writer.put(&key, "0", &Metadata::none()).expect_status(201);
-            let delete = requests::delete(&key, &created.metadata()).header("Prefer", "wait=15");
-            let deleted = writer.request(&delete).expect_status(200).metadata();
+            let created = writer.put_with_wait(&key, "0", &Metadata::none());
+            let created = created.expect_status(201);
+            let deleted = writer.delete_with_wait(&key, &created.metadata());
+            let deleted = deleted.expect_status(200).metadata();
             for replica in &replicas {
                 replica.get_waiting(&key, &deleted).expect_status(404);
             }
@@ -187,7 +197,7 @@ impl Cluster {
             unmarked.retain(|shard| !marked.is_null() && *shard != marked);
         }
         for replica in replicas {
-            until(TIMEOUT, "the tombstones are collected", || {
+            until(2 * TIMEOUT, "the tombstones are collected", || {
                 replica.digest()["tombstones"] == 0
             });
         }

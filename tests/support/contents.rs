@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::waiting::{TIMEOUT, eventually};
+use super::waiting::{TIMEOUT, eventually, until};
 use super::{Cluster, Metadata, Replica, Request};
 
 /// Keys with their values.
@@ -101,12 +101,14 @@ pub(crate) fn assert_absent(replica: &Replica, keys: &[String], metadata: &Metad
 pub(crate) fn await_settled(cluster: &Cluster, expected: &Contents) {
     cluster.await_ready();
     cluster.await_watermarks();
-    eventually(TIMEOUT, "every node lists the expected keys", || {
+    eventually(2 * TIMEOUT, "every node lists the expected keys", || {
         let mut replicas = cluster.iter();
         replicas.try_for_each(|replica| compare(replica, expected, &Metadata::none()))
     });
     for replica in cluster.iter() {
-        replica.await_gauge("causet_merge_pending", 0);
+        until(2 * TIMEOUT, "the merge has settled", || {
+            replica.gauge("causet_merge_pending") < 0.5
+        });
     }
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {

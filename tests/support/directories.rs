@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::files::{TempDir, path_in};
-use super::{Cluster, Metadata, Replica, ReplicaBuilder, Response, TIMEOUT};
+use super::{Cluster, Metadata, Replica, ReplicaBuilder, Response};
 
 /// Prepares a replica with this data directory.
 pub(crate) fn persistent(directory: &str) -> ReplicaBuilder {
@@ -17,8 +17,7 @@ pub(crate) fn persistent(directory: &str) -> ReplicaBuilder {
 pub(crate) fn cluster_in(dir: &TempDir, count: usize, settings: &[(&str, &str)]) -> Cluster {
     let builder = |n: usize| persistent(&path_in(dir, &n.to_string())).settings(settings);
     let cluster = Cluster::spawn((0..count).map(builder).collect());
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     cluster
 }
 

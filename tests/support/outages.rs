@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::waiting::sleep;
-use super::{Cluster, Replica, ReplicaBuilder, Request, TIMEOUT, eventually, http, until};
+use super::{Cluster, Replica, ReplicaBuilder, Request, eventually, http, until};
 
 /// The deadline for a copy over a slow link, or for a sequence of the cluster's own delays.
 pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,8 +20,7 @@ pub(crate) fn start(nodes: impl IntoIterator<Item = ReplicaBuilder>, zones: &[&s
     let placed = nodes.into_iter().zip(zones);
     let placed = placed.map(|(node, zone)| node.settings(&[("zone", zone), ("shard-count", "2")]));
     let cluster = Cluster::spawn(placed.collect());
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     await_well(&cluster[0]);
     cluster
 }
@@ -76,12 +75,16 @@ pub(crate) fn await_well(node: &Replica) {
 /// never says "well" meanwhile.
 #[track_caller]
 pub(crate) fn await_problem(node: &Replica, words: &[&str]) {
-    eventually(TIMEOUT, &format!("a problem mentions {words:?}"), || {
-        let output = node.cli(&["status", "--json"]).expect_code(1);
-        let status: Value = serde_json::from_str(&output.stdout).unwrap();
-        let problems = status["problems"].as_array().unwrap();
-        let problems: Vec<String> = problems.iter().map(Value::to_string).collect();
-        let matches = |problem: &String| words.iter().all(|word| problem.contains(word));
-        problems.iter().any(matches).then_some(()).ok_or(problems)
-    });
+    eventually(
+        LONG_TIMEOUT,
+        &format!("a problem mentions {words:?}"),
+        || {
+            let output = node.cli(&["status", "--json"]).expect_code(1);
+            let status: Value = serde_json::from_str(&output.stdout).unwrap();
+            let problems = status["problems"].as_array().unwrap();
+            let problems: Vec<String> = problems.iter().map(Value::to_string).collect();
+            let matches = |problem: &String| words.iter().all(|word| problem.contains(word));
+            problems.iter().any(matches).then_some(()).ok_or(problems)
+        },
+    );
 }

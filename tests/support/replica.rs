@@ -16,11 +16,15 @@ use super::metadata::Metadata;
 use super::metrics::Metrics;
 use super::process::{Finished, Process, Signal, causet, causet_at, launched_by, run};
 use super::secured_mode::Secured;
+use super::timeouts::NEVER_MS;
 use super::waiting::{TIMEOUT, eventually};
 use super::{ports, requests};
 
 /// If this variable is set, worker threads serve all connections of the replicas.
 pub(crate) const WORKERS_ONLY: &str = "CAUSET_TEST_WORKERS_ONLY";
+
+/// How long an empty replica waits for a peer before it serves without one.
+const BOOTSTRAP: &str = "CAUSET_BOOTSTRAP_MS";
 
 /// The address and settings of a replica that has not been started yet.
 #[derive(Debug)]
@@ -68,6 +72,12 @@ impl ReplicaBuilder {
         self
     }
 
+    /// Makes the replica wait for a serving peer, however slowly that peer responds. It otherwise
+    /// starts empty after 3 s at most.
+    pub(crate) fn joining(self) -> Self {
+        self.variables(&[(BOOTSTRAP, NEVER_MS)])
+    }
+
     /// Adds flags, each given as a name without leading dashes and a value.
     pub(crate) fn settings(mut self, settings: &[(&str, &str)]) -> Self {
         self.flags.extend(settings.iter().map(flag));
@@ -99,18 +109,29 @@ impl ReplicaBuilder {
         self.address
     }
 
-    /// Starts the replica and waits until it is ready.
+    /// Starts the replica and waits until it is ready. A replica without `VIEW` skips the half second
+    /// in which it would wait for a peer.
     #[track_caller]
     pub(crate) fn start(self) -> Replica {
-        let replica = self.spawn();
+        let mut command = self.command();
+        let has_view = self.view.is_some() || self.flags.iter().any(|it| it.starts_with("--view="));
+        if !has_view && self.variables.iter().all(|(name, _)| name != BOOTSTRAP) {
+            command.env(BOOTSTRAP, "0");
+        }
+        let replica = self.spawn_command(command);
         replica.await_ready();
         replica
     }
 
     /// Starts the replica without waiting.
     pub(crate) fn spawn(self) -> Replica {
+        let command = self.command();
+        self.spawn_command(command)
+    }
+
+    fn spawn_command(self, command: Command) -> Replica {
         Replica {
-            process: Some(Process::spawn(self.command())),
+            process: Some(Process::spawn(command)),
             builder: self,
             earlier_log: String::new(),
         }
@@ -221,6 +242,13 @@ impl Replica {
     /// Starts the stopped replica again, without waiting.
     pub(crate) fn restart(&mut self) {
         self.respawn(self.builder.command());
+    }
+
+    /// Like [`Replica::restart`], but the new process is [joining](ReplicaBuilder::joining).
+    pub(crate) fn rejoin(&mut self) {
+        let mut command = self.builder.command();
+        command.env(BOOTSTRAP, NEVER_MS);
+        self.respawn(command);
     }
 
     /// Restarts the replica with a limit of about 100 KB on the size of its files.
@@ -343,10 +371,17 @@ impl Replica {
         self.request(&requests::put(key, value, metadata))
     }
 
+    /// Like [`Replica::put`], but lets the replica wait like [`Replica::get_waiting`]. The owner of a
+    /// key refuses a forwarded write without a wait if its process has just paused for a second.
+    #[track_caller]
+    pub(crate) fn put_with_wait(&self, key: &str, value: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::put(key, value, metadata).header("Prefer", "wait=15"))
+    }
+
     /// Writes a new key without dependencies, asserts status 201, and returns the metadata.
     #[track_caller]
     pub(crate) fn create(&self, key: &str, value: &str) -> Metadata {
-        let response = self.put(key, value, &Metadata::none());
+        let response = self.put_with_wait(key, value, &Metadata::none());
         response.expect_status(201).metadata()
     }
 
@@ -364,6 +399,12 @@ impl Replica {
     #[track_caller]
     pub(crate) fn delete(&self, key: &str, metadata: &Metadata) -> Response {
         self.request(&requests::delete(key, metadata))
+    }
+
+    /// Like [`Replica::delete`], but lets the replica wait like [`Replica::put_with_wait`].
+    #[track_caller]
+    pub(crate) fn delete_with_wait(&self, key: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::delete(key, metadata).header("Prefer", "wait=15"))
     }
 
     /// Sends a [PATCH](requests::patch), and lets the replica wait like [`Replica::get_waiting`].
@@ -434,6 +475,15 @@ impl Replica {
             let matches = (value - f64::from(expected)).abs() < 0.5;
             matches.then_some(()).ok_or(value)
         });
+    }
+
+    /// Returns the number of peers to which the replica can send writes and requests.
+    #[track_caller]
+    pub(crate) fn steady_links(&self) -> usize {
+        let metrics = self.fetch("/metrics");
+        let lines = metrics.text().lines();
+        let links = lines.filter(|line| line.starts_with("causet_link_state{"));
+        links.filter(|link| link.ends_with(" 2")).count()
     }
 
     /// Returns the resident memory of the process, in bytes.

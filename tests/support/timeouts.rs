@@ -5,6 +5,9 @@
 //! therefore get long timeouts, unless their test first calls [`detect_silence`] or
 //! [`use_defaults`]. A killed or stopped node is noticed in any case, because its connections end.
 //!
+//! A node keeps its handoff copies for the call timeout, so a test that waits for their release
+//! must shorten `call-timeout-ms`.
+//!
 //! The timeouts are environment variables, so a test's own flag or variable overrides them.
 
 use std::cell::Cell;
@@ -17,7 +20,8 @@ const LONG: Variables = &[
     ("CAUSET_CALL_TIMEOUT_MS", "60000"),
     ("CAUSET_CLIENT_TIMEOUT_MS", "60000"),
     ("CAUSET_STARTUP_GRACE_MS", "60000"),
-    ("CAUSET_FLUSH_MS", "10000"),
+    // A node exits with an error if its whole stop takes 8 s.
+    ("CAUSET_FLUSH_MS", "5000"),
 ];
 
 const DETECTING_SILENCE: Variables = &[
@@ -25,6 +29,13 @@ const DETECTING_SILENCE: Variables = &[
     ("CAUSET_CALL_TIMEOUT_MS", "4000"),
     ("CAUSET_CLIENT_TIMEOUT_MS", "60000"),
 ];
+
+/// Settings that shorten two waits after a link has broken: until the peer leaves the view, and
+/// until the next connection carries data.
+pub(crate) const QUICK_RECOVERY: &[(&str, &str)] = &[("suspicion-ms", "100"), ("settle-ms", "100")];
+
+/// A value for a setting in milliseconds that no test outlasts.
+pub(crate) const NEVER_MS: &str = "3600000";
 
 thread_local! {
     static CHOSEN: Cell<Variables> = const { Cell::new(LONG) };

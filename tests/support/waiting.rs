@@ -1,6 +1,7 @@
 //! Waits for conditions, each with a deadline. No other test module sleeps.
 
 use std::fmt::Debug;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -77,10 +78,22 @@ pub(crate) fn within(
     }
 }
 
-/// Repeats the assertions in `check` until `span` has passed since `start`.
+/// Repeats the assertions in `check` until `span` has passed since `start`, and at least once.
 pub(crate) fn always(start: Instant, span: Duration, mut check: impl FnMut()) {
+    check();
     while start.elapsed() < span {
-        check();
         pause();
+        check();
+    }
+}
+
+/// Sets its flag when it is dropped. Threads that run until the flag is set then also end if the
+/// test panics.
+#[derive(Debug)]
+pub(crate) struct SetOnDrop<'a>(pub(crate) &'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::SeqCst);
     }
 }
