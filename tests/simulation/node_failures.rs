@@ -252,7 +252,7 @@ fn the_last_node_left_after_a_reshard_still_serves_the_keys_that_it_owned() {
 fn a_request_that_one_owner_cannot_satisfy_is_served_by_an_owner_that_can() {
     run(async {
         let cluster = Cluster::start_with_shards(4, Some(2), 7);
-        until(3_000, "full views", async || cluster.views_are_full().await).await;
+        cluster.until_steady(3_000).await;
         // Nodes 0 and 2 own the first shard. Node 0 lacks the write and is tried first.
         cluster.block_link(0, 2);
         let mut keys = (0..).map(|n| format!("key{n}"));

@@ -22,7 +22,7 @@ async fn scenario(seed: u64) -> (u64, u64) {
     let cluster = Cluster::start(3, seed);
     let mut alice = Metadata::default();
     cluster.put(A, "lunch", "where?", &mut alice).await;
-    until(3_000, "full views", async || cluster.views_are_full().await).await;
+    cluster.until_steady(3_000).await;
     until(100, "the push", async || {
         cluster.get(C, "lunch", &mut alice.clone()).await == Ok(Some("where?".to_owned()))
     })
@@ -61,6 +61,7 @@ async fn scenario(seed: u64) -> (u64, u64) {
 
     let at_a = cluster.get(A, "lunch", &mut Metadata::default()).await;
     let at_c = cluster.get(C, "lunch", &mut Metadata::default()).await;
+    assert!(matches!(at_a, Ok(Some(_))), "{at_a:?}");
     assert_eq!(at_a, at_c, "concurrent writes resolve to the same version");
     let rain = cluster.get(B, "rain", &mut Metadata::default()).await;
     assert_eq!(rain, Ok(Some("yes".to_owned())));
@@ -83,7 +84,7 @@ fn a_crashed_node_returns_with_a_new_generation_and_catches_up() {
         let mut metadata = Metadata::default();
         cluster.put(C, "a", "1", &mut metadata).await;
         cluster.put(C, "b", "2", &mut metadata).await;
-        until(3_000, "full views", async || cluster.views_are_full().await).await;
+        cluster.until_steady(3_000).await;
         until(3_000, "known", async || cluster.has_converged().await).await;
         cluster.crash(C);
         until(5_000, "gone", async || {
@@ -110,7 +111,7 @@ fn a_crashed_node_returns_with_a_new_generation_and_catches_up() {
 fn a_write_that_only_a_third_replica_has_is_relayed_by_it() {
     run(async {
         let mut cluster = Cluster::start(3, 5);
-        until(3_000, "full views", async || cluster.views_are_full().await).await;
+        cluster.until_steady(3_000).await;
         // C misses A's write, and A crashes before C is reconnected.
         cluster.isolate(C);
         pause(1_500).await;

@@ -1,139 +1,222 @@
-//! The time bounds of contract §3 at default settings. Partitions have their own module.
+//! Each time bound of contract §3, once on a real clock and at default settings.
+//!
+//! `tests/simulation/bounds.rs` checks the same bounds exactly. These tests show that processes and
+//! sockets add little to them, and fail on a machine that stalls.
 
+use std::sync::mpsc::{self, SyncSender};
+use std::thread;
 use std::time::Duration;
 
-use crate::support::waiting::now;
-use crate::support::{
-    Cluster, Metadata, Replica, Request, TIMEOUT, always, eventually, requests, until,
-};
+use crate::support::slots::{self, Pool};
+use crate::support::waiting::{now, within};
+use crate::support::{Cluster, Replica, Request, TIMEOUT, ports, requests, timeouts};
 
-/// The time limit for an unreachable replica to leave all views.
-const DETECTION_BOUND: Duration = Duration::from_secs(5);
 /// The time limit for a replica to appear in all views and to catch up after it starts.
 const START_BOUND: Duration = Duration::from_secs(3);
-/// The time limit for a replica to converge once it is reachable again.
+/// The time limit for an unreachable replica to leave all views.
+const DETECTION_BOUND: Duration = Duration::from_secs(5);
+/// The time limit for replicas to converge after a partition heals.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
-/// Settings for one heartbeat every 2 s. They expose a replica that delays its writes until the
-/// next heartbeat: the median delay would be one second.
-const RARE_HEARTBEATS: [(&str, &str); 2] = [("heartbeat-ms", "2000"), ("link-break-ms", "6000")];
-const PUSH_BOUND: Duration = Duration::from_millis(500);
+/// What a test allows beyond a fixed wait of the product, to start a process and to poll it.
+const SLACK: Duration = Duration::from_secs(1);
+
+/// Gives the test the default timeouts, and keeps all other tests waiting until the result is
+/// dropped.
+fn measure_alone() -> [SyncSender<()>; 2] {
+    let blocks = [&slots::CONTAINERS, &slots::HEAVY].map(block);
+    slots::LIGHT.take_all_slots();
+    timeouts::use_defaults();
+    blocks
+}
+
+/// Takes all slots of `pool` until the result is dropped. A thread can hold slots of only one pool,
+/// and only if it has a name.
+fn block(pool: &'static Pool) -> SyncSender<()> {
+    let (sender, receiver) = mpsc::sync_channel(0);
+    let holder = thread::Builder::new().name("holder of slots".to_owned());
+    let hold = move || {
+        pool.take_all_slots();
+        while receiver.recv().is_ok() {}
+    };
+    holder.spawn(hold).unwrap();
+    // The channel has no buffer, so this returns once the thread has the slots.
+    sender.send(()).unwrap();
+    sender
+}
+
+/// Succeeds if the view of each of the `observers` is exactly `members`.
+fn check_views(cluster: &Cluster, observers: &[usize], members: &[usize]) -> Result<(), String> {
+    observers.iter().try_for_each(|&node| {
+        let view = cluster[node].view();
+        let is_expected = view == cluster.names_of(members);
+        is_expected
+            .then_some(())
+            .ok_or(format!("node {node} sees {view:?}"))
+    })
+}
+
+/// Succeeds if the replica listens and responds to `request` with 200.
+fn check_serves(replica: &Replica, request: &Request) -> Result<(), String> {
+    let response = replica.try_request(request).map_err(|it| it.to_string())?;
+    let served = response.check_status(200);
+    served.map(drop).map_err(|other| format!("{other:?}"))
+}
+
+#[test]
+fn a_write_reaches_the_others_at_once_and_not_on_a_timer() {
+    /// A fifth of the time between two heartbeats.
+    const MEDIAN_BOUND: Duration = Duration::from_millis(50);
+    let _alone = measure_alone();
+    let cluster = Cluster::start(2);
+    let mut delays: Vec<Duration> = (0..21)
+        .map(|round| {
+            let key = format!("k{round}");
+            let metadata = cluster[0].create(&key, "1");
+            let written = now();
+            cluster[1].get_waiting(&key, &metadata).expect_status(200);
+            written.elapsed()
+        })
+        .collect();
+    delays.sort_unstable();
+    assert!(delays[10] < MEDIAN_BOUND, "{delays:?}");
+}
 
 #[test]
 fn all_views_are_full_within_three_seconds_of_the_last_start() {
-    let builders = (0..3).map(|_| Replica::builder()).collect();
-    let cluster = Cluster::spawn(builders);
-    // The bound includes the time that the replicas need to start listening.
-    let started = now();
-    let all = cluster.names();
-    eventually(START_BOUND, "all views are full", || {
-        let get = Request::new("GET", "/view");
-        let view = |replica: &Replica| {
-            replica
-                .try_request(&get)
-                .ok()
-                .map(|response| response.json())
-        };
-        let full = serde_json::json!({"view": all});
-        let views: Vec<_> = cluster.iter().map(view).collect();
-        if views.iter().all(|view| *view == Some(full.clone())) {
-            Ok(())
-        } else {
-            Err(views)
-        }
-    });
-    // A view is full before the first contact with the peers, so the links must be checked too.
-    cluster.await_links(START_BOUND.saturating_sub(started.elapsed()));
-}
-
-#[test]
-fn full_views_stay_full() {
-    let cluster = Cluster::start(3);
-    let all = cluster.names();
-    always(now(), DETECTION_BOUND, || {
+    let _alone = measure_alone();
+    let cluster = Cluster::spawn((0..3).map(|_| Replica::builder()).collect());
+    within(now(), START_BOUND, || {
         for replica in cluster.iter() {
-            assert_eq!(replica.view(), all);
+            check_serves(replica, &Request::new("GET", "/ready"))?;
+            // A view is full before the first contact with the peers.
+            if replica.steady_links() < 2 {
+                return Err(format!("{} lacks a link", replica.name()));
+            }
         }
+        check_views(&cluster, &[0, 1, 2], &[0, 1, 2])
     });
 }
 
 #[test]
-fn a_killed_replica_is_gone_from_all_views_within_five_seconds() {
-    let mut cluster = Cluster::start(3);
-    cluster[2].kill();
-    cluster.await_views(DETECTION_BOUND, &[0, 1], &[0, 1]);
+fn full_views_stay_full_and_drop_a_member_that_never_starts_after_ten_seconds() {
+    const GRACE: Duration = Duration::from_secs(10);
+    let _alone = measure_alone();
+    let absent = ports::unused_address();
+    let builders = [Replica::builder(), Replica::builder()];
+    let names = builders.each_ref().map(|it| it.address().to_string());
+    let view = format!("{},{absent}", names.join(","));
+    let started = now();
+    let replicas = builders.map(|builder| builder.view(&view).spawn());
+    replicas.iter().for_each(Replica::await_ready);
+    within(started, GRACE + SLACK, || {
+        let views = replicas.each_ref().map(Replica::view);
+        let is_over = started.elapsed() >= GRACE;
+        for view in &views {
+            assert!(names.iter().all(|name| view.contains(name)), "{view:?}");
+            assert!(view.contains(&absent) || is_over, "{:?}", started.elapsed());
+        }
+        let is_dropped = views.iter().all(|view| !view.contains(&absent));
+        is_dropped.then_some(()).ok_or(format!("{views:?}"))
+    });
 }
 
 #[test]
-fn a_frozen_replica_is_gone_from_all_views_within_five_seconds_and_comes_back() {
-    let cluster = Cluster::start(3);
-    cluster[2].freeze();
-    cluster.await_views(DETECTION_BOUND, &[0, 1], &[0, 1]);
-    let metadata = cluster[0].create("k", "1");
-    cluster[2].thaw();
-    cluster.await_views(DETECTION_BOUND, &[0, 1, 2], &[0, 1, 2]);
-    eventually(CONVERGENCE_BOUND, "the replica catches up", || {
-        cluster[2].get("k", &metadata).check_status(200)
+fn a_killed_or_partitioned_replica_is_gone_from_all_views_within_five_seconds() {
+    let _alone = measure_alone();
+    let (mut cluster, proxy) = Cluster::with_proxy(3);
+    cluster[2].kill();
+    within(now(), DETECTION_BOUND, || {
+        check_views(&cluster, &[0, 1], &[0, 1])
+    });
+    proxy.partition();
+    within(now(), DETECTION_BOUND, || {
+        check_views(&cluster, &[0], &[0])?;
+        check_views(&cluster, &[1], &[1])
     });
 }
 
 #[test]
 fn a_restarted_replica_is_in_all_views_and_caught_up_within_three_seconds() {
+    let _alone = measure_alone();
     let mut cluster = Cluster::start(3);
-    cluster[0].create("k", "1");
     cluster[2].kill();
-    cluster.await_views(DETECTION_BOUND, &[0, 1], &[0, 1]);
-    let metadata = cluster[0]
-        .put("k", "2", &Metadata::none())
-        .expect_status(200)
-        .metadata();
+    cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
+    let get = requests::get("k", &cluster[0].create("k", "1"));
     cluster[2].restart();
-    let restarted = now();
-    let get = requests::get("k", &metadata);
-    eventually(START_BOUND, "the replica catches up", || {
-        let response = cluster[2].try_request(&get).map_err(|e| e.to_string())?;
-        response
-            .check_status(200)
-            .map_err(|other| format!("{other:?}"))
+    within(now(), START_BOUND, || {
+        check_serves(&cluster[2], &get)?;
+        check_views(&cluster, &[0, 1, 2], &[0, 1, 2])
     });
-    let remaining = START_BOUND.saturating_sub(restarted.elapsed());
-    cluster.await_views(remaining, &[0, 1, 2], &[0, 1, 2]);
 }
 
 #[test]
-fn a_replica_restarted_before_its_failure_is_detected_catches_up_within_three_seconds() {
-    let mut cluster = Cluster::start(2);
-    let metadata = cluster[1].create("k", "1");
-    cluster[0].get_waiting("k", &metadata).expect_status(200);
-    for round in 0..3 {
-        cluster[1].kill();
-        cluster[1].restart();
-        let get = requests::get("k", &metadata);
-        eventually(START_BOUND, "the replica catches up", || {
-            let response = cluster[1].try_request(&get).map_err(|e| e.to_string())?;
-            response
-                .check_status(200)
-                .map_err(|other| format!("round {round}: {other:?}"))
+fn after_a_partition_heals_no_data_flows_at_first_and_replicas_converge_in_five_seconds() {
+    const SETTLING: Duration = Duration::from_millis(2_500);
+    let _alone = measure_alone();
+    let (cluster, proxy) = Cluster::with_proxy(2);
+    let old = cluster[0].create("k", "1");
+    cluster[1].get_waiting("k", &old).expect_status(200);
+    proxy.partition();
+    // The views change after 1.5 s, so the partition counts as long.
+    cluster.await_separation();
+    let missed = cluster[0].put("k", "2", &old).expect_status(200).metadata();
+    let healed = now();
+    proxy.heal();
+    let fresh = cluster[0].put("fresh", "1", &missed);
+    let fresh = fresh.expect_status(201).metadata();
+
+    within(healed, SETTLING, || check_views(&cluster, &[0, 1], &[0, 1]));
+    within(healed, CONVERGENCE_BOUND, || {
+        let statuses = [&missed, &fresh].map(|needed| cluster[1].get("k", needed).status);
+        let found = cluster[1].get("k", &old).expect_result(200, "found");
+        let value = found.member("value").unwrap();
+        if healed.elapsed() < SETTLING {
+            assert_eq!((statuses, value.as_str()), ([503; 2], "1"));
+        }
+        let has_arrived = statuses == [200; 2] && value == "2";
+        let has_converged =
+            has_arrived && cluster[0].digest()["hash"] == cluster[1].digest()["hash"];
+        has_converged
+            .then_some(())
+            .ok_or(format!("{statuses:?}, {value}"))
+    });
+}
+
+#[test]
+fn an_empty_replica_waits_half_a_second_for_an_absent_peer_and_three_for_a_silent_one() {
+    let _alone = measure_alone();
+    let silent = Replica::start();
+    silent.freeze();
+    for (peer, wait) in [
+        (ports::unused_address(), Duration::from_millis(500)),
+        (silent.name(), Duration::from_secs(3)),
+    ] {
+        let builder = Replica::builder().view(peer);
+        let started = now();
+        let replica = builder.spawn();
+        let took = within(started, wait + SLACK, || {
+            check_serves(&replica, &Request::new("GET", "/ready"))
         });
-        cluster.await_views(START_BOUND, &[0, 1], &[0, 1]);
+        assert!(took >= wait, "ready after {took:?}");
     }
 }
 
 #[test]
-fn a_write_reaches_the_others_at_once_and_not_on_a_timer() {
-    let cluster = Cluster::with_settings(2, &RARE_HEARTBEATS);
-    let mut metadata = Metadata::none();
-    let mut delays: Vec<Duration> = (0..11)
-        .map(|round| {
-            metadata = cluster[0]
-                .put("k", &round.to_string(), &metadata)
-                .metadata();
-            let written = now();
-            until(TIMEOUT, "the write arrives", || {
-                cluster[1].get("k", &metadata).status == 200
-            });
-            written.elapsed()
-        })
-        .collect();
-    delays.sort_unstable();
-    assert!(delays[5] < PUSH_BOUND, "{delays:?}");
+fn a_replica_stops_within_two_seconds_although_a_peer_is_silent() {
+    const STOP_BOUND: Duration = Duration::from_secs(2);
+    let _alone = measure_alone();
+    let mut cluster = Cluster::start(2);
+    let mut idle = cluster[0].connect();
+    idle.request(&Request::new("GET", "/view"))
+        .unwrap()
+        .expect_status(200);
+    cluster[1].freeze();
+    cluster[0].create("k", "1");
+    let terminated = now();
+    cluster[0].stop();
+    assert!(
+        terminated.elapsed() <= STOP_BOUND,
+        "{:?}",
+        terminated.elapsed()
+    );
 }
