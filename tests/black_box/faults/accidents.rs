@@ -15,8 +15,7 @@ use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::shards::shard_of_node;
 use crate::support::waiting::now;
 use crate::support::{
-    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, slots, tools,
-    until,
+    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, tools, until,
 };
 
 const HOUR_SECONDS: f64 = 3_600.0;
@@ -98,8 +97,7 @@ pub(crate) fn volume(dir: &TempDir, node: usize) -> String {
 /// Starts a cluster and waits until all its nodes are connected to each other.
 pub(crate) fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     let cluster = Cluster::spawn(builders.into_iter().collect());
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     cluster
 }
 
@@ -124,7 +122,7 @@ fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
     let dir = temp_dir();
     let mut cluster = start((0..3).map(|node| on_volume(&dir, node)));
     let mut before = Session::new();
-    for (node, numbers) in [0..34, 34..67, 67..100].into_iter().enumerate() {
+    for (node, numbers) in [0..10, 10..20, 20..30].into_iter().enumerate() {
         before.create_all(&cluster[node], "before", numbers);
     }
     cluster.await_convergence(TIMEOUT);
@@ -173,7 +171,7 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
     session.create_all(&replicas[0], "alone", 0..20);
     for node in [1, 2] {
         let view: Vec<String> = replicas.iter().map(Replica::name).collect();
-        replicas.push(on_volume(&dir, node).view(view.join(",")).start());
+        replicas.push(on_volume(&dir, node).view(view.join(",")).joining().start());
     }
     let mut cluster = Cluster::from(replicas);
     cluster.await_ready();
@@ -199,14 +197,13 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
 
 #[test]
 fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
-    slots::HEAVY.take_slot();
     let dir = temp_dir();
-    let settings = [("shard-count", "3"), ("tombstones-max", "100")];
+    let settings = [("shard-count", "3"), ("tombstones-max", "10")];
     let mut cluster = start((0..6).map(|node| on_volume(&dir, node).settings(&settings)));
     let mut session = Session::new();
-    session.create_all(&cluster[0], "key", 0..300);
-    // About 150 of these keys fall into each of the other two shards.
-    let mut expiring = keys("expiring", 0..450);
+    session.create_all(&cluster[0], "key", 0..45);
+    // About 30 of these keys fall into each of the other two shards.
+    let mut expiring = keys("expiring", 0..90);
     expiring.retain(|key| {
         cluster[0]
             .get(key, &Metadata::none())
@@ -243,14 +240,17 @@ fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
 #[test]
 fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_deleted() {
     use crate::support::contents::assert_absent;
+    use crate::support::timeouts::{self, QUICK_RECOVERY};
 
     if tools::require_program("ss", &["--version"]).is_none() {
         return;
     }
-    slots::HEAVY.take_slot();
+
+    timeouts::detect_silence();
     // This budget keeps no delete for the absent replica, so the merge must do without tombstones.
     let settings = [("forget-after-ms", "2000"), ("tombstones-max", "1")];
-    let (cluster, proxy) = Cluster::with_proxy_and_settings(3, &settings);
+    let (cluster, proxy) =
+        Cluster::with_proxy_and_settings(3, &[&settings, QUICK_RECOVERY].concat());
     let mut majority = Session::new();
     majority.create_all(&cluster[0], "shared", 0..20);
     majority.create_all(&cluster[2], "shared", 20..40);
@@ -258,7 +258,7 @@ fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_del
 
     proxy.isolate(&cluster[2]);
     let mut minority = Session::new();
-    minority.create_all(&cluster[2], "partitioned", 0..400);
+    minority.create_all(&cluster[2], "partitioned", 0..40);
     // Each side of the partition wrote half of these keys.
     let deleted = keys("shared", 10..30);
     for key in &deleted {

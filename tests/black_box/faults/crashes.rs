@@ -3,12 +3,18 @@
 use std::thread;
 
 use crate::support::requests::get;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, requests, slots, until};
+use crate::support::timeouts::{self, NEVER_MS, QUICK_RECOVERY};
+use crate::support::{
+    Cluster, Metadata, Replica, TIMEOUT, eventually, http, requests, slots, until,
+};
 
 #[test]
 fn writes_of_a_crashed_replica_spread_through_the_replicas_that_have_them() {
-    let mut cluster = Cluster::start(3);
+    timeouts::detect_silence();
+    let mut cluster = Cluster::with_settings(3, QUICK_RECOVERY);
     cluster[2].freeze();
+    // While the link lasts, the writes would wait in the frozen replica's socket.
+    cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
     let mut metadata = Metadata::none();
     for i in 0..50 {
         metadata = cluster[0]
@@ -38,13 +44,12 @@ fn a_replica_that_keeps_crashing_does_not_disturb_the_others() {
         for i in 0..40 {
             let key = format!("k{round}-{i}");
             // Each write depends on one at the other replica, so it must wait to avoid a 503.
-            let put = requests::put(&key, "1", &metadata).header("Prefer", "wait=15");
             metadata = cluster[i % 2]
-                .request(&put)
+                .put_with_wait(&key, "1", &metadata)
                 .expect_result(201, "created")
                 .metadata();
             if i == 20 {
-                cluster[2].restart();
+                cluster[2].rejoin();
             }
         }
         cluster[2].await_ready();
@@ -69,7 +74,7 @@ fn a_restarted_replica_reuses_no_write_id() {
         let (key, _, metadata) = seen.last().unwrap();
         cluster[0].get_waiting(key, metadata).expect_status(200);
         cluster[1].kill();
-        cluster[1].restart();
+        cluster[1].rejoin();
         cluster[1].await_ready();
     }
     cluster.await_convergence(TIMEOUT);
@@ -91,7 +96,7 @@ fn newcomers_that_start_together_bootstrap_from_the_replica_that_has_data() {
     let (second, third) = (Replica::builder(), Replica::builder());
     let all = [&second, &third].map(|builder| builder.address().to_string());
     let view = format!("{},{},{}", all[0], all[1], first.name());
-    let newcomers = [second.view(view.clone()).spawn(), third.view(view).spawn()];
+    let newcomers = [second, third].map(|builder| builder.view(&view).joining().spawn());
     for newcomer in &newcomers {
         let served = eventually(TIMEOUT, "the newcomer serves", || {
             let response = newcomer.try_request(&get("k", &Metadata::none()));
@@ -105,41 +110,37 @@ fn newcomers_that_start_together_bootstrap_from_the_replica_that_has_data() {
     }
 }
 
-/// Writes about 8 MiB in values of many sizes. An empty replica then needs several repair responses
-/// to copy the data.
-fn fill(replica: &Replica) {
-    for i in 0..400 {
-        let value = format!("\"{}\"", "x".repeat(i * 100));
-        replica.create(&format!("k{i}"), &value);
-    }
-}
-
 #[test]
 fn a_newcomer_bootstraps_several_pages_while_writes_continue() {
-    slots::HEAVY.take_slot();
+    const OLD_KEYS: usize = 100;
     let first = Replica::start();
-    fill(&first);
-    let newcomer = thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            for i in 0..300 {
-                first
-                    .put(&format!("k{i}"), &i.to_string(), &Metadata::none())
-                    .expect_status(200);
-                first.create(&format!("new{i}"), &i.to_string());
-            }
-        });
-        let newcomer = Replica::builder().view(first.name()).start();
-        // A ready replica has at least the keys that existed before its start.
-        newcomer
-            .get("k399", &Metadata::none())
-            .expect_result(200, "found");
-        writer.join().unwrap();
-        newcomer
+    // These values take about 2.5 MB, and a repair page holds 256 KiB.
+    for i in 0..OLD_KEYS {
+        first.create(&format!("k{i}"), &format!("\"{}\"", "x".repeat(i * 500)));
+    }
+    let newcomer = Replica::builder().view(first.name()).joining().spawn();
+    let mut written = 0;
+    until(TIMEOUT, "the newcomer is ready", || {
+        for _ in 0..5 {
+            let value = written.to_string();
+            first
+                .put(&format!("k{}", written % 10), &value, &Metadata::none())
+                .expect_status(200);
+            first.create(&format!("new{written}"), &value);
+            written += 1;
+        }
+        http::status(newcomer.endpoint(), "/ready") == Some(200)
     });
+    // A ready replica has at least the keys that existed before its start.
+    for i in 0..OLD_KEYS {
+        newcomer
+            .get(&format!("k{i}"), &Metadata::none())
+            .expect_result(200, "found");
+    }
     until(TIMEOUT, "both replicas converge", || {
         first.data_summary() == newcomer.data_summary()
     });
-    for i in 0..300 {
+    for i in 0..written {
         let found = newcomer
             .get(&format!("new{i}"), &Metadata::none())
             .expect_status(200);
@@ -175,7 +176,7 @@ fn a_refused_delete_of_a_down_replica_does_not_keep_it_out_of_the_view() {
     cluster.await_views(TIMEOUT, &[0], &[0]);
     let response = cluster[0].change_view("DELETE", &name);
     response.expect_error(404, "View has no such replica");
-    cluster[1].restart();
+    cluster[1].rejoin();
     cluster.await_ready();
 }
 
@@ -197,15 +198,38 @@ fn buffers_outboxes_and_parked_requests_are_empty_again_after_a_burst() {
     });
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
-        for word in ["buffer", "outbox", "parked"] {
-            until(
-                TIMEOUT,
-                &format!("every gauge of {word} is back at 0"),
-                || {
-                    let metrics = replica.metrics();
-                    metrics.gauges(word).iter().all(|(_, value)| *value < 0.5)
-                },
-            );
+        for gauge in [
+            "causet_causal_buffer_writes",
+            "causet_causal_buffer_bytes",
+            "causet_outbox_writes",
+            "causet_parked_requests",
+        ] {
+            replica.await_gauge(gauge, 0);
         }
+    }
+}
+
+#[test]
+fn a_frozen_replica_is_gone_from_all_views_and_comes_back() {
+    timeouts::detect_silence();
+    let cluster = Cluster::with_settings(3, QUICK_RECOVERY);
+    cluster[2].freeze();
+    cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
+    let metadata = cluster[0].create("k", "1");
+    cluster[2].thaw();
+    cluster.await_views(TIMEOUT, &[0, 1, 2], &[0, 1, 2]);
+    cluster[2].get_waiting("k", &metadata).expect_status(200);
+}
+
+#[test]
+fn a_replica_restarted_before_its_failure_is_detected_catches_up() {
+    let mut cluster = Cluster::with_settings(2, &[("suspicion-ms", NEVER_MS)]);
+    let metadata = cluster[1].create("k", "1");
+    cluster[0].get_waiting("k", &metadata).expect_status(200);
+    for _ in 0..3 {
+        cluster[1].kill();
+        cluster[1].rejoin();
+        cluster.await_connected();
+        cluster[1].get("k", &metadata).expect_status(200);
     }
 }

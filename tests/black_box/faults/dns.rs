@@ -1,19 +1,14 @@
 //! Clusters whose host names resolve slowly, not at all, or to several addresses.
 
-use std::time::Duration;
-
 use crate::support::name_server::{BlackHole, Mode, NameServer};
 use crate::support::shards::{write_chain, write_chain_from};
-use crate::support::waiting::sleep;
+
 use crate::support::{
     Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, eventually, http, ports, until,
 };
 
 const IPV4: &str = "127.0.0.1";
 const IPV6: &str = "::1";
-
-/// Contract §3: for this long, a view keeps the peers that the node has never reached.
-const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
 /// The host names and ports of a cluster's nodes.
 struct Hosts<'a> {
@@ -78,7 +73,7 @@ fn with_default_listen(builder: ReplicaBuilder) -> ReplicaBuilder {
 }
 
 /// Asserts that every node serves the first `keys` keys of [`write_chain`]. In a sharded cluster,
-/// each node has to forward some of the reads.
+/// each node has to forward some of the reads, and to open a connection to the other shard.
 #[track_caller]
 fn assert_all_serve(cluster: &Cluster, keys: usize, metadata: &Metadata) {
     for replica in cluster.iter() {
@@ -86,7 +81,19 @@ fn assert_all_serve(cluster: &Cluster, keys: usize, metadata: &Metadata) {
             let read = replica.get_waiting(&format!("key{n}"), metadata);
             assert_eq!(read.expect_status(200).json()["value"], n);
         }
+        await_key_count(replica, keys);
     }
+}
+
+/// Waits until the replica counts `keys` keys in all shards. A read travels on an existing link, but
+/// the count of another shard needs a connection from this replica.
+#[track_caller]
+fn await_key_count(replica: &Replica, keys: usize) {
+    eventually(TIMEOUT, "the replica counts all keys", || {
+        let response = replica.fetch("/kvs?count=true");
+        let is_complete = response.status == 200 && response.json()["count"] == keys;
+        is_complete.then_some(()).ok_or(response)
+    });
 }
 
 #[track_caller]
@@ -139,7 +146,9 @@ fn peers_whose_lookups_fail_reach_a_restarted_node_at_its_last_address() {
 
     server.set_mode(Mode::Failing);
     cluster[3].stop();
-    cluster[3] = in_two_shards(healthy.attach(hosts.builder(3))).spawn();
+    cluster[3] = in_two_shards(healthy.attach(hosts.builder(3)))
+        .joining()
+        .spawn();
     hosts.await_connected(&cluster);
     let metadata = write_chain_from(&cluster, 12..24, metadata);
     assert_all_serve(&cluster, 24, &metadata);
@@ -149,6 +158,7 @@ fn peers_whose_lookups_fail_reach_a_restarted_node_at_its_last_address() {
         let read = cluster[0].get_waiting(&format!("key{n}"), &metadata);
         read.expect_status(200);
     }
+    await_key_count(&cluster[0], 24);
 }
 
 /// The restarted node has never resolved a name, so it depends on the connections of its peers.
@@ -164,7 +174,7 @@ fn a_node_that_restarts_while_lookups_fail_rejoins_and_catches_up_once_they_work
 
     server.set_mode(Mode::Failing);
     cluster[1].kill();
-    cluster[1].restart();
+    cluster[1].rejoin();
     http::await_status(cluster[1].client_address(), "/health", 200);
     cluster.await_links(TIMEOUT);
 
@@ -186,7 +196,7 @@ fn a_cluster_that_starts_while_lookups_fail_forms_once_they_work() {
     assert_replicates(&cluster);
 }
 
-/// A view lists all of `VIEW` during the start-up grace, so the views are checked again after it.
+/// Without a start-up grace, a view lists only the peers that the node has reached.
 #[test]
 fn names_with_an_ipv6_and_an_ipv4_address_work_in_either_order_with_default_settings() {
     let Some(server) = NameServer::with_ipv6(Mode::Healthy) else {
@@ -199,11 +209,9 @@ fn names_with_an_ipv6_and_an_ipv4_address_work_in_either_order_with_default_sett
         Hosts::new(&server, 2, &[IPV6, IPV4]),
         Hosts::new(&reversed, 2, &[IPV4, IPV6]),
     ];
-    let clusters = hosts.each_ref().map(|it| it.start(with_default_listen));
-    sleep(STARTUP_GRACE + Duration::from_secs(2));
-    for (hosts, cluster) in hosts.iter().zip(&clusters) {
-        hosts.await_connected(cluster);
-        assert_replicates(cluster);
+    let configure = |builder| with_default_listen(builder).settings(&[("startup-grace-ms", "0")]);
+    for hosts in &hosts {
+        assert_replicates(&hosts.start(configure));
     }
 }
 
@@ -242,7 +250,9 @@ fn requests_follow_a_host_that_moves_to_another_address() {
         return;
     };
     let hosts = Hosts::new(&server, 4, &[IPV4]);
-    let mut cluster = hosts.start(in_two_shards);
+    // A connection to the old address is given up after half of this time.
+    let configure = |builder| in_two_shards(builder).settings(&[("link-break-ms", "6000")]);
+    let mut cluster = hosts.start(configure);
     let metadata = write_chain(&cluster, 12);
     assert_all_serve(&cluster, 12, &metadata);
 
@@ -250,7 +260,7 @@ fn requests_follow_a_host_that_moves_to_another_address() {
     let _old_address = BlackHole::at(IPV4, hosts.ports[3]);
     let moved = [127, 0, 0, 4];
     server.set_addresses(&host(3), &["127.0.0.4"]);
-    cluster[3] = in_two_shards(hosts.builder(3).at(moved, Some(moved))).spawn();
+    cluster[3] = configure(hosts.builder(3).at(moved, Some(moved)).joining()).spawn();
     hosts.await_connected(&cluster);
     assert_all_serve(&cluster, 12, &metadata);
 
@@ -261,6 +271,7 @@ fn requests_follow_a_host_that_moves_to_another_address() {
             read.check_status(200)
         });
     }
+    await_key_count(&cluster[0], 12);
 }
 
 #[test]

@@ -1,17 +1,25 @@
 //! Replicas report lost writes to clients. They also eventually discard all state about deleted
 //! keys and about a node's earlier runs (contract §2, protocol §6 to §8).
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
+use crate::operations::removal::await_removed;
+use crate::support::directories::lost;
 use crate::support::metadata::UNSHARDED;
+use crate::support::proxy::Proxy;
 use crate::support::requests::{delete, get, put};
-use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, until};
+use crate::support::timeouts::{self, QUICK_RECOVERY};
+use crate::support::waiting::now;
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, always, eventually, until};
 
 const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
-/// Returns the response's `lost` field, or null if the response reports no lost writes.
-fn lost(response: &Response) -> Value {
-    response.json()["lost"].clone()
+/// Starts replicas that notice a partition.
+fn start_with_proxy(count: usize) -> (Cluster, Proxy) {
+    timeouts::detect_silence();
+    Cluster::with_proxy_and_settings(count, QUICK_RECOVERY)
 }
 
 /// Returns the writer IDs that appear in the metadata. A writer ID identifies one run of a node.
@@ -21,13 +29,20 @@ fn writers(metadata: &Metadata) -> Vec<String> {
     entries.map(|(writer, _)| writer.clone()).collect()
 }
 
-fn tombstones(replica: &Replica) -> f64 {
-    replica.gauge("causet_tombstones")
+/// Waits until the replica has collected `count` tombstones since its start, and has none left.
+#[track_caller]
+fn await_collected(replica: &Replica, count: u32) {
+    eventually(2 * TIMEOUT, "the tombstones are collected", || {
+        let collected = replica.metrics().value("causet_tombstones_collected_total");
+        let left = replica.gauge("causet_tombstones");
+        let is_done = collected == Some(count.into()) && left < 0.5;
+        is_done.then_some(()).ok_or((collected, left))
+    });
 }
 
 #[test]
 fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then_reported() {
-    let (mut cluster, proxy) = Cluster::with_proxy(3);
+    let (mut cluster, proxy) = start_with_proxy(3);
     let shared = cluster[0].create("k", "1");
     for i in [1, 2] {
         cluster[i].get_waiting("k", &shared).expect_status(200);
@@ -61,7 +76,7 @@ fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then
         assert_eq!(found.member("value").unwrap(), "1");
         assert_eq!(lost(&found), Value::Null);
     }
-    cluster[0].restart();
+    cluster[0].rejoin();
     cluster.await_ready();
     let lost_range = json!({&writer: [last + 1, doomed.timestamp()]});
     for replica in cluster.iter() {
@@ -106,14 +121,14 @@ fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then
 
 #[test]
 fn if_no_write_of_a_generation_survives_the_reported_range_starts_at_1() {
-    let (mut cluster, proxy) = Cluster::with_proxy(2);
+    let (mut cluster, proxy) = start_with_proxy(2);
     proxy.partition();
     cluster.await_views(TIMEOUT, &[0], &[0]);
     let doomed = cluster[0].create("k", "1");
     let (writer, _) = doomed.only_entry();
     cluster[0].kill();
     proxy.heal();
-    cluster[0].restart();
+    cluster[0].rejoin();
     cluster.await_ready();
     let by_header = Request::new("GET", "/kvs/k").header("Causal-Metadata", doomed.text());
     for replica in cluster.iter() {
@@ -182,14 +197,14 @@ fn restarts_leave_no_trace_in_metadata() {
             .get_waiting("k", &metadata)
             .expect_status(200);
         cluster[i].kill();
-        cluster[i].restart();
+        cluster[i].rejoin();
         cluster.await_ready();
     }
     for replica in cluster.iter() {
         let found = eventually(TIMEOUT, "the metadata names no ended generation", || {
             let found = replica.get("k", &metadata).expect_status(200);
             let writers = writers(&found.metadata());
-            if writers.len() <= 2 {
+            if writers.is_empty() {
                 Ok(found)
             } else {
                 Err(writers)
@@ -197,9 +212,9 @@ fn restarts_leave_no_trace_in_metadata() {
         });
         assert_eq!(found.member("value").unwrap(), "5");
         assert_eq!(lost(&found), Value::Null, "all writes were replicated");
-        let digest = replica.digest();
-        let entries = digest["clock"].as_object().expect("a clock");
-        assert!(entries.len() <= 2, "{digest}");
+        until(TIMEOUT, "the clock names no ended generation", || {
+            replica.digest()["clock"] == json!({})
+        });
     }
 }
 
@@ -209,20 +224,18 @@ fn tombstones_are_collected_once_all_replicas_have_them() {
     let mut metadata = Metadata::none();
     for i in 0..50 {
         metadata = cluster[i % 3]
-            .request(&put(&format!("k{i}"), "1", &metadata).header("Prefer", "wait=15"))
+            .put_with_wait(&format!("k{i}"), "1", &metadata)
             .expect_status(201)
             .metadata();
     }
     for i in 0..50 {
         metadata = cluster[0]
-            .request(&delete(&format!("k{i}"), &metadata).header("Prefer", "wait=15"))
+            .delete_with_wait(&format!("k{i}"), &metadata)
             .expect_status(200)
             .metadata();
     }
     for replica in cluster.iter() {
-        until(TIMEOUT, "no tombstone is left", || {
-            tombstones(replica) < 0.5
-        });
+        await_collected(replica, 50);
         replica
             .get("k7", &metadata)
             .expect_error(404, "Key does not exist");
@@ -233,42 +246,38 @@ fn tombstones_are_collected_once_all_replicas_have_them() {
 
 #[test]
 fn tombstones_are_kept_while_a_member_is_down_and_collected_when_it_returns() {
-    let cluster = Cluster::start(3);
+    /// With all members up, a tombstone is collected within this time.
+    const COLLECTION_TIME: Duration = Duration::from_secs(4);
+    timeouts::detect_silence();
+    let cluster = Cluster::with_settings(3, QUICK_RECOVERY);
     let metadata = cluster[0].create("k", "1");
     cluster[2].get_waiting("k", &metadata).expect_status(200);
-    // The first delete reaches all replicas. The frozen replica misses the second.
-    let first = cluster[0]
-        .delete("k", &metadata)
-        .expect_status(200)
-        .metadata();
-    until(TIMEOUT, "the tombstone is collected", || {
-        tombstones(&cluster[0]) < 0.5
-    });
     cluster[2].freeze();
-    let back = cluster[0]
-        .put("k", "2", &first)
-        .expect_status(201)
-        .metadata();
-    let second = cluster[0].delete("k", &back).expect_status(200).metadata();
-    let held_back = format!("held_back_by{{member=\"{}\"}} 1", cluster[2].name());
+    let deleted = cluster[0].delete("k", &metadata).expect_status(200);
+    let deleted_at = now();
+    let held_back = format!(
+        r#"causet_tombstones_held_back_by{{member="{}"}}"#,
+        cluster[2].name()
+    );
     until(TIMEOUT, "the metrics name the frozen member", || {
-        cluster[0].fetch("/metrics").text().contains(&held_back)
+        cluster[0].metrics().value(&held_back) == Some(1.0)
     });
-    assert!(tombstones(&cluster[0]) > 0.5);
+    always(deleted_at, COLLECTION_TIME, || {
+        assert_eq!(cluster[0].digest()["tombstones"], 1);
+    });
+
     cluster[2].thaw();
     for replica in cluster.iter() {
-        until(TIMEOUT, "no tombstone is left", || {
-            tombstones(replica) < 0.5
-        });
+        await_collected(replica, 1);
         replica
-            .get_waiting("k", &second)
+            .get_waiting("k", &deleted.metadata())
             .expect_error(404, "Key does not exist");
     }
 }
 
 #[test]
 fn a_write_that_only_a_forgotten_replica_has_is_reported_lost_until_it_merges() {
-    let (cluster, proxy) = Cluster::with_proxy(2);
+    let (cluster, proxy) = start_with_proxy(2);
     let shared = cluster[1].create("shared", "1");
     until(TIMEOUT, "the write is stable", || {
         let seen = cluster[1]
@@ -278,31 +287,23 @@ fn a_write_that_only_a_forgotten_replica_has_is_reported_lost_until_it_merges() 
         seen.clocks().is_empty()
     });
     proxy.partition();
-    cluster.await_views(TIMEOUT, &[0], &[0]);
-    cluster.await_views(TIMEOUT, &[1], &[1]);
+    cluster.await_separation();
     let only = cluster[1]
         .put("only", "1", &shared)
         .expect_status(201)
         .metadata();
     let name = cluster[1].name();
-    let body = json!({"socket-address": name, "forget": true}).to_string();
-    let forget = Request::new("DELETE", "/view").body(body);
-    cluster[0].request(&forget).expect_result(200, "forgotten");
+    cluster[0].forget(&name).expect_result(200, "forgotten");
     let deleted = cluster[0]
         .delete("shared", &shared)
         .expect_status(200)
         .metadata();
-    until(TIMEOUT, "the tombstone is collected", || {
-        tombstones(&cluster[0]) < 0.5
-    });
+    await_collected(&cluster[0], 1);
     let read = cluster[0].get_waiting("only", &only).expect_status(404);
     assert!(!lost(&read).is_null(), "{read:?}");
     proxy.heal();
     // A replica that an operator forgets is also removed, until it is added again.
-    eventually(TIMEOUT, "the replica learns of its removal", || {
-        cluster[1].get("only", &Metadata::none()).check_status(503)
-    })
-    .expect_error(503, "Replica was removed from the view");
+    await_removed(&cluster[1]);
     cluster[0]
         .change_view("PUT", &name)
         .expect_result(201, "added");

@@ -21,8 +21,13 @@ fn served_connection(replica: &Replica) -> Connection {
     connection
 }
 
+/// Opens more connections than the replica has descriptors, and waits until it refuses one.
 fn idle_connections(replica: &Replica) -> Vec<Connection> {
-    (0..LIMIT + 50).map(|_| replica.connect()).collect()
+    let mut idle: Vec<_> = (0..LIMIT + 50).map(|_| replica.connect()).collect();
+    until(TIMEOUT, "the node refuses connections", || {
+        idle.iter_mut().any(Connection::has_input)
+    });
+    idle
 }
 
 #[test]
@@ -42,7 +47,7 @@ fn idle_connections_beyond_the_limit_leave_descriptors_for_the_disk_and_a_new_pe
         metadata = response.unwrap().expect_status(201).metadata();
     }
     // The newcomer needs a link to join, and calls to copy the keys.
-    let newcomer = Replica::builder().view(full.name()).start();
+    let newcomer = Replica::builder().view(full.name()).joining().start();
     newcomer.get_waiting("9", &metadata).expect_status(200);
 
     drop(idle);
@@ -58,26 +63,33 @@ fn a_full_node_forwards_the_requests_of_all_its_clients() {
     let mut builders = vec![sharded(with_file_limit(LIMIT))];
     builders.extend((0..3).map(|_| sharded(Replica::builder())));
     let cluster = Cluster::spawn(builders);
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     let slots = cluster[0]
         .metrics()
         .value(r#"causet_limit{name="connections-max"}"#);
-    let slots = (0..200).take_while(|slot| f64::from(*slot) < slots.unwrap_or(30.0));
+    let slots = (0..200).take_while(|slot| f64::from(*slot) < slots.unwrap());
     let mut clients: Vec<_> = slots.map(|_| served_connection(&cluster[0])).collect();
-    let mut idle = idle_connections(&cluster[0]);
-    until(TIMEOUT, "the node refuses connections", || {
-        idle.iter_mut().any(Connection::has_input)
-    });
+    assert!(clients.len() > 1, "{} client slots", clients.len());
+    let _idle = idle_connections(&cluster[0]);
 
-    for round in 0..4 {
+    let mut send_from_all = |request: &dyn Fn(usize) -> Request, status: u16| {
         for (number, client) in clients.iter_mut().enumerate() {
-            let request = get(&format!("{round}-{number}"), &Metadata::none());
-            client.send_request(&request).unwrap();
+            client.send_request(&request(number)).unwrap();
         }
         for client in &mut clients {
-            client.read_response().unwrap().expect_status(404);
+            client.read_response().unwrap().expect_status(status);
         }
+    };
+    // A read travels on the link, but the key count of the other shard needs a descriptor.
+    for shard in ["s0", "s1"] {
+        send_from_all(
+            &|number| get(&format!("{shard}-{number}"), &Metadata::none()),
+            404,
+        );
+        send_from_all(
+            &|_| Request::new("GET", &format!("/shard/key-count/{shard}")),
+            200,
+        );
     }
 }
 

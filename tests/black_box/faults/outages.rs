@@ -1,6 +1,6 @@
 //! Faults that last; `docs/guides/outages.md` describes them.
 //!
-//! A low limit stands in for a large store. All timings have their defaults.
+//! A low limit stands in for a large store.
 
 mod hung_disk;
 mod sessions;

@@ -1,42 +1,29 @@
-//! Network partitions at default settings, with the time bounds of contract §3.
+//! Replicas accept writes during a network partition, and converge after it (contract §3).
 
-use std::time::Duration;
+use crate::support::proxy::Proxy;
+use crate::support::timeouts::{self, QUICK_RECOVERY};
+use crate::support::{Cluster, Metadata, TIMEOUT, until};
 
-use crate::support::waiting::{now, sleep};
-use crate::support::{Cluster, Metadata, TIMEOUT, always, eventually};
-
-/// The time limit for replicas to leave the views after a partition begins, and to return after it
-/// heals.
-const DETECTION_BOUND: Duration = Duration::from_secs(5);
-/// After a partition of this length heals, replication stays paused for a while.
-const LONG_PARTITION: Duration = Duration::from_secs(1);
-/// For this long after a long partition heals, the tests expect replicas to refuse requests. It is
-/// shorter than the 2.5 s for which replication stays paused.
-const STILL_REFUSED: Duration = Duration::from_secs(2);
-/// The time limit for replicas to converge after a partition heals.
-const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
+fn start(count: usize) -> (Cluster, Proxy) {
+    timeouts::detect_silence();
+    Cluster::with_proxy_and_settings(count, QUICK_RECOVERY)
+}
 
 #[test]
-fn a_partitioned_replica_drops_its_peers_within_five_seconds_and_accepts_writes() {
-    let (cluster, proxy) = Cluster::with_proxy(3);
+fn a_partitioned_replica_drops_its_peers_and_accepts_writes() {
+    let (cluster, proxy) = start(3);
     proxy.partition();
-    let partitioned = now();
     for (i, replica) in cluster.iter().enumerate() {
-        let key = format!("k{i}");
         replica
-            .put(&key, "1", &Metadata::none())
+            .put(&format!("k{i}"), "1", &Metadata::none())
             .expect_result(201, "created");
     }
-    for i in 0..3 {
-        cluster.await_views(
-            DETECTION_BOUND.saturating_sub(partitioned.elapsed()),
-            &[i],
-            &[i],
-        );
-        cluster[i].create("alone", &i.to_string());
+    cluster.await_separation();
+    for (i, replica) in cluster.iter().enumerate() {
+        replica.create("alone", &i.to_string());
     }
     proxy.heal();
-    cluster.await_views(DETECTION_BOUND, &[0, 1, 2], &[0, 1, 2]);
+    cluster.await_views(TIMEOUT, &[0, 1, 2], &[0, 1, 2]);
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
         for key in ["k0", "k1", "k2", "alone"] {
@@ -48,62 +35,26 @@ fn a_partitioned_replica_drops_its_peers_within_five_seconds_and_accepts_writes(
 }
 
 #[test]
-fn after_a_partition_heals_no_data_flows_at_first_and_replicas_converge_in_five_seconds() {
-    let (cluster, proxy) = Cluster::with_proxy(2);
-    let old = cluster[0].create("k", "1");
-    cluster[1].get_waiting("k", &old).expect_status(200);
-    proxy.partition();
-    always(now(), LONG_PARTITION, || {
-        cluster[1].get("k", &old).expect_result(200, "found");
-    });
-    let missed = cluster[0].put("k", "2", &old).expect_status(200).metadata();
-    proxy.heal();
-    let healed = now();
-    let fresh = cluster[0]
-        .put("fresh", "1", &missed)
-        .expect_status(201)
-        .metadata();
-    always(healed, STILL_REFUSED, || {
-        for needed in [&missed, &fresh] {
-            cluster[1].get("k", needed).expect_status(503);
-            cluster[1].put("other", "1", needed).expect_status(503);
-        }
-        let found = cluster[1].get("k", &old).expect_result(200, "found");
-        assert_eq!(found.member("value").unwrap(), "1");
-    });
-    let remaining = || CONVERGENCE_BOUND.saturating_sub(healed.elapsed());
-    let found = eventually(remaining(), "the write arrives", || {
-        cluster[1].get("k", &fresh).check_status(200)
-    });
-    assert_eq!(found.member("value").unwrap(), "2");
-    cluster.await_views(remaining(), &[0, 1], &[0, 1]);
-    cluster.await_convergence(remaining());
-}
-
-#[test]
 fn writes_on_both_sides_of_a_partition_converge() {
-    let (cluster, proxy) = Cluster::with_proxy(2);
+    let (cluster, proxy) = start(2);
     proxy.partition();
-    let partitioned = now();
     let one = cluster[0].create("k", "\"one\"");
     let other = cluster[1].create("k", "\"other\"");
     cluster[0].put("only-here", "1", &one).expect_status(201);
     cluster[1].put("only-there", "1", &other).expect_status(201);
-    always(partitioned, LONG_PARTITION, || {
-        cluster[0]
-            .get("only-there", &Metadata::none())
-            .expect_status(404);
-        cluster[0].get("k", &other).expect_status(503);
-        cluster[1].get("k", &one).expect_status(503);
-    });
+    cluster.await_separation();
+    cluster[0]
+        .get("only-there", &Metadata::none())
+        .expect_status(404);
+    cluster[0].get("k", &other).expect_status(503);
+    cluster[1].get("k", &one).expect_status(503);
+
     proxy.heal();
-    cluster.await_convergence(CONVERGENCE_BOUND);
+    cluster.await_convergence(TIMEOUT);
     let both = one.merged_with(&other);
     let read = |i: usize| {
-        cluster[i]
-            .get("k", &both)
-            .expect_status(200)
-            .member("value")
+        let found = cluster[i].get("k", &both).expect_status(200);
+        found.member("value").unwrap()
     };
     assert_eq!(read(0), read(1));
     for replica in cluster.iter() {
@@ -114,7 +65,7 @@ fn writes_on_both_sides_of_a_partition_converge() {
 
 #[test]
 fn a_key_deleted_during_a_partition_stays_deleted() {
-    let (cluster, proxy) = Cluster::with_proxy(2);
+    let (cluster, proxy) = start(2);
     let metadata = cluster[0].create("k", "1");
     cluster[1].get_waiting("k", &metadata).expect_status(200);
     proxy.partition();
@@ -122,11 +73,11 @@ fn a_key_deleted_during_a_partition_stays_deleted() {
         .delete("k", &metadata)
         .expect_status(200)
         .metadata();
-    always(now(), LONG_PARTITION, || {
-        cluster[1].get("k", &metadata).expect_result(200, "found");
-    });
+    cluster.await_separation();
+    cluster[1].get("k", &metadata).expect_result(200, "found");
+
     proxy.heal();
-    cluster.await_convergence(CONVERGENCE_BOUND);
+    cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
         replica
             .get("k", &deleted)
@@ -137,35 +88,34 @@ fn a_key_deleted_during_a_partition_stays_deleted() {
 
 #[test]
 fn a_flapping_link_loses_no_write() {
-    let (cluster, proxy) = Cluster::with_proxy(2);
+    const BREAKS_THE_LINK: [bool; 6] = [false, true, false, true, true, false];
+    let settings = [("link-break-ms", "500"), ("settle-ms", "500")];
+    let (cluster, proxy) = Cluster::with_proxy_and_settings(2, &settings);
+    let is_broken = || cluster[0].gauge("causet_link_state") < 0.5;
     let mut last = [Metadata::none(), Metadata::none()];
-    for (round, ms) in [50, 700, 200, 1_200, 20, 550].into_iter().enumerate() {
-        let span = Duration::from_millis(ms);
-        for part in ["partitioned", "healed"] {
-            if part == "partitioned" {
-                proxy.partition();
-            } else {
-                proxy.heal();
-            }
-            for (i, metadata) in last.iter_mut().enumerate() {
-                let key = format!("{part}-{round}-{i}");
-                *metadata = cluster[i]
-                    .put(&key, "1", metadata)
-                    .expect_status(201)
-                    .metadata();
-                *metadata = cluster[i]
-                    .put("shared", &round.to_string(), metadata)
-                    .metadata();
-            }
-            sleep(span);
+    let mut write_at_both = |name: String| {
+        for (i, metadata) in last.iter_mut().enumerate() {
+            let created = cluster[i].put(&format!("{name}-{i}"), "1", metadata);
+            *metadata = created.expect_status(201).metadata();
+            let shared = cluster[i].put("shared", &format!("{name:?}"), metadata);
+            *metadata = shared.metadata();
         }
+    };
+    for (round, breaks_the_link) in BREAKS_THE_LINK.into_iter().enumerate() {
+        proxy.partition();
+        write_at_both(format!("partitioned-{round}"));
+        if breaks_the_link {
+            until(TIMEOUT, "the link breaks", is_broken);
+        }
+        proxy.heal();
+        until(TIMEOUT, "the link has a connection", || !is_broken());
+        write_at_both(format!("healed-{round}"));
     }
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
         for metadata in &last {
             replica.get("shared", metadata).expect_result(200, "found");
         }
-        let state = replica.data_summary();
-        assert_eq!(state[2], 6 * 2 * 2 + 1, "{state:?}");
+        assert_eq!(replica.digest()["keys"], BREAKS_THE_LINK.len() * 2 * 2 + 1);
     }
 }

@@ -7,20 +7,24 @@
 //! must not return an older write from the same writing client.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::support::outages::LONG_TIMEOUT;
 use crate::support::requests::{get, put};
-use crate::support::waiting::sleep;
+use crate::support::waiting::{SetOnDrop, sleep};
 use crate::support::{
-    Cluster, Connection, Endpoint, Metadata, Replica, Request, Response, TIMEOUT, slots,
+    Cluster, Connection, Endpoint, Metadata, Replica, Request, Response, TIMEOUT, until,
 };
 
 const KEYS: u64 = 5;
 const CLIENTS: usize = 4;
+
+/// Settings under which a fault of a second breaks the links, and a shorter one does not.
+const FRAGILE_LINKS: &[(&str, &str)] = &[("link-break-ms", "500"), ("settle-ms", "300")];
 
 /// For each key and each writing client, the sequence number of the latest known write.
 type Knowledge = BTreeMap<String, BTreeMap<String, u64>>;
@@ -36,6 +40,21 @@ impl Rng {
     }
 }
 
+/// The number of values that all clients have read and checked.
+#[derive(Default)]
+struct CheckedReads(AtomicU64);
+
+impl CheckedReads {
+    /// Waits until the clients have checked `count` more values.
+    #[track_caller]
+    fn await_more(&self, count: u64) {
+        let goal = self.0.load(Ordering::Relaxed) + count;
+        until(LONG_TIMEOUT, "the clients read values", || {
+            self.0.load(Ordering::Relaxed) >= goal
+        });
+    }
+}
+
 /// A client with its metadata. It also records the writes that it knows of, to check its reads
 /// against them.
 struct Client<'a> {
@@ -45,12 +64,12 @@ struct Client<'a> {
     writes: u64,
     metadata: Metadata,
     known: Knowledge,
-    reads: u64,
+    reads: &'a CheckedReads,
     refused_in_a_row: u32,
 }
 
 impl<'a> Client<'a> {
-    fn new(number: usize, endpoints: &'a [Endpoint]) -> Self {
+    fn new(number: usize, endpoints: &'a [Endpoint], reads: &'a CheckedReads) -> Self {
         Self {
             name: format!("c{number}"),
             endpoints,
@@ -58,7 +77,7 @@ impl<'a> Client<'a> {
             writes: 0,
             metadata: Metadata::none(),
             known: Knowledge::new(),
-            reads: 0,
+            reads,
             refused_in_a_row: 0,
         }
     }
@@ -126,7 +145,7 @@ impl<'a> Client<'a> {
         let json = response.expect_status(200).json();
         self.learn(key, &json["value"], &known);
         self.metadata = Metadata::raw(json["causal-metadata"].to_string());
-        self.reads += 1;
+        self.reads.0.fetch_add(1, Ordering::Relaxed);
         true
     }
 
@@ -155,93 +174,69 @@ impl<'a> Client<'a> {
     }
 }
 
-/// Runs the clients until `disturb` returns. Returns the number of reads that were checked.
-fn roam(cluster: &mut Cluster, disturb: impl FnOnce(&mut Cluster)) -> u64 {
+/// Runs the clients until `disturb` returns, and then waits until the replicas converge.
+fn roam(cluster: &mut Cluster, disturb: impl FnOnce(&mut Cluster, &CheckedReads)) {
     let endpoints: Vec<_> = cluster.iter().map(Replica::endpoint).collect();
+    let reads = CheckedReads::default();
     let stop = AtomicBool::new(false);
-    let (endpoints, stop) = (&endpoints[..], &stop);
     thread::scope(|scope| {
-        let run = |number| {
-            move || {
-                let mut client = Client::new(number, endpoints);
+        let _stop = SetOnDrop(&stop);
+        for number in 0..CLIENTS {
+            let mut client = Client::new(number, &endpoints, &reads);
+            let stop = &stop;
+            scope.spawn(move || {
                 while !stop.load(Ordering::SeqCst) {
                     client.step();
                 }
-                client.reads
-            }
-        };
-        let clients: Vec<_> = (0..CLIENTS).map(|n| scope.spawn(run(n))).collect();
-        disturb(cluster);
-        stop.store(true, Ordering::SeqCst);
-        clients
-            .into_iter()
-            .map(|client| client.join().unwrap())
-            .sum()
-    })
-}
-
-fn run_for_ms(ms: u64) {
-    sleep(Duration::from_millis(ms));
+            });
+        }
+        reads.await_more(50);
+        disturb(cluster, &reads);
+    });
+    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on() {
-    slots::HEAVY.take_slot();
-    let mut cluster = Cluster::start(3);
-    let reads = roam(&mut cluster, |_| run_for_ms(2_000));
-    assert!(reads > 100, "only {reads} reads");
-    cluster.await_convergence(TIMEOUT);
+    roam(&mut Cluster::start(3), |_, reads| reads.await_more(500));
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on_while_replicas_crash() {
-    slots::HEAVY.take_slot();
-    let mut cluster = Cluster::start(3);
-    let reads = roam(&mut cluster, |cluster| {
+    roam(&mut Cluster::start(3), |cluster, reads| {
         for crashed in [2, 1, 0, 2, 1] {
-            run_for_ms(300);
             cluster[crashed].kill();
-            run_for_ms(300);
-            cluster[crashed].restart();
+            reads.await_more(20);
+            cluster[crashed].rejoin();
             cluster[crashed].await_ready();
+            reads.await_more(50);
         }
-        run_for_ms(500);
     });
-    assert!(reads > 100, "only {reads} reads");
-    cluster.await_ready();
-    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on_while_replicas_freeze() {
-    slots::HEAVY.take_slot();
-    let mut cluster = Cluster::start(3);
-    let reads = roam(&mut cluster, |cluster| {
-        for (frozen, ms) in [(0, 300), (1, 900), (2, 1_500), (0, 3_000)] {
-            run_for_ms(300);
+    let mut cluster = Cluster::with_settings(3, FRAGILE_LINKS);
+    roam(&mut cluster, |cluster, reads| {
+        // The last pause is long enough for the replica to leave the views.
+        for (frozen, ms) in [(0, 300), (1, 900), (2, 2_000)] {
             cluster[frozen].freeze();
-            run_for_ms(ms);
+            sleep(Duration::from_millis(ms));
             cluster[frozen].thaw();
+            reads.await_more(50);
         }
-        run_for_ms(500);
     });
-    assert!(reads > 100, "only {reads} reads");
-    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on_during_partitions() {
-    slots::HEAVY.take_slot();
-    let (mut cluster, proxy) = Cluster::with_proxy(3);
-    let reads = roam(&mut cluster, |_| {
+    let (mut cluster, proxy) = Cluster::with_proxy_and_settings(3, FRAGILE_LINKS);
+    roam(&mut cluster, |_, reads| {
         for ms in [200, 700, 1_200, 100] {
-            run_for_ms(300);
             proxy.partition();
-            run_for_ms(ms);
+            sleep(Duration::from_millis(ms));
             proxy.heal();
+            reads.await_more(50);
         }
-        run_for_ms(3_000);
     });
-    assert!(reads > 100, "only {reads} reads");
-    cluster.await_convergence(TIMEOUT);
 }

@@ -3,10 +3,11 @@
 use serde_json::{Value, json};
 
 use super::membership::bodies_without_an_address;
-use crate::support::requests::get;
+
 use crate::support::shards::{key_count, members, shard_of_node, sharded, write_chain};
+use crate::support::timeouts::{self, QUICK_RECOVERY};
 use crate::support::{
-    Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, ports, requests, until,
+    Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, ports, until,
 };
 
 const ADDED: &str = "node added to shard";
@@ -17,9 +18,16 @@ fn add(target: &Replica, shard: &str, node: &str) -> Response {
     target.request(&Request::new("PUT", &path).body(body))
 }
 
-/// Starts a node without `SHARD_COUNT`, and waits until it is in all views and in no shard.
+/// Starts a node without `SHARD_COUNT`, and waits until it is connected, in all views and in no
+/// shard.
 pub(crate) fn start_newcomer(cluster: &Cluster) -> Replica {
-    let newcomer = Replica::builder().view(cluster.names().join(",")).start();
+    let newcomer = Replica::builder()
+        .view(cluster.names().join(","))
+        .joining()
+        .start();
+    until(TIMEOUT, "the newcomer has a link to every node", || {
+        newcomer.steady_links() >= cluster.iter().len()
+    });
     let seen = |replica: &Replica| replica.view().contains(&newcomer.name());
     until(TIMEOUT, "all replicas see the newcomer", || {
         cluster.iter().all(seen)
@@ -59,6 +67,7 @@ fn await_convergence(members: &[&Replica]) {
 fn any_node_can_add_a_member_and_the_member_gets_all_keys_of_its_shard() {
     let mut cluster = sharded(4, 2);
     let metadata = write_chain(&cluster, 40);
+    cluster.await_convergence(TIMEOUT);
     let newcomer = start_newcomer(&cluster);
     let (s0, s1) = (shard_members(&cluster, "s0"), shard_members(&cluster, "s1"));
     let target = &cluster[s0[0]];
@@ -83,8 +92,8 @@ fn any_node_can_add_a_member_and_the_member_gets_all_keys_of_its_shard() {
         cluster[gone].kill();
     }
     for n in 0..40 {
-        let get = get(&format!("key{n}"), &metadata).header("Prefer", "wait=15");
-        let response = cluster[s0[1]].request(&get).expect_result(200, "found");
+        let response = cluster[s0[1]].get_waiting(&format!("key{n}"), &metadata);
+        let response = response.expect_result(200, "found");
         assert_eq!(response.json()["value"], n, "the newcomer serves the key");
     }
 }
@@ -96,10 +105,9 @@ fn an_added_member_receives_and_replicates_writes() {
     let newcomer = start_newcomer(&cluster);
     add(&newcomer, "s0", &newcomer.name()).expect_result(200, ADDED);
     for n in 0..20 {
-        let put = requests::put(&format!("later{n}"), &n.to_string(), &metadata);
-        let put = put.header("Prefer", "wait=15");
         let at = if n % 2 == 0 { &newcomer } else { &cluster[0] };
-        metadata = at.request(&put).expect_result(201, "created").metadata();
+        let put = at.put_with_wait(&format!("later{n}"), &n.to_string(), &metadata);
+        metadata = put.expect_result(201, "created").metadata();
     }
     let s0 = shard_members(&cluster, "s0");
     await_convergence(&[&cluster[s0[0]], &cluster[s0[1]], &newcomer]);
@@ -203,7 +211,9 @@ fn concurrent_additions_through_different_nodes_all_take_effect() {
 
 #[test]
 fn an_addition_does_not_wait_for_an_unresponsive_node() {
-    let cluster = sharded(5, 2);
+    timeouts::detect_silence();
+    let settings = [&[("shard-count", "2")], QUICK_RECOVERY].concat();
+    let cluster = Cluster::with_settings(5, &settings);
     let newcomer = start_newcomer(&cluster);
     cluster[4].freeze();
     add(&cluster[0], "s1", &newcomer.name()).expect_result(200, ADDED);

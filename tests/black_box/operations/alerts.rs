@@ -2,8 +2,6 @@
 //!
 //! `tests/system/deploy/operations/series.rs` holds the alert rules against the series of real nodes.
 
-use serde_json::json;
-
 use crate::support::metrics::series;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
 
@@ -47,22 +45,24 @@ fn no_counter_first_appears_with_its_event() {
     eventually(TIMEOUT, "the store is full", || {
         node.put("k", &"1".repeat(900), &fresh).check_status(507)
     });
-    let paths = "/kvs /view /health /nowhere /internal/v1/digest /internal/v1/export /shard/ids \
-                 /shard/node-shard-id /shard/status /shard/members/s9 /shard/key-count/s9";
+    let paths = "/kvs /view /health /internal/v1/digest /internal/v1/export /shard/ids \
+                 /shard/node-shard-id /shard/status";
     for path in paths.split(' ') {
-        node.fetch(path);
+        node.fetch(path).expect_status(200);
+    }
+    for path in ["/nowhere", "/shard/members/s9", "/shard/key-count/s9"] {
+        node.fetch(path).expect_status(404);
     }
     for path in ["/view", "/shard/reshard", "/shard/add-member/s0"] {
-        node.request(&Request::new("PUT", path));
+        node.request(&Request::new("PUT", path)).expect_status(400);
     }
     for call in ["write", "join", "forward"] {
-        node.request(&Request::new("POST", &format!("/internal/v1/{call}")).body("?"));
+        let request = Request::new("POST", &format!("/internal/v1/{call}")).body("?");
+        node.request(&request).expect_status(400);
     }
-    let forget = json!({"socket-address": cluster[1].name(), "forget": true});
     cluster[1].kill();
     let mut after = series(&cluster[0]);
-    let forget = Request::new("DELETE", "/view").json(&forget);
-    cluster[0].request(&forget).expect_status(200);
+    cluster[0].forget(&cluster[1].name()).expect_status(200);
     after.extend(series(&cluster[0]));
 
     let is_counter = |series: &&String| series.contains("_total") || series.contains("_count{");

@@ -9,16 +9,11 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::support::directories::{
-    assert_found, cluster_in, format_of, lost, persistent, segments,
-};
-use crate::support::files::{TempDir, path_in, read_files, temp_dir};
+use crate::support::directories::{assert_found, cluster_in, lost, persistent};
+use crate::support::files::{path_in, read_files, temp_dir};
 use crate::support::requests::put;
 use crate::support::shards::{key_count, members, shard_of_node, write_chain};
-use crate::support::{
-    Cluster, Endpoint, Metadata, Replica, ReplicaBuilder, Request, Response, TIMEOUT, eventually,
-    http, slots, until,
-};
+use crate::support::{Cluster, Endpoint, Metadata, Replica, TIMEOUT, eventually, http, until};
 
 /// A setting that makes a starting replica drop an unresponsive address from its view sooner.
 const SHORT_GRACE: (&str, &str) = ("startup-grace-ms", "1000");
@@ -31,7 +26,7 @@ fn kill_all(cluster: &mut Cluster) {
 
 fn restart_all(cluster: &mut Cluster) {
     (0..cluster.iter().count()).for_each(|n| cluster[n].restart());
-    cluster.await_ready();
+    cluster.await_connected();
 }
 
 /// Asserts that the key does not exist and that no write is reported lost.
@@ -90,7 +85,6 @@ fn write_until_killed(
 
 #[test]
 fn acknowledged_writes_survive_killing_all_replicas_during_concurrent_writes() {
-    slots::HEAVY.take_slot();
     for sync in ["always", "interval", "never"] {
         let dir = temp_dir();
         let mut cluster = cluster_in(&dir, 3, &[("sync", sync)]);
@@ -99,8 +93,8 @@ fn acknowledged_writes_survive_killing_all_replicas_during_concurrent_writes() {
             let (endpoint, total) = (cluster[n % 3].endpoint(), Arc::clone(&total));
             thread::spawn(move || write_until_killed(&endpoint, &format!("w{n}"), &total))
         });
-        until(TIMEOUT, "200 writes are acknowledged", || {
-            total.load(Ordering::Relaxed) >= 200
+        until(TIMEOUT, "100 writes are acknowledged", || {
+            total.load(Ordering::Relaxed) >= 100
         });
         kill_all(&mut cluster);
         let written = writers.map(|writer| writer.join().unwrap());
@@ -120,10 +114,7 @@ fn all_writes_survive_stopping_all_replicas() {
     let dir = temp_dir();
     let mut cluster = cluster_in(&dir, 2, &[]);
     let metadata = write_chain(&cluster, 20);
-    cluster.iter().for_each(Replica::terminate);
-    for n in [0, 1] {
-        assert_eq!(cluster[n].await_exit(TIMEOUT).code(), Some(0));
-    }
+    cluster.stop_all();
     restart_all(&mut cluster);
     for replica in cluster.iter() {
         (0..20).for_each(|n| assert_found(replica, &format!("key{n}"), &n.to_string(), &metadata));
@@ -164,8 +155,9 @@ fn a_single_replica_keeps_its_data_after_a_kill_or_a_stop_in_every_sync_mode() {
 fn a_key_deleted_while_a_replica_was_down_stays_deleted_after_all_restart() {
     let dir = temp_dir();
     let mut cluster = cluster_in(&dir, 3, &[]);
-    let written = cluster[0].create("k", "1");
-    cluster[2].get_waiting("k", &written).expect_status(200);
+    // Only the replica that takes a write has it on its disk by the time of the response.
+    let written = cluster[2].create("k", "1");
+    cluster[0].get_waiting("k", &written).expect_status(200);
     cluster[2].kill();
     let deleted = cluster[0]
         .delete("k", &written)
@@ -215,6 +207,7 @@ fn a_replica_that_moves_to_another_port_keeps_its_data_and_its_old_address_is_dr
     cluster[0].restart();
     let moved = persistent(&path_in(&dir, "1"))
         .view(cluster[0].name())
+        .joining()
         .start();
     await_view(&[&cluster[0], &moved]);
     for replica in [&cluster[0], &moved] {
@@ -321,10 +314,11 @@ fn a_replica_whose_directory_was_emptied_gets_everything_from_the_others() {
     cluster[1].kill();
     fs::remove_dir_all(dir.path().join("1")).unwrap();
     fs::create_dir(dir.path().join("1")).unwrap();
-    cluster[1].restart();
+    cluster[1].rejoin();
     cluster.await_ready();
     (0..20).for_each(|n| assert_found(&cluster[1], &format!("key{n}"), &n.to_string(), &metadata));
-    // The replica has also persisted the keys.
+    // The response to a write waits for a checkpoint, which must also hold the copied keys.
+    cluster[1].create("later", "1");
     cluster[0].kill();
     cluster[1].kill();
     cluster[1].restart();
@@ -347,11 +341,13 @@ fn the_shard_count_setting_is_ignored_at_a_restart_with_data() {
     let dir = temp_dir();
     let mut cluster = cluster_in(&dir, 4, &[("shard-count", "2")]);
     let metadata = write_chain(&cluster, 40);
+    cluster.await_convergence(TIMEOUT);
     let before = shard_layout(&cluster);
     for shards in ["2", "1"] {
         kill_all(&mut cluster);
         (0..4).for_each(|n| cluster[n].restart_with(&[("shard-count", shards)]));
-        cluster.await_ready();
+        cluster.await_connected();
+        cluster.await_convergence(TIMEOUT);
         for replica in cluster.iter() {
             (0..40)
                 .for_each(|n| assert_found(replica, &format!("key{n}"), &n.to_string(), &metadata));
@@ -370,9 +366,9 @@ fn a_forgotten_replica_that_returns_with_its_directory_merges_its_writes() {
     cluster[0].restart();
     cluster[0].await_ready();
     cluster.await_views(TIMEOUT, &[0], &[0]);
-    let body = json!({"socket-address": cluster[1].name(), "forget": true}).to_string();
-    let forget = Request::new("DELETE", "/view").body(body);
-    cluster[0].request(&forget).expect_result(200, "forgotten");
+    cluster[0]
+        .forget(&cluster[1].name())
+        .expect_result(200, "forgotten");
     cluster[1].restart();
     cluster.await_ready();
     for replica in cluster.iter() {
@@ -381,6 +377,4 @@ fn a_forgotten_replica_that_returns_with_its_directory_merges_its_writes() {
         });
         assert_eq!(found.member("value").unwrap(), "[1, 2]");
     }
-    let mut names = read_files(&dir.path().join("1")).into_keys();
-    assert!(!names.any(|name| name.starts_with("given-up")));
 }

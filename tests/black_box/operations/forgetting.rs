@@ -4,22 +4,18 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
+use super::removal::await_removed;
+use crate::support::outages::{LONG_TIMEOUT, forget_decisions};
 use crate::support::waiting::now;
-use crate::support::{
-    Cluster, Metadata, Replica, Request, Response, TIMEOUT, always, eventually, ports, until,
-};
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, always, ports, until};
 
 /// A setting that allows only four tombstones. A replica with more stops waiting for a member that
 /// is down.
 const FEW_TOMBSTONES: (&str, &str) = ("tombstones-max", "4");
 
-/// A replica with too many tombstones forgets a member that is down, but only after a delay. This
+/// A replica with too many tombstones forgets a member that is down, but only after 5 s. This
 /// duration is longer than that delay.
-const PAST_FORGET_DELAY: Duration = Duration::from_secs(8);
-
-const REMOVED: &str = "Replica was removed from the view";
+const PAST_FORGET_DELAY: Duration = Duration::from_secs(6);
 
 /// Starts three replicas, kills the last one, and waits until it has left the views.
 fn with_last_replica_down(settings: &[(&str, &str)]) -> Cluster {
@@ -51,9 +47,8 @@ fn a_forgotten_replica_that_starts_again_is_in_all_views_and_caught_up() {
         .forget(&cluster[2].name())
         .expect_result(200, "forgotten");
     let metadata = cluster[1].create("meanwhile", "1");
-    cluster[2].restart();
+    cluster[2].rejoin();
     cluster.await_ready();
-    cluster[2].await_ready();
     cluster[2]
         .get_waiting("meanwhile", &metadata)
         .expect_result(200, "found");
@@ -71,10 +66,7 @@ fn a_live_replica_that_is_forgotten_is_out_of_all_views_and_refuses_clients() {
     cluster[0].forget(&name).expect_result(200, "forgotten");
     assert_eq!(cluster[0].view(), cluster.names_of(&[0, 1]));
     cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
-    eventually(TIMEOUT, "the replica learns of its removal", || {
-        cluster[2].get("k", &Metadata::none()).check_status(503)
-    })
-    .expect_error(503, REMOVED);
+    await_removed(&cluster[2]);
 }
 
 #[test]
@@ -145,9 +137,8 @@ fn a_replica_that_stays_down_is_forgotten_automatically_and_may_return() {
     until(TIMEOUT, "a running replica forgets the killed one", || {
         forgotten(&cluster) > 0.5
     });
-    cluster[2].restart();
+    cluster[2].rejoin();
     cluster.await_ready();
-    cluster[2].await_ready();
     let metadata = cluster[2].create("back", "1");
     cluster[0].get_waiting("back", &metadata).expect_status(200);
 }
@@ -172,18 +163,20 @@ fn delete_six(replica: &Replica) -> Metadata {
 fn a_down_replica_is_forgotten_when_tombstones_exceed_the_limit() {
     let mut cluster = with_last_replica_down(&[FEW_TOMBSTONES]);
     let metadata = delete_six(&cluster[0]);
+    until(LONG_TIMEOUT, "the killed replica is forgotten", || {
+        forget_decisions(&cluster, &[0, 1]) > 0.5
+    });
     for i in [0, 1] {
         // The newest deletes keep half of the budget while the member is away.
         cluster[i].await_gauge("causet_deletes_dropped", 1);
         cluster[i].await_gauge("causet_tombstones", 2);
     }
-    let for_room = |i: usize| cluster[i].metrics().sum(&["members_forgotten", "room"]);
-    let decided = for_room(0) + for_room(1);
+    let decided = forget_decisions(&cluster, &[0, 1]);
     assert!(
         (0.5..1.5).contains(&decided),
         "{decided} replicas made the decision"
     );
-    cluster[2].restart();
+    cluster[2].rejoin();
     cluster.await_ready();
     for replica in cluster.iter() {
         replica.get_waiting("f", &metadata).expect_status(404);
@@ -214,7 +207,7 @@ fn a_replica_that_sees_a_minority_forgets_no_member_and_still_accepts_deletes() 
         .expect_status(201)
         .metadata();
     for i in [0, 1] {
-        cluster[i].restart();
+        cluster[i].rejoin();
     }
     cluster.await_ready();
     for replica in cluster.iter() {

@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
+use super::removal::await_removed;
 use crate::support::shards::{members, shard_of_node};
-use crate::support::{Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, eventually};
+use crate::support::{Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, eventually, until};
 
 /// Returns the replica's address as `localhost:PORT`.
 fn name(builder: &ReplicaBuilder) -> String {
@@ -27,7 +28,18 @@ fn cluster(count: usize, settings: &[(&str, &str)]) -> (Vec<Replica>, Vec<String
     let replicas: Vec<Replica> = builders.into_iter().map(|it| start(it).spawn()).collect();
     replicas.iter().for_each(Replica::await_ready);
     await_views(&replicas.iter().collect::<Vec<_>>(), &names);
+
+    for replica in &replicas {
+        await_links(replica, count - 1);
+    }
     (replicas, names)
+}
+
+#[track_caller]
+fn await_links(replica: &Replica, count: usize) {
+    until(TIMEOUT, "the links are steady", || {
+        replica.steady_links() == count
+    });
 }
 
 /// Waits until the view of each replica is exactly `names`.
@@ -100,9 +112,7 @@ fn a_replica_is_added_deleted_and_added_again_by_its_name() {
         .expect_result(200, "found");
     send("DELETE", &upper_case).expect_result(200, "deleted");
     assert!(!replicas[0].view().contains(&second));
-    eventually(TIMEOUT, "the replica learns of its removal", || {
-        replicas[1].get("k", &Metadata::none()).check_status(503)
-    });
+    await_removed(&replicas[1]);
     send("PUT", &second).expect_result(201, "added");
     await_views(&replicas.each_ref(), &names);
     replicas[1].await_ready();
@@ -113,7 +123,7 @@ fn a_replica_with_a_name_and_one_with_an_ip_address_replicate() {
     let by_ip = Replica::start();
     let by_name = Replica::builder();
     let names = [by_ip.name(), name(&by_name)];
-    let by_name = named(by_name).view(by_ip.name()).start();
+    let by_name = named(by_name).view(by_ip.name()).joining().start();
     await_views(&[&by_ip, &by_name], &names);
     let metadata = by_ip.create("k", "1");
     let metadata = by_name
@@ -141,7 +151,7 @@ fn shards_list_and_add_members_by_name() {
         let key = format!("k{n}");
         // About half of these requests are forwarded to the other shard.
         metadata = replicas[n % 4]
-            .put(&key, "1", &metadata)
+            .put_with_wait(&key, "1", &metadata)
             .expect_status(201)
             .metadata();
         metadata = replicas[(n + 1) % 4]
@@ -151,7 +161,8 @@ fn shards_list_and_add_members_by_name() {
     }
     let newcomer = Replica::builder();
     let added = name(&newcomer);
-    let newcomer = named(newcomer).view(names.join(",")).start();
+    let newcomer = named(newcomer).view(names.join(",")).joining().start();
+    await_links(&newcomer, 4);
     let body = json!({ "socket-address": added }).to_string();
     let add = Request::new("PUT", "/shard/add-member/s1").body(body);
     eventually(TIMEOUT, "the newcomer is in the view", || {

@@ -11,7 +11,9 @@ use crate::api::patches::LEVEL_BLOCKED;
 use crate::support::directories::{assert_found, format_of, persistent};
 use crate::support::files::{TempDir, path_in, read_files, temp_dir};
 use crate::support::requests::raise_level;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, causet, eventually, http, until};
+use crate::support::{
+    Cluster, Metadata, Replica, TIMEOUT, causet, eventually, http, timeouts, until,
+};
 
 const INCREMENT: &str = r#""increment":1"#;
 
@@ -28,10 +30,11 @@ fn current() -> OsString {
 
 /// Starts one node for each program. Its data directory is named after its index.
 fn start(dir: &TempDir, programs: [&OsStr; 3]) -> Cluster {
+    // The two builds must work together with the timeouts that operators have.
+    timeouts::use_defaults();
     let node = |n: usize| persistent(&path_in(dir, &n.to_string())).program(programs[n]);
     let cluster = Cluster::spawn((0..programs.len()).map(node).collect());
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     cluster
 }
 

@@ -108,8 +108,7 @@ fn sigterm_stops_a_loading_node_cleanly_and_its_data_opens_again() {
 fn peers_treat_a_loading_node_as_down_and_it_catches_up_afterwards() {
     let dir = temp_dir();
     let mut cluster = Cluster::spawn(vec![with_directory(&dir), Replica::builder()]);
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     let obstacle = restart_blocked(&mut cluster[0], &dir);
 
     let metadata = cluster[1].create("meanwhile", "1");

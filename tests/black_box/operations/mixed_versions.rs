@@ -11,7 +11,7 @@ use crate::support::files::{path_in, temp_dir};
 use crate::support::process::causet_at;
 use crate::support::{
     Cluster, Finished, Metadata, Replica, ReplicaBuilder, TIMEOUT, causet, eventually, http,
-    requests, run,
+    requests, run, timeouts,
 };
 
 const NODES: usize = 4;
@@ -150,7 +150,7 @@ fn run_scenario(first: &OsStr, second: &OsStr) {
         metadata: Metadata::none(),
         writes: 0,
     };
-    scenario.cluster.await_ready();
+    scenario.cluster.await_connected();
     scenario.check();
     // Each build must also load the first map as the other build has stored it.
     scenario.roll(0..1, second);
@@ -166,6 +166,8 @@ fn run_scenario(first: &OsStr, second: &OsStr) {
 #[test]
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn a_mixed_cluster_serves_reshards_upgrades_and_downgrades() {
+    // The two builds must work together with the timeouts that operators have.
+    timeouts::use_defaults();
     let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
     let current = causet(&[]);
     run_scenario(&earlier, current.get_program());

@@ -12,7 +12,7 @@ mod membership;
 mod mixed_versions;
 mod monitoring;
 mod peer_reports;
-mod removal;
+pub(crate) mod removal;
 pub(crate) mod reshard_data;
 mod reshard_requests;
 mod rolling_upgrade;

@@ -1,5 +1,7 @@
 //! Health, readiness, metrics, and the routes between replicas (contract §5).
 
+use std::collections::BTreeSet;
+
 use crate::support::metrics::Metrics;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, until};
 
@@ -92,25 +94,24 @@ fn gauges_show_keys_tombstones_and_members() {
 #[test]
 fn all_replicas_have_the_same_digest_once_writes_stop() {
     let cluster = Cluster::start(3);
+    let mut keys = BTreeSet::new();
     for round in 0..60 {
         let key = format!("k{}", round % 20);
-        cluster[round % 3].put(&key, &round.to_string(), &Metadata::none());
+        let put = cluster[round % 3].put(&key, &round.to_string(), &Metadata::none());
+        keys.insert(key.clone());
         if round % 7 == 0 {
-            cluster[(round + 1) % 3].delete(&key, &Metadata::none());
+            let deleted = cluster[(round + 1) % 3].delete_with_wait(&key, &put.metadata());
+            let deleted = deleted.expect_status(200).metadata();
+            // The next write of this key must follow the delete, at whichever replica it is made.
+            for replica in cluster.iter() {
+                replica.get_waiting(&key, &deleted).expect_status(404);
+            }
+            keys.remove(&key);
         }
     }
     cluster.await_convergence(TIMEOUT);
     let digest = cluster[0].digest();
-    assert!(
-        digest["clock"]
-            .as_object()
-            .is_some_and(|clock| clock.len() == 3),
-        "{digest}"
-    );
-    assert!(
-        digest["keys"].as_u64().is_some_and(|keys| keys > 0),
-        "{digest}"
-    );
+    assert_eq!(digest["keys"], keys.len(), "{digest}");
     assert!(digest["hash"].is_string(), "{digest}");
 }
 
@@ -129,7 +130,8 @@ fn different_data_has_different_digests() {
 fn malformed_peer_messages_change_nothing() {
     let replica = Replica::start();
     replica.create("k", "1");
-    let before = (replica.data_summary(), replica.view());
+    let state = || (replica.digest()["hash"].take(), replica.view());
+    let before = state();
     for call in ["write", "join", "forward", "report", "feeds"] {
         for body in [
             &b""[..],
@@ -139,12 +141,10 @@ fn malformed_peer_messages_change_nothing() {
             b"not a message",
         ] {
             let request = Request::new("POST", &format!("/internal/v1/{call}")).body(body);
-            let response = replica.request(&request);
-            assert!(
-                (400..600).contains(&response.status),
-                "{call}: {response:?}"
-            );
+            replica
+                .request(&request)
+                .expect_error(400, "Peer message is not understood");
         }
     }
-    assert_eq!((replica.data_summary(), replica.view()), before);
+    assert_eq!(state(), before);
 }

@@ -8,8 +8,8 @@ use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, always, event
 
 const REMOVED: &str = "Replica was removed from the view";
 
-/// Long enough for several heartbeats and several rounds of failure detection.
-const PAST_DETECTION: Duration = Duration::from_secs(4);
+/// Long enough for six heartbeats, each of which could bring the replica back.
+const SEVERAL_HEARTBEATS: Duration = Duration::from_millis(1_500);
 
 /// Starts three replicas, and asks the first replica to remove the third from the view.
 fn with_last_replica_removed() -> Cluster {
@@ -24,12 +24,27 @@ fn with_last_replica_removed() -> Cluster {
     cluster
 }
 
+/// Waits until the replica refuses clients because it was removed from the view.
 #[track_caller]
-fn await_removed(replica: &Replica) {
+pub(crate) fn await_removed(replica: &Replica) {
     eventually(TIMEOUT, "the replica learns of its removal", || {
-        replica.get("k", &Metadata::none()).check_status(503)
-    })
-    .expect_error(503, REMOVED);
+        let response = replica.get("k", &Metadata::none()).check_status(503)?;
+        let is_removed = response.json()["error"] == REMOVED;
+        is_removed.then_some(()).ok_or(response)
+    });
+}
+
+/// Asserts that the last of three replicas stays removed.
+#[track_caller]
+fn assert_stays_out(cluster: &Cluster) {
+    let others = cluster.names_of(&[0, 1]);
+    always(now(), SEVERAL_HEARTBEATS, || {
+        assert_eq!(cluster[0].view(), others);
+        assert_eq!(cluster[1].view(), others);
+        cluster[2]
+            .get("k", &Metadata::none())
+            .expect_error(503, REMOVED);
+    });
 }
 
 #[test]
@@ -56,14 +71,7 @@ fn a_delete_spreads_to_all_views_and_the_removed_replica_refuses_clients() {
 #[test]
 fn a_removed_replica_that_keeps_running_stays_out() {
     let cluster = with_last_replica_removed();
-    let others = cluster.names_of(&[0, 1]);
-    always(now(), PAST_DETECTION, || {
-        assert_eq!(cluster[0].view(), others);
-        assert_eq!(cluster[1].view(), others);
-        cluster[2]
-            .get("k", &Metadata::none())
-            .expect_error(503, REMOVED);
-    });
+    assert_stays_out(&cluster);
 }
 
 #[test]
@@ -93,10 +101,10 @@ fn a_removed_replica_comes_back_when_it_restarts() {
     let mut cluster = with_last_replica_removed();
     let metadata = cluster[0].create("meanwhile", "1");
     cluster[2].kill();
-    cluster[2].restart();
+    cluster[2].rejoin();
     cluster.await_ready();
     cluster[2]
-        .get("meanwhile", &metadata)
+        .get_waiting("meanwhile", &metadata)
         .expect_result(200, "found");
 }
 
@@ -180,16 +188,9 @@ fn a_removal_survives_a_rolling_restart_of_the_other_replicas() {
     let mut cluster = with_last_replica_removed();
     for restarted in [0, 1] {
         cluster[restarted].kill();
-        cluster[restarted].restart();
+        cluster[restarted].rejoin();
         cluster[restarted].await_ready();
         cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
     }
-    let others = cluster.names_of(&[0, 1]);
-    always(now(), PAST_DETECTION, || {
-        assert_eq!(cluster[0].view(), others);
-        assert_eq!(cluster[1].view(), others);
-        cluster[2]
-            .get("k", &Metadata::none())
-            .expect_error(503, REMOVED);
-    });
+    assert_stays_out(&cluster);
 }

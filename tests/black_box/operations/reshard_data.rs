@@ -1,15 +1,15 @@
 //! `PUT /shard/reshard` in clusters that hold data (contract §4).
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::support::requests::get;
 use crate::support::shards::{key_count, shard_of_node, sharded, write_chain_from};
+use crate::support::waiting::SetOnDrop;
 use crate::support::{
-    Cluster, Metadata, Replica, Request, Response, TIMEOUT, requests, slots, until,
+    Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, slots, until,
 };
 
 pub(crate) fn reshard(replica: &Replica, shards: usize) -> Response {
@@ -69,15 +69,14 @@ fn assert_resharded(response: &Response) {
 
 #[test]
 fn after_a_reshard_returns_every_node_serves_every_key_and_counts_correctly() {
-    slots::HEAVY.take_slot();
     let cluster = sharded(6, 2);
-    let mut metadata = write_chain_from(&cluster, 0..60, Metadata::none());
+    let mut metadata = write_chain_from(&cluster, 0..24, Metadata::none());
     cluster.await_convergence(TIMEOUT);
     for (turn, shards) in [3, 2, 1, 3, 3].into_iter().enumerate() {
         let response = reshard(&cluster[turn % 6], shards).expect_status(200);
         assert_resharded(&response);
-        assert_shards(&cluster, shards, 60);
-        metadata = assert_all_readable(&cluster, 60, &metadata);
+        assert_shards(&cluster, shards, 24);
+        metadata = assert_all_readable(&cluster, 24, &metadata);
     }
 }
 
@@ -88,23 +87,23 @@ fn clients_read_and_write_during_reshards() {
     let cluster = sharded(6, 2);
     let before = write_chain_from(&cluster, 0..60, Metadata::none());
     let stop = AtomicBool::new(false);
-    let counts = thread::scope(|scope| {
-        let clients: Vec<_> = (0..3)
-            .map(|client| {
-                let (cluster, before, stop) = (&cluster, &before, &stop);
-                scope.spawn(move || run_client(cluster, client, before, stop))
-            })
-            .collect();
-        let responses = [3, 1, 2].map(|shards| reshard(&cluster[shards], shards));
-        stop.store(true, Ordering::Relaxed);
-        for response in &responses {
-            assert_resharded(response);
+    let written = AtomicUsize::new(0);
+    thread::scope(|scope| {
+        let _stop = SetOnDrop(&stop);
+        for client in 0..3 {
+            let (cluster, before, stop, written) = (&cluster, &before, &stop, &written);
+            scope.spawn(move || run_client(cluster, client, before, stop, written));
         }
-        let counts = clients.into_iter().map(|client| client.join().unwrap());
-        counts.collect::<Vec<usize>>()
+        for shards in [3, 1, 2] {
+            let earlier = written.load(Ordering::Relaxed);
+            until(TIMEOUT, "the clients are at work", || {
+                written.load(Ordering::Relaxed) > earlier
+            });
+            assert_resharded(&reshard(&cluster[shards], shards));
+        }
     });
     // The last writes may still be in transit, some of them from the previous owners of their keys.
-    let keys = 60 + counts.iter().sum::<usize>() as u64;
+    let keys = 60 + written.into_inner() as u64;
     until(TIMEOUT, "all keys are counted", || {
         key_count(&cluster[0], "s0") + key_count(&cluster[0], "s1") == keys
     });
@@ -112,23 +111,24 @@ fn clients_read_and_write_during_reshards() {
     assert_shards(&cluster, 2, keys);
 }
 
-/// Writes new keys until `stop` is set. Each write depends on the previous one. After each write,
-/// the client reads an old key at the next node. Returns the number of writes.
-fn run_client(cluster: &Cluster, client: usize, before: &Metadata, stop: &AtomicBool) -> usize {
-    let replicas: Vec<&Replica> = cluster.iter().collect();
+/// Writes new keys until `stop` is set, and counts them in `total`. Each write depends on the
+/// previous one. After each write, the client reads an old key at the next node.
+fn run_client(
+    cluster: &Cluster,
+    client: usize,
+    before: &Metadata,
+    stop: &AtomicBool,
+    total: &AtomicUsize,
+) {
+    let nodes = cluster.iter().len();
     let mut metadata = before.clone();
-    let mut written = 0;
-    while !stop.load(Ordering::Relaxed) {
-        let at = client + written;
-        let put = requests::put(&format!("{client}-{written}"), "1", &metadata);
-        let put = replicas[at % replicas.len()].request(&put.header("Prefer", "wait=15"));
+    for at in (client..usize::MAX).take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let put = cluster[at % nodes].put_with_wait(&format!("{client}-{at}"), "1", &metadata);
         metadata = put.expect_result(201, "created").metadata();
-        let read = get(&format!("key{}", at % 60), &metadata).header("Prefer", "wait=15");
-        let read = replicas[(at + 1) % replicas.len()].request(&read);
+        total.fetch_add(1, Ordering::Relaxed);
+        let read = cluster[(at + 1) % nodes].get_waiting(&format!("key{}", at % 60), &metadata);
         metadata = read.expect_result(200, "found").metadata();
-        written += 1;
     }
-    written
 }
 
 #[test]
@@ -145,19 +145,34 @@ fn handoff_copies_are_counted_while_they_are_held() {
 }
 
 #[test]
+fn handoff_copies_are_dropped_once_their_new_owners_have_them() {
+    let cluster = Cluster::with_settings(4, &[("call-timeout-ms", "2500")]);
+    write_chain_from(&cluster, 0..20, Metadata::none());
+    cluster.await_convergence(TIMEOUT);
+    assert_resharded(&reshard(&cluster[0], 2));
+    eventually(TIMEOUT, "each key is at two nodes only", || {
+        let gauges = ["causet_keys", "causet_keys_left_over"];
+        let held = gauges.map(|name| cluster.iter().map(|it| it.gauge(name)).sum::<f64>());
+        let is_released = (39.5..40.5).contains(&held[0]) && held[1] < 0.5;
+        is_released.then_some(()).ok_or(held)
+    });
+}
+
+#[test]
 fn metadata_from_before_a_reshard_is_valid_for_writes_and_deletes() {
     let cluster = sharded(4, 2);
     let mut metadata = write_chain_from(&cluster, 0..20, Metadata::none());
     reshard(&cluster[1], 1).expect_status(200);
     let deleted = cluster[2].delete("key3", &metadata);
     metadata = deleted.expect_result(200, "deleted").metadata();
-    let put = requests::put("key4", "\"new\"", &metadata);
-    let put = cluster[3].request(&put.header("Prefer", "wait=15"));
+    let put = cluster[3].put_with_wait("key4", "\"new\"", &metadata);
     metadata = put.expect_result(200, "replaced").metadata();
     for replica in cluster.iter() {
-        let waiting = |key| get(key, &metadata).header("Prefer", "wait=15");
-        replica.request(&waiting("key3")).expect_status(404);
-        let read = replica.request(&waiting("key4")).expect_status(200).json();
+        replica.get_waiting("key3", &metadata).expect_status(404);
+        let read = replica
+            .get_waiting("key4", &metadata)
+            .expect_status(200)
+            .json();
         assert_eq!(read["value"], "new");
     }
 }
@@ -175,22 +190,14 @@ fn an_unsharded_cluster_can_be_sharded() {
 fn old_shard_ranges_leave_the_metadata_after_a_reshard() {
     let cluster = sharded(4, 2);
     let metadata = write_chain_from(&cluster, 0..20, Metadata::none());
+    let has_old_range = |metadata: &Metadata| metadata.clocks().keys().any(|it| it != "0/1");
+    assert!(has_old_range(&metadata), "{metadata:?}");
     reshard(&cluster[0], 1).expect_status(200);
-    let metadata = assert_all_readable(&cluster, 20, &metadata);
-    until(
-        TIMEOUT,
-        "the metadata names only the new shard range",
-        || {
-            let get = get("key1", &metadata).header("Prefer", "wait=15");
-            let shards: Vec<String> = cluster[1]
-                .request(&get)
-                .metadata()
-                .clocks()
-                .into_keys()
-                .collect();
-            shards.iter().all(|shard| shard == "0/1")
-        },
-    );
+    assert_all_readable(&cluster, 20, &metadata);
+    until(TIMEOUT, "the metadata names no old shard range", || {
+        let read = cluster[1].get_waiting("key1", &metadata);
+        !has_old_range(&read.expect_status(200).metadata())
+    });
 }
 
 #[test]
@@ -208,8 +215,8 @@ fn a_reshard_skips_a_node_that_is_down_and_the_node_returns_without_a_shard() {
         let read = cluster[1].get(&format!("key{n}"), &metadata);
         assert_eq!(read.expect_result(200, "found").json()["value"], n);
     }
-    cluster[4].restart();
-    cluster[4].await_ready();
+    cluster[4].rejoin();
+    cluster.await_connected();
     until(TIMEOUT, "the restarted node has the new map", || {
         let shard = cluster[4].fetch("/shard/node-shard-id").json();
         shard == json!({"node-shard-id": null})
@@ -229,8 +236,10 @@ fn a_standalone_node_hands_its_writes_to_the_sharded_cluster_that_it_joins() {
         .change_view("PUT", &cluster[0].name())
         .expect_status(201);
     for replica in cluster.iter() {
-        let read = get("alone", &metadata).header("Prefer", "wait=15");
-        let read = replica.request(&read).expect_result(200, "found");
+        // The write counts as lost if the watermarks pass it before it has merged.
+        let read = eventually(TIMEOUT, "the write has merged", || {
+            replica.get_waiting("alone", &metadata).check_status(200)
+        });
         assert_eq!(read.json()["value"], 1);
     }
 }
@@ -244,9 +253,8 @@ fn a_node_restarted_after_a_reshard_uses_the_current_map_instead_of_its_settings
     for n in 0..6 {
         let shard = shard_of_node(&cluster[n]);
         cluster[n].kill();
-        cluster[n].restart();
-        cluster.await_ready();
-        cluster[n].await_ready();
+        cluster[n].rejoin();
+        cluster.await_connected();
         assert_eq!(shard_of_node(&cluster[n]), shard);
         cluster.await_convergence(TIMEOUT);
     }

@@ -4,6 +4,7 @@ use std::thread;
 
 use serde_json::json;
 
+use crate::support::outages::LONG_TIMEOUT;
 use crate::support::shards::{shard_of_node, sharded};
 use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, until};
 
@@ -85,7 +86,7 @@ fn one_of_two_conflicting_reshards_may_be_reported_as_superseded() {
             requests.map(|(shards, response)| (shards, response.join().unwrap()))
         })
     };
-    let (winner, refused) = eventually(TIMEOUT, "two reshards conflict", || {
+    let (winner, refused) = eventually(LONG_TIMEOUT, "two reshards conflict", || {
         let [one, other] = race();
         match (one.1.status, other.1.status) {
             (200, 503) => Ok((one.0, other.1)),
@@ -102,8 +103,7 @@ fn one_of_two_conflicting_reshards_may_be_reported_as_superseded() {
 
 #[test]
 fn a_pending_reshard_request_is_answered_before_a_stop() {
-    let settings = [("shard-count", "2"), ("suspicion-ms", "60000")];
-    let mut cluster = Cluster::with_settings(4, &settings);
+    let mut cluster = sharded(4, 2);
     // The reshard cannot finish until the frozen node responds or is declared down.
     cluster[3].freeze();
     let mut client = cluster[0].connect();
@@ -154,7 +154,7 @@ fn a_reshard_to_fewer_shards_is_refused_with_the_sizes_until_the_data_fits() {
 
     for number in 0..100 {
         cluster[0]
-            .delete(&format!("key{number}"), &Metadata::none())
+            .delete_with_wait(&format!("key{number}"), &Metadata::none())
             .expect_status(200);
     }
     eventually(TIMEOUT, "the data fits", || {
@@ -166,18 +166,28 @@ fn a_reshard_to_fewer_shards_is_refused_with_the_sizes_until_the_data_fits() {
 #[test]
 fn a_reshard_to_more_shards_refuses_no_overwrite() {
     let (cluster, value) = nearly_full(6);
-    let has_handed_off = |replica: &Replica| replica.gauge("causet_keys_left_over") < 0.5;
+    let mut keys = (0..200).cycle().map(|number| format!("key{number}"));
+    let mut overwrite_at_each_node = || {
+        for (replica, key) in cluster.iter().zip(&mut keys) {
+            replica
+                .put_with_wait(&key, &value, &Metadata::none())
+                .expect_status(200);
+        }
+    };
     thread::scope(|scope| {
         let request = scope.spawn(|| reshard(&cluster[0], r#"{"shard-count":3}"#));
-        let mut keys = (0..200).cycle().map(|number| format!("key{number}"));
-        until(TIMEOUT, "the keys have moved", || {
-            for (replica, key) in cluster.iter().zip(&mut keys) {
-                replica
-                    .put(&key, &value, &Metadata::none())
-                    .expect_status(200);
-            }
-            request.is_finished() && cluster.iter().all(has_handed_off)
+        until(LONG_TIMEOUT, "the keys have moved", || {
+            overwrite_at_each_node();
+            request.is_finished()
         });
         request.join().unwrap().expect_result(200, "resharded");
     });
+    // The long call timeout keeps the handoff copies, which must not count against the limit.
+    until(TIMEOUT, "a store holds more than its limit", || {
+        let mut stores = cluster.iter().map(|it| it.gauge("causet_store_bytes"));
+        stores.any(|bytes| bytes > 921_600.0)
+    });
+    for _ in 0..10 {
+        overwrite_at_each_node();
+    }
 }

@@ -7,6 +7,7 @@ use std::ffi::OsStr;
 use crate::support::library_load::{CLIENTS, Load, sessions};
 use crate::support::{
     Cluster, Credentials, Process, Replica, Signal, TIMEOUT, causet, eventually, http, slots,
+    timeouts,
 };
 
 /// Restarts the nodes in turn with `program`, as the guide to upgrades prescribes.
@@ -38,6 +39,8 @@ fn start_verify(cluster: &Cluster) -> Process {
 
 fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     slots::HEAVY.take_slot();
+    // The restarts must fail no request with the timeouts that operators have.
+    timeouts::use_defaults();
     let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
     let (current, credentials) = (causet(&[]), Credentials::new());
     let builders = (0..CLIENTS).map(|node| {
@@ -48,8 +51,7 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
         Replica::builder().program(&earlier).settings(&settings)
     });
     let mut cluster = Cluster::spawn(builders.collect());
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     let mut load = Load::start(sessions(&cluster, &credentials));
     // A conditional write may conflict with its own first attempt at an owner that is stopping.
     load.set_conditional_writes(false);

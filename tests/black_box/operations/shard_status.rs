@@ -63,7 +63,7 @@ fn the_status_reports_a_node_that_is_down_with_an_older_map() {
             if matches { Ok(()) } else { Err(report) }
         },
     );
-    cluster[4].restart();
+    cluster[4].rejoin();
     cluster[4].await_ready();
     eventually(TIMEOUT, "the restarted node has the current map", || {
         let report = status(&cluster[0]);

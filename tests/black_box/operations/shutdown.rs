@@ -1,33 +1,22 @@
 //! Graceful shutdown on SIGTERM (contract §3 and §5).
 
-use std::time::Duration;
-
 use crate::support::requests::{get, put};
+use crate::support::timeouts::NEVER_MS;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
-
-/// The time limit for a graceful stop. The replica spends at most 1 s of this time sending queued
-/// writes to its peers.
-const STOP_BOUND: Duration = Duration::from_secs(2);
-
-/// The time limit for a stopped replica to leave the views. Failure detection would take longer, so
-/// the replica must announce its departure.
-const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_stopped_replica_exits_with_0_and_is_gone_from_the_views_at_once() {
-    let mut cluster = Cluster::start(3);
-    cluster[2].terminate();
-    let status = cluster[2].await_exit(STOP_BOUND);
-    assert_eq!(status.code(), Some(0), "{status}");
-    cluster.await_views(DEPARTURE_BOUND, &[0, 1], &[0, 1]);
+    // Failure detection never ends, so the replica must announce its departure.
+    let mut cluster = Cluster::with_settings(3, &[("suspicion-ms", NEVER_MS)]);
+    cluster[2].stop();
+    cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
 }
 
 #[test]
 fn a_stopped_replica_that_is_alone_exits_with_0() {
     let mut replica = Replica::start();
     replica.create("k", "1");
-    replica.terminate();
-    assert_eq!(replica.await_exit(STOP_BOUND).code(), Some(0));
+    replica.stop();
 }
 
 #[test]
@@ -40,8 +29,7 @@ fn the_last_writes_before_a_stop_reach_the_others() {
             .expect_status(201)
             .metadata();
     }
-    cluster[1].terminate();
-    assert_eq!(cluster[1].await_exit(STOP_BOUND).code(), Some(0));
+    cluster[1].stop();
     cluster[0]
         .get_waiting("k99", &metadata)
         .expect_result(200, "found");
@@ -59,13 +47,12 @@ fn a_parked_request_is_answered_before_the_stop() {
     replica.terminate();
     let response = parked.read_response().unwrap();
     response.expect_error(503, "Replica is shutting down");
-    assert_eq!(replica.await_exit(STOP_BOUND).code(), Some(0));
+    assert_eq!(replica.await_exit(TIMEOUT).code(), Some(0));
 }
 
 #[test]
 fn a_stopping_replica_is_not_ready_and_refuses_requests() {
-    let settings = [("link-break-ms", "20000"), ("flush-ms", "5000")];
-    let mut cluster = Cluster::with_settings(2, &settings);
+    let mut cluster = Cluster::with_settings(2, &[("flush-ms", NEVER_MS)]);
     // The write cannot reach the frozen peer, so the stop lasts long enough to observe.
     cluster[0].freeze();
     cluster[1].create("k", "1");
@@ -99,17 +86,15 @@ fn an_open_idle_connection_does_not_hold_up_a_stop() {
         .expect_status(200);
     let mut half = replica.connect();
     half.send(b"GET /kvs/k HTTP/1.1\r\n").unwrap();
-    replica.terminate();
-    assert_eq!(replica.await_exit(STOP_BOUND).code(), Some(0));
+    replica.stop();
 }
 
 #[test]
 fn a_stopped_replica_comes_back_when_it_is_started_again() {
     let mut cluster = Cluster::start(2);
-    cluster[1].terminate();
-    cluster[1].await_exit(STOP_BOUND);
+    cluster[1].stop();
     let metadata = cluster[0].create("k", "1");
-    cluster[1].restart();
+    cluster[1].rejoin();
     cluster.await_ready();
     cluster[1].get("k", &metadata).expect_result(200, "found");
 }

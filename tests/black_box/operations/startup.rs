@@ -61,7 +61,7 @@ fn a_replica_without_a_view_setting_is_alone() {
 #[test]
 fn a_replica_missing_from_its_view_is_added_to_it() {
     let first = Replica::start();
-    let second = Replica::builder().view(first.name()).start();
+    let second = Replica::builder().view(first.name()).joining().start();
     eventually(TIMEOUT, "the view has both replicas", || {
         let view = second.view();
         let both = view.contains(&first.name()) && view.contains(&second.name());
@@ -94,7 +94,8 @@ fn a_replica_listens_on_all_interfaces_at_the_port_of_its_address() {
 fn a_newcomer_joins_the_cluster_it_finds_and_takes_over_its_data() {
     let cluster = Cluster::start(2);
     let metadata = cluster[0].create("k", "\"before\"");
-    let newcomer = Replica::builder().view(cluster[1].name()).spawn();
+    cluster[1].get_waiting("k", &metadata).expect_status(200);
+    let newcomer = Replica::builder().view(cluster[1].name()).joining().spawn();
     let first_served = eventually(TIMEOUT, "the newcomer serves", || {
         let response = newcomer.try_request(&get("k", &Metadata::none()));
         response
@@ -146,7 +147,7 @@ fn a_restarted_replica_catches_up_from_a_live_peer_before_it_serves() {
         .put("k", "2", &Metadata::none())
         .expect_status(200)
         .metadata();
-    cluster[1].restart();
+    cluster[1].rejoin();
     let response = eventually(TIMEOUT, "the restarted replica serves", || {
         let response = cluster[1].try_request(&get("k", &Metadata::none()));
         response
@@ -160,9 +161,10 @@ fn a_restarted_replica_catches_up_from_a_live_peer_before_it_serves() {
 
 #[test]
 fn a_replica_without_reachable_peers_reports_that_it_is_starting_and_then_serves() {
+    let peer = Replica::builder();
     let replica = Replica::builder()
-        .view(ports::unused_address())
-        .settings(&[("bootstrap-ms", "3000")])
+        .view(peer.address().to_string())
+        .joining()
         .spawn();
     let response = eventually(TIMEOUT, "the replica listens", || {
         replica.try_request(&get("k", &Metadata::none()))
@@ -174,7 +176,12 @@ fn a_replica_without_reachable_peers_reports_that_it_is_starting_and_then_serves
         .expect_error(503, "Replica is starting");
     replica.fetch("/ready").expect_status(503);
     replica.fetch("/health").expect_status(200);
-    assert!(replica.view().contains(&replica.name()));
+    let view = eventually(TIMEOUT, "the replica has a view", || {
+        replica.fetch("/view").check_status(200)
+    });
+    assert!(view.text().contains(&replica.name()), "{view:?}");
+
+    let _peer = peer.start();
     replica.await_ready();
     replica.request(&put).expect_result(201, "created");
 }

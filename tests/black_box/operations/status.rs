@@ -2,10 +2,9 @@
 
 mod evidence;
 
-use std::thread;
-
 use serde_json::{Value, json};
 
+use crate::support::timeouts::{self, NEVER_MS, QUICK_RECOVERY};
 use crate::support::{Cluster, Replica, Request, TIMEOUT, eventually};
 
 /// Returns the first status of `replica` that satisfies `condition`.
@@ -68,7 +67,8 @@ fn a_clock_keeps_the_latest_write_of_each_node_after_it_is_stable() {
 
 #[test]
 fn a_frozen_replica_has_no_figures_until_it_resumes() {
-    let cluster = Cluster::start(3);
+    timeouts::detect_silence();
+    let cluster = Cluster::with_settings(3, QUICK_RECOVERY);
     cluster[2].freeze();
     let status = cluster[0].fetch("/status").expect_status(200).json();
     assert_eq!(
@@ -101,20 +101,19 @@ fn a_removed_replica_gives_the_reason_of_its_readiness_probe() {
 
 #[test]
 fn concurrent_requests_share_their_calls_to_the_members() {
-    const REQUESTS: u32 = 12;
-    let cluster = Cluster::start(3);
-    // Each poll now lasts long enough for all other requests to arrive.
-    cluster[2].freeze();
-    let endpoint = cluster[0].endpoint();
-    thread::scope(|scope| {
-        for _ in 0..REQUESTS {
-            let mut connection = endpoint.connect();
-            scope.spawn(move || {
-                let response = connection.request(&Request::new("GET", "/status"));
-                response.unwrap().expect_status(200);
-            });
-        }
-    });
+    const REQUESTS: u32 = 24;
+    let mut cluster = Cluster::with_settings(3, &[("suspicion-ms", NEVER_MS)]);
+    // A poll lasts a second while a member is in the view but silent, so other requests queue up.
+    cluster[2].kill();
+    let mut connections: Vec<_> = (0..REQUESTS).map(|_| cluster[0].connect()).collect();
+    for connection in &mut connections {
+        connection
+            .send_request(&Request::new("GET", "/status"))
+            .unwrap();
+    }
+    for connection in &mut connections {
+        connection.read_response().unwrap().expect_status(200);
+    }
     let calls = r#"causet_http_requests_total{method="POST",route="inspect",status="200"}"#;
     let calls = cluster[1].metrics().value(calls).unwrap();
     assert!((1.0..f64::from(REQUESTS)).contains(&calls), "{calls} calls");

@@ -65,7 +65,7 @@ fn start(fixture: &str, dir: &TempDir, count: usize) -> Cluster {
         Replica::builder().settings(&[("data-dir", &path_in(dir, &name))])
     };
     let cluster = Cluster::spawn((1..=count).map(builder).collect());
-    cluster.await_ready();
+    cluster.await_connected();
     cluster
 }
 
@@ -147,7 +147,7 @@ fn start_resharded(dir: &TempDir, count: u8) -> Cluster {
         ReplicaBuilder::fixed(([127, 0, 40, n], RESHARDED_PORT).into()).settings(&settings)
     };
     let cluster = Cluster::spawn((1..=count).map(builder).collect());
-    cluster.await_ready();
+    cluster.await_connected();
     cluster
 }
 

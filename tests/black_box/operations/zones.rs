@@ -17,8 +17,7 @@ fn start(zones: &[&str]) -> Cluster {
     let placed = builders.into_iter().zip(zones);
     let placed = placed.map(|(node, zone)| node.settings(&[("zone", zone), ("shard-count", "2")]));
     let cluster = Cluster::spawn(placed.collect());
-    cluster.await_ready();
-    cluster.await_links(TIMEOUT);
+    cluster.await_connected();
     cluster
 }
 

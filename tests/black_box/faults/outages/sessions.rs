@@ -11,14 +11,18 @@ use crate::support::files::{path_in, temp_dir};
 use crate::support::outages::{
     await_problem, await_well, forget_decisions, put_session, start, stored, until_slowly,
 };
-use crate::support::waiting::{now, sleep};
-use crate::support::{Cluster, Connection, Metadata, Replica, ReplicaBuilder, TIMEOUT};
+use crate::support::waiting::now;
+use crate::support::{Cluster, Connection, Metadata, Replica, ReplicaBuilder, TIMEOUT, always};
 
-const STORE_MAX_BYTES: u64 = 200_000;
+const STORE_MAX_BYTES: u64 = 48_000;
 /// The bytes that a session counts against the store limit once its value is removed.
 const TOMBSTONE_BYTES: u64 = 200;
 const SHARDS: u64 = 2;
 const TWO_ZONES: [&str; 4] = ["east", "east", "west", "west"];
+
+/// Longer than the 5 s for which the first node of a majority holds too many tombstones before it
+/// forgets the members that are down.
+const PAST_FORGET_DELAY: Duration = Duration::from_secs(6);
 
 fn limited_node(store_max_bytes: u64) -> ReplicaBuilder {
     let limit = store_max_bytes.to_string();
@@ -53,26 +57,29 @@ impl<'a> Survivors<'a> {
             self.sessions += 1;
             self.connections.rotate_left(1);
             let put = put_session(self.sessions, value_bytes);
-            let response = self.connections[0].request_with_retries(&put);
-            assert!(
-                response.status < 300,
-                "session {}: {response:?}",
-                self.sessions
-            );
+            let response = self.connections[0].request(&put.header("Prefer", "wait=15"));
+            response.unwrap().expect_result(201, "created");
         }
     }
 
-    /// Writes `percent` of [`STORE_MAX_BYTES`] to each shard. The load runs at full speed until a
-    /// store is over its tombstone budget, and then at a rate that would fill the rest in 30 s.
+    /// Writes `percent` of [`STORE_MAX_BYTES`] to each shard, and lets the nodes make room whenever
+    /// they need to.
     fn write_percent(&mut self, percent: u64, value_bytes: u64) {
-        for _ in 0..percent {
-            self.write(
-                STORE_MAX_BYTES / 100 / (TOMBSTONE_BYTES + value_bytes),
-                value_bytes,
-            );
-            if self.largest_store() > STORE_MAX_BYTES * 6 / 10 {
-                sleep(Duration::from_millis(750));
-            }
+        const STEP_PERCENT: u64 = 4;
+        let step_bytes = STORE_MAX_BYTES * STEP_PERCENT / 100;
+        let sessions = step_bytes.div_ceil(TOMBSTONE_BYTES + value_bytes);
+        for _ in 0..percent.div_ceil(STEP_PERCENT) {
+            self.write(sessions, value_bytes);
+            self.await_room(STORE_MAX_BYTES);
+        }
+    }
+
+    /// Waits until no store holds more than three fifths of `limit`. Tombstones of that size are
+    /// over their budget, so the nodes must get rid of them without further writes.
+    fn await_room(&self, limit: u64) {
+        let has_room = || self.largest_store() <= limit * 3 / 5;
+        if !has_room() {
+            until_slowly("the nodes make room", has_room);
         }
     }
 
@@ -118,9 +125,14 @@ fn the_other_half_removes_expired_values_but_leaves_forgetting_to_the_operator()
     survivors.write_percent(150, 1_800);
     await_problem(node, &["zone east"]);
 
-    // The end of this load is slow, so it outlasts the 5 s after which a majority would forget.
-    survivors.write_percent(55, 0);
+    until_slowly("the expired values are removed", || {
+        survivors.largest_store() < STORE_MAX_BYTES / 4
+    });
+    survivors.write(STORE_MAX_BYTES * 55 / 100 / TOMBSTONE_BYTES, 0);
     node.await_gauge("causet_tombstones_crowded", 1);
+    always(now(), PAST_FORGET_DELAY, || {
+        assert!(stored(node, "bytes") > STORE_MAX_BYTES / 2);
+    });
     await_problem(node, &["tombstones", "forget", &down[0], &down[1]]);
     for member in &down {
         node.cli(&["forget", member, "--yes"]).expect_code(0);
@@ -131,18 +143,18 @@ fn the_other_half_removes_expired_values_but_leaves_forgetting_to_the_operator()
     assert!(forget_decisions(&cluster, &[2, 3]) < 1.0);
 }
 
-/// Writes values of `limit` bytes in total to each shard, at an even rate over at least 10 s. Their
-/// tombstones take a quarter of `limit`. Returns the peaks of a store and of a node's memory.
+/// Writes values of `limit` bytes in total to each shard. Their tombstones take a quarter of
+/// `limit`. Returns the peaks of a store and of a node's memory.
 fn write_one_limit(survivors: &mut Survivors<'_>, limit: u64) -> (u64, u64) {
-    const STEPS: u64 = 50;
+    const STEPS: u64 = 20;
     const VALUE_BYTES: u64 = 4 * TOMBSTONE_BYTES;
-    let (mut store, mut memory) = (0, 0);
+    let mut store = 0;
+    let mut memory = 0;
     for _ in 0..STEPS {
-        let start = now();
         survivors.write(limit.div_ceil(STEPS * VALUE_BYTES), VALUE_BYTES);
         store = store.max(survivors.largest_store());
         memory = memory.max(survivors.largest_memory());
-        sleep(Duration::from_millis(200).saturating_sub(start.elapsed()));
+        survivors.await_room(limit);
     }
     (store, memory)
 }
@@ -165,8 +177,9 @@ fn two_of_three_zones_take_five_times_the_store_limit_and_the_third_catches_up()
 
     let mut survivors = Survivors::of(&mut cluster, 0..4);
     let (node, fresh) = (survivors.nodes[0], Metadata::none());
-    node.put("replaced", "2", &fresh).expect_status(200);
-    node.delete("deleted", &fresh).expect_status(200);
+    node.put_with_wait("replaced", "2", &fresh)
+        .expect_status(200);
+    node.delete_with_wait("deleted", &fresh).expect_status(200);
     node.create("created", "3");
     let memory = [1, 2, 3, 4, 5].map(|round| {
         let (store, memory) = write_one_limit(&mut survivors, limit);

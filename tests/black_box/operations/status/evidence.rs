@@ -3,7 +3,7 @@
 use causet::core::wire::link::FORWARD_MAX_BYTES;
 
 use super::await_status;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, until};
 
 fn value_of(bytes: usize) -> String {
     format!("\"{}\"", "v".repeat(bytes))
@@ -22,10 +22,17 @@ fn full_stores_are_not_well_until_they_have_room() {
             replica.put("small", "1", &written).check_status(507)
         });
     }
-    let output = cluster[0].cli(&["status"]).expect_code(1);
+
     let names = cluster.names().join(" and ");
     let expected = format!("not well: the store of {names} is full (12 KiB of 10 KiB)");
-    assert!(output.stdout.starts_with(&expected), "{output:?}");
+    eventually(TIMEOUT, &expected, || {
+        let output = cluster[0].cli(&["status"]).expect_code(1);
+        output
+            .stdout
+            .starts_with(&expected)
+            .then_some(())
+            .ok_or(output)
+    });
 
     cluster[0].delete("large", &written).expect_status(200);
     await_status(&cluster[0], "the cluster is well", |it| it["well"] == true);
@@ -48,7 +55,10 @@ fn a_node_that_has_links_but_cannot_forward_is_named() {
             .settings(&[("shard-count", "2")])
     };
     let cluster = Cluster::spawn((0..4).map(node).collect());
-    cluster.iter().for_each(Replica::await_ready);
+    cluster.await_ready();
+    until(TIMEOUT, "node 0 has all its links", || {
+        cluster[0].steady_links() == 3
+    });
     let names = cluster.names_of(&[0, 2]).join(" and ");
     let expected = format!("{names} cannot forward requests to s1");
     await_status(&cluster[1], &expected, |it| {
