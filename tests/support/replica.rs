@@ -109,8 +109,8 @@ impl ReplicaBuilder {
         self.address
     }
 
-    /// Starts the replica and waits until it is ready. A replica without `VIEW` skips the half second
-    /// in which it would wait for a peer.
+    /// Starts the replica and waits until it is ready. A replica without `VIEW` skips the half
+    /// second in which it would wait for a peer.
     #[track_caller]
     pub(crate) fn start(self) -> Replica {
         let mut command = self.command();
@@ -371,8 +371,8 @@ impl Replica {
         self.request(&requests::put(key, value, metadata))
     }
 
-    /// Like [`Replica::put`], but lets the replica wait like [`Replica::get_waiting`]. The owner of a
-    /// key refuses a forwarded write without a wait if its process has just paused for a second.
+    /// Like [`Replica::put`], but lets the replica wait like [`Replica::get_waiting`]. An owner
+    /// refuses a forwarded write without a wait if its process has just paused for a second.
     #[track_caller]
     pub(crate) fn put_with_wait(&self, key: &str, value: &str, metadata: &Metadata) -> Response {
         self.request(&requests::put(key, value, metadata).header("Prefer", "wait=15"))
@@ -481,8 +481,8 @@ impl Replica {
     #[track_caller]
     pub(crate) fn steady_links(&self) -> usize {
         let metrics = self.fetch("/metrics");
-        let lines = metrics.text().lines();
-        let links = lines.filter(|line| line.starts_with("causet_link_state{"));
+        let series = metrics.text().lines();
+        let links = series.filter(|line| line.starts_with("causet_link_state{"));
         links.filter(|link| link.ends_with(" 2")).count()
     }
 

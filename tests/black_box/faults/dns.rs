@@ -85,8 +85,8 @@ fn assert_all_serve(cluster: &Cluster, keys: usize, metadata: &Metadata) {
     }
 }
 
-/// Waits until the replica counts `keys` keys in all shards. A read travels on an existing link, but
-/// the count of another shard needs a connection from this replica.
+/// Waits until the replica counts `keys` keys in all shards. A read travels on an existing link,
+/// but the count of another shard needs a connection from this replica.
 #[track_caller]
 fn await_key_count(replica: &Replica, keys: usize) {
     eventually(TIMEOUT, "the replica counts all keys", || {
