@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::access_token::TokenSource;
 use crate::cluster::Cluster;
 use crate::nodes::Address;
+use crate::overrides::Overrides;
 use crate::{Error, Session};
 
 /// The settings of a new [`Session`]. Its `Debug` output hides the token.
@@ -24,6 +25,7 @@ pub struct SessionBuilder {
     nodes: Result<Vec<Address>, Error>,
     access_token: Result<Option<TokenSource>, Error>,
     ca_file: Option<PathBuf>,
+    overrides: Overrides,
 }
 
 impl Session {
@@ -34,6 +36,7 @@ impl Session {
             nodes: nodes.into_iter().map(|it| it.as_ref().parse()).collect(),
             access_token: Ok(None),
             ca_file: None,
+            overrides: Overrides::default(),
         }
     }
 }
@@ -72,8 +75,18 @@ impl SessionBuilder {
     /// [`Error::Input`] if there is no node, if an address, the token or a file is invalid, or if a
     /// node has an `https://` address and the cargo feature `tls` is off.
     pub fn build(self) -> Result<Session, Error> {
-        let cluster = Cluster::new(self.nodes?, self.access_token?, self.ca_file.as_deref())?;
+        let ca_file = self.ca_file.as_deref();
+        let cluster = Cluster::new(self.nodes?, self.access_token?, ca_file, &self.overrides)?;
         Ok(Session::on(cluster))
+    }
+}
+
+#[doc(hidden)]
+impl Overrides {
+    /// Makes `builder` create its session with these replacements.
+    pub fn apply(self, mut builder: SessionBuilder) -> SessionBuilder {
+        builder.overrides = self;
+        builder
     }
 }
 

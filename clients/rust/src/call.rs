@@ -20,10 +20,6 @@ use crate::route::Route;
 /// The maximum number of concurrent calls per session; further calls wait.
 const IN_FLIGHT_MAX: usize = 32;
 
-/// The initial timeout for connecting, and again for the response. `attempt_timeout` raises it
-/// after repeated timeouts.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// No retry starts this close to the deadline. It would only leave the outcome of a write unknown.
 const RETRY_MARGIN: Duration = Duration::from_millis(50);
 
@@ -104,7 +100,8 @@ impl Caller {
                 node,
                 route: &mut routes[node],
                 limits: Limits {
-                    step: attempt_timeout(failures.timeouts(), cluster.len()),
+                    step: cluster.attempt_timeout
+                        * timeout_factor(failures.timeouts(), cluster.len()),
                     deadline,
                     has_alternative: failures.has_untried_besides(node),
                 },
@@ -143,7 +140,7 @@ impl Caller {
             node,
             route: &mut Route::default(),
             limits: Limits {
-                step: ATTEMPT_TIMEOUT,
+                step: self.cluster.attempt_timeout,
                 deadline: Instant::now() + self.deadline,
                 has_alternative: true,
             },
@@ -156,12 +153,11 @@ impl Caller {
     }
 }
 
-/// Returns the timeout of the next attempt, given the number of `timeouts` so far. With 3 nodes, it
-/// doubles after every third timeout, up to 256 times its initial value. This lets a call succeed
-/// when all nodes are slow.
-fn attempt_timeout(timeouts: usize, nodes: usize) -> Duration {
-    let rounds = (timeouts / nodes).min(8);
-    ATTEMPT_TIMEOUT * (1 << rounds)
+/// Returns the factor of the next attempt's timeout, given the number of `timeouts` so far. With 3
+/// nodes, it doubles after every third timeout, up to 256. This lets a call succeed when all nodes
+/// are slow.
+fn timeout_factor(timeouts: usize, nodes: usize) -> u32 {
+    1 << (timeouts / nodes).min(8)
 }
 
 #[cfg(test)]
@@ -170,7 +166,7 @@ mod tests {
 
     #[test]
     fn the_timeout_doubles_only_after_every_node_has_timed_out() {
-        let seconds = |timeouts| attempt_timeout(timeouts, 3).as_secs();
-        assert_eq!([0, 2, 3, 5, 6].map(seconds), [2, 2, 4, 4, 8]);
+        let factor = |timeouts| timeout_factor(timeouts, 3);
+        assert_eq!([0, 2, 3, 5, 6].map(factor), [1, 1, 2, 2, 4]);
     }
 }

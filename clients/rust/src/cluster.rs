@@ -15,6 +15,7 @@ use crate::connection::{Connection, RawResponse, Request};
 use crate::endpoint::Endpoint;
 use crate::lock::lock;
 use crate::nodes::{Address, NodeSelector};
+use crate::overrides::Overrides;
 use crate::patience::Limits;
 use crate::request_failure::{Failure, FailureKind};
 use crate::tls::TlsConnector;
@@ -22,11 +23,16 @@ use crate::tls::TlsConnector;
 /// The most idle connections kept per node; beyond it, the oldest is closed.
 const IDLE_MAX: usize = 32;
 
+/// The initial timeout for connecting, and again for the response. A call raises it after repeated
+/// timeouts.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     selector: Mutex<NodeSelector>,
     access_token: Option<TokenSource>,
+    pub(crate) attempt_timeout: Duration,
 }
 
 #[derive(Debug)]
@@ -45,6 +51,7 @@ impl Cluster {
         addresses: Vec<Address>,
         access_token: Option<TokenSource>,
         ca_file: Option<&Path>,
+        overrides: &Overrides,
     ) -> Result<Self, Error> {
         // A forgotten scheme must not send the token and the data in plaintext.
         if let Some(bare) = ca_file.and(addresses.iter().find(|it| !it.has_scheme)) {
@@ -56,7 +63,8 @@ impl Cluster {
         let uses_tls = addresses.iter().any(|address| address.is_https);
         let tls = uses_tls.then(|| TlsConnector::new(ca_file)).transpose()?;
         let node = |address: Address| Node {
-            endpoint: Endpoint::new(address.as_str(), tls.clone().filter(|_| address.is_https)),
+            endpoint: Endpoint::new(address.as_str(), tls.clone().filter(|_| address.is_https))
+                .on(overrides.network.clone()),
             address,
             idle: Mutex::default(),
             echoes: Mutex::default(),
@@ -71,6 +79,7 @@ impl Cluster {
             nodes,
             selector,
             access_token,
+            attempt_timeout: overrides.attempt_timeout.unwrap_or(ATTEMPT_TIMEOUT),
         })
     }
 

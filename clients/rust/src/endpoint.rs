@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::Fate;
 use crate::dialer::Dialer;
 use crate::metered::{Metered, NodeProgress, Traffic};
+use crate::overrides::Network;
 use crate::patience::{Limits, Patience};
 use crate::request_failure::{Failure, FailureKind};
 use crate::tls::TlsConnector;
@@ -22,6 +23,8 @@ pub struct Endpoint {
     dialer: Dialer,
     tls: Option<TlsConnector>,
     progress: Option<NodeProgress>,
+    /// If present, it takes the place of the dialer and of TLS.
+    network: Option<Arc<dyn Network>>,
 }
 
 /// A TCP stream, with or without TLS.
@@ -55,7 +58,12 @@ impl Endpoint {
             dialer: Dialer::new(authority),
             tls,
             progress: None,
+            network: None,
         }
+    }
+
+    pub(crate) fn on(self, network: Option<Arc<dyn Network>>) -> Self {
+        Self { network, ..self }
     }
 
     /// Lets a request wait for as long as any connection of this endpoint makes progress. This
@@ -71,6 +79,15 @@ impl Endpoint {
     /// # Errors
     /// If either fails or takes too long. No request was sent.
     pub async fn connect(&self, limits: Limits) -> Result<Socket, Failure> {
+        if let Some(network) = &self.network {
+            let stream = within_step(limits, network.connect(&self.host)).await?;
+            let (stream, traffic) = Metered::new(stream, self.progress.clone());
+            return Ok(Socket {
+                stream: Box::new(stream),
+                peer: None,
+                traffic,
+            });
+        }
         let stream = within_step(limits, self.dial()).await?;
         let peer = stream.peer_addr().ok().map(|peer| peer.ip());
         // The meter is beneath TLS, so that a part of a record counts as progress.

@@ -110,6 +110,7 @@ mod lock;
 mod metered;
 mod mirror;
 mod nodes;
+mod overrides;
 mod patch;
 mod patience;
 mod rejection;
@@ -148,11 +149,13 @@ pub use access_token::TokenSource;
 #[doc(hidden)]
 pub use tls::TlsConnector;
 
-/// The connections that the `causet` command shares; not part of the supported API.
+/// The connections that the `causet` command shares, and the parts that tests replace; not part of
+/// the supported API.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::connection::{Connection, Request};
     pub use crate::endpoint::{Endpoint, Socket, Stream};
+    pub use crate::overrides::{Connecting, Network, Overrides};
     pub use crate::patience::Limits;
     pub use crate::request_failure::{Failure, FailureKind};
 }

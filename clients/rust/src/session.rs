@@ -11,6 +11,7 @@ use crate::call::Caller;
 use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
+use crate::overrides::Overrides;
 use crate::patch::{Increment, Patch, fields_json, members_json};
 use crate::request::{Operation, OperationKind};
 use crate::{Batch, Delete, Entry, Error, Keys, Mirror, Put, Report, Watch, batch, list};
@@ -37,7 +38,7 @@ impl Session {
     /// [`Error::Input`] if `nodes` is empty or an address is invalid.
     pub fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Result<Self, Error> {
         let nodes: Result<_, _> = nodes.into_iter().map(|it| it.as_ref().parse()).collect();
-        Cluster::new(nodes?, None, None).map(Self::on)
+        Cluster::new(nodes?, None, None, &Overrides::default()).map(Self::on)
     }
 
     pub(crate) fn on(cluster: Cluster) -> Self {

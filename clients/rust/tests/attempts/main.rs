@@ -1,40 +1,18 @@
-//! Tests retries and failover against mock nodes with scripted responses.
+//! Tests retries and failover against mock nodes with scripted responses, in virtual time.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod mock_node;
 mod patch;
 mod watch;
 
-use std::collections::VecDeque;
-use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use causet_client::{Error, Fate, Session, Version};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, sleep};
 
-/// How a mock node handles one request.
-#[derive(Debug, Clone, Copy)]
-enum Behavior {
-    /// Responds with this status and body.
-    Respond(u16, &'static str),
-    /// Responds with this status and body, and a `Retry-After` header.
-    RetryAfter(u16, &'static str),
-    /// Sends the start of a 200 response, then closes the connection.
-    Truncated,
-    /// Closes the connection without responding.
-    HangsUp,
-    /// Keeps the connection open and never responds.
-    Silent,
-    /// Sends these server-sent events, then breaks the connection.
-    Events(&'static str),
-    /// Sends the first text as server-sent events, then the second one again and again.
-    Streams(&'static str, &'static str),
-}
-
-use Behavior::{Events, HangsUp, Respond, RetryAfter, Silent, Streams, Truncated};
+use mock_node::Behavior::{self, HangsUp, Respond, RetryAfter, Silent, Truncated};
+use mock_node::{MockNode, builder, session};
 
 const FOUND: Behavior = Respond(
     200,
@@ -42,152 +20,12 @@ const FOUND: Behavior = Respond(
 );
 const CREATED: Behavior = Respond(201, r#"{"result":"created","causal-metadata":{"a":1}}"#);
 
-/// A mock node that handles each request with the next `Behavior` in its script. At the end of the
-/// script, it keeps repeating the last one.
-#[derive(Debug)]
-struct MockNode {
-    address: String,
-    requests: Arc<Mutex<Vec<String>>>,
-    connections: Arc<AtomicUsize>,
-}
-
-impl MockNode {
-    async fn start(script: &[Behavior]) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let (requests, connections) = (Arc::default(), Arc::default());
-        let script = Arc::new(Mutex::new(VecDeque::from(script.to_vec())));
-        let node = Self {
-            address,
-            requests: Arc::clone(&requests),
-            connections: Arc::clone(&connections),
-        };
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                connections.fetch_add(1, Ordering::SeqCst);
-                tokio::spawn(serve(stream, Arc::clone(&script), Arc::clone(&requests)));
-            }
-        });
-        node
-    }
-
-    /// Returns the text of each request received so far: request line, headers, blank line and
-    /// body.
-    fn requests(&self) -> Vec<String> {
-        self.requests.lock().unwrap().clone()
-    }
-}
-
-async fn serve(
-    mut stream: TcpStream,
-    script: Arc<Mutex<VecDeque<Behavior>>>,
-    requests: Arc<Mutex<Vec<String>>>,
-) {
-    while let Some(request) = request(&mut stream).await {
-        let echo = if request.contains("\r\ncausal-metadata: ") {
-            "Causal-Metadata: {}\r\n"
-        } else {
-            ""
-        };
-        let behavior = if let Some(rejection) = probe_rejection(&request) {
-            Respond(400, rejection)
-        } else {
-            requests.lock().unwrap().push(request);
-            let mut script = script.lock().unwrap();
-            if script.len() > 1 {
-                script.pop_front().unwrap()
-            } else {
-                script[0]
-            }
-        };
-        let response = |status, headers, body: &str| {
-            let length = body.len();
-            format!("HTTP/1.1 {status} X\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
-        };
-        let text = match behavior {
-            Respond(status, body) => response(status, echo, body),
-            RetryAfter(status, body) => response(status, "Retry-After: 1\r\n", body),
-            Truncated => "HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{".to_owned(),
-            HangsUp => return,
-            Silent => std::future::pending().await,
-            Events(events) => return drop(send_events(&mut stream, events, None).await),
-            Streams(first, then) => return drop(send_events(&mut stream, first, Some(then)).await),
-        };
-        stream.write_all(text.as_bytes()).await.unwrap();
-        if matches!(behavior, Truncated) {
-            return;
-        }
-    }
-}
-
-async fn send_events(stream: &mut TcpStream, first: &str, then: Option<&str>) -> io::Result<()> {
-    let chunk = |text: &str| match text.len() {
-        0 => String::new(),
-        length => format!("{length:x}\r\n{text}\r\n"),
-    };
-    let fields = "Content-Type: text/event-stream; charset=utf-8\r\nTransfer-Encoding: chunked";
-    let start = format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\n{}", chunk(first));
-    stream.write_all(start.as_bytes()).await?;
-    let Some(then) = then else { return Ok(()) };
-    loop {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        stream.write_all(chunk(then).as_bytes()).await?;
-    }
-}
-
-/// Returns a node's response to a request with a malformed body or header. Such probes are not part
-/// of a script.
-fn probe_rejection(request: &str) -> Option<&'static str> {
-    if request.ends_with("\r\n\r\n0") {
-        return Some(r#"{"error":"Request body is not a JSON object"}"#);
-    }
-    let has_malformed_header = request.contains(",0\r\n");
-    has_malformed_header.then_some(r#"{"error":"causal-metadata is malformed"}"#)
-}
-
-async fn request(stream: &mut TcpStream) -> Option<String> {
-    let mut text = String::new();
-    loop {
-        if let Some((head, body)) = text.split_once("\r\n\r\n") {
-            let mut lines = head.lines();
-            let length = lines.find_map(|line| line.strip_prefix("content-length: "));
-            if body.len() == length.unwrap_or("0").parse::<usize>().unwrap() {
-                return Some(text);
-            }
-        }
-        let mut bytes = [0; 4096];
-        let read = stream
-            .read(&mut bytes)
-            .await
-            .ok()
-            .filter(|read| *read > 0)?;
-        text.push_str(std::str::from_utf8(&bytes[..read]).unwrap());
-    }
-}
-
-/// Returns a local address on which nothing listens. A connection keeps its port in use, or the
-/// mock of another test could get it.
-async fn unused_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let holder = TcpStream::connect(listener.local_addr().unwrap()).await;
-    let holder = holder.unwrap().into_std().unwrap();
-    let address = holder.local_addr().unwrap().to_string();
-    std::mem::forget((listener, holder));
-    address
-}
-
-fn session(nodes: &[&MockNode]) -> Session {
-    Session::new(nodes.iter().map(|node| &node.address)).unwrap()
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_node_fails_the_next_one_is_tried_and_then_preferred() {
     let behind = RetryAfter(503, r#"{"error":"Causal dependencies not satisfied"}"#);
     for behavior in [behind, HangsUp, Truncated] {
-        let (one, other) = (
-            MockNode::start(&[behavior]).await,
-            MockNode::start(&[FOUND]).await,
-        );
+        let one = MockNode::new(&[behavior]);
+        let other = MockNode::new(&[FOUND]);
         let session = session(&[&one, &other]);
         for _ in 0..3 {
             assert_eq!(session.get::<u8>("a").await.unwrap().unwrap().value, 7);
@@ -200,14 +38,12 @@ async fn after_a_node_fails_the_next_one_is_tried_and_then_preferred() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unconditional_write_is_retried_even_if_it_may_have_been_applied() {
     let unknown = Respond(503, r#"{"error":"Replica is stopping or has failed"}"#);
     for behavior in [unknown, HangsUp, Truncated] {
-        let (one, other) = (
-            MockNode::start(&[behavior]).await,
-            MockNode::start(&[CREATED]).await,
-        );
+        let one = MockNode::new(&[behavior]);
+        let other = MockNode::new(&[CREATED]);
         session(&[&one, &other]).put("a", &7).await.unwrap();
         assert_eq!(
             (one.requests().len(), other.requests().len()),
@@ -217,7 +53,7 @@ async fn an_unconditional_write_is_retried_even_if_it_may_have_been_applied() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_conditional_write_is_retried_only_if_the_attempt_had_no_effect() {
     let starting = RetryAfter(503, r#"{"error":"Replica is starting"}"#);
     let stopping = Respond(503, r#"{"error":"Replica is stopping or has failed"}"#);
@@ -227,10 +63,8 @@ async fn a_conditional_write_is_retried_only_if_the_attempt_had_no_effect() {
         (HangsUp, Some(Fate::MayHaveHappened)),
         (Truncated, Some(Fate::Happened)),
     ] {
-        let (one, other) = (
-            MockNode::start(&[behavior]).await,
-            MockNode::start(&[CREATED]).await,
-        );
+        let one = MockNode::new(&[behavior]);
+        let other = MockNode::new(&[CREATED]);
         let session = session(&[&one, &other]);
         let put = session.put("a", &7).if_unchanged(&Version::absent());
         let result = put.await;
@@ -247,21 +81,24 @@ async fn a_conditional_write_is_retried_only_if_the_attempt_had_no_effect() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_timeout_reports_the_fate_of_the_write_and_the_error_of_each_node() {
-    let (closed, silent) = (unused_address().await, MockNode::start(&[Silent]).await);
+    let closed = MockNode::down();
+    let silent = MockNode::new(&[Silent]);
     let deadline = Duration::from_millis(300);
-    let refused = Session::new([&closed]).unwrap().with_deadline(deadline);
+    let refused = session(&[&closed]).with_deadline(deadline);
     let error = refused.put("a", &7).await.unwrap_err();
     assert_eq!(error.write(), Fate::DidNotHappen);
-    let start = format!("no answer, and the write did not happen: http://{closed}: ");
-    assert!(error.to_string().starts_with(&start), "{error}");
+    let refusal = format!("http://{}: connection refused", closed.address);
+    let expected = format!("no answer, and the write did not happen: {refusal}");
+    assert_eq!(error.to_string(), expected);
 
-    let both = Session::new([&closed, &silent.address]).unwrap();
-    let both = both.with_deadline(deadline);
+    let both = session(&[&closed, &silent]).with_deadline(deadline);
+    let start = Instant::now();
     let error = both.put("a", &7).await.unwrap_err();
+    assert_eq!(start.elapsed(), deadline);
     assert_eq!(error.write(), Fate::MayHaveHappened);
-    let end = format!("; http://{}: no answer in time", silent.address);
+    let end = format!("{refusal}; http://{}: no answer in time", silent.address);
     assert!(error.to_string().ends_with(&end), "{error}");
     let error = both.get::<u8>("a").await.unwrap_err();
     assert!(
@@ -270,14 +107,13 @@ async fn a_timeout_reports_the_fate_of_the_write_and_the_error_of_each_node() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejected_request_fails_at_once_with_the_error_text_of_the_node() {
-    let one = MockNode::start(&[Respond(
+    let one = MockNode::new(&[Respond(
         400,
         r#"{"error":"ttl is malformed","detail":"it is 0"}"#,
-    )])
-    .await;
-    let other = MockNode::start(&[CREATED]).await;
+    )]);
+    let other = MockNode::new(&[CREATED]);
     let session = session(&[&one, &other]);
     let error = session.put("a", &7).ttl(Duration::ZERO).await.unwrap_err();
     let expected = format!(
@@ -296,11 +132,11 @@ async fn a_rejected_request_fails_at_once_with_the_error_text_of_the_node() {
 
 const UNKNOWN_TOKEN: Behavior = Respond(401, r#"{"error":"Token is missing or unknown"}"#);
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_denied_call_tries_each_node_once_and_keeps_the_order_of_nodes() {
-    let one = MockNode::start(&[UNKNOWN_TOKEN, FOUND]).await;
-    let other = MockNode::start(&[HangsUp]).await;
-    let builder = Session::builder([&one.address, &other.address]).token("s3cret\n");
+    let one = MockNode::new(&[UNKNOWN_TOKEN, FOUND]);
+    let other = MockNode::new(&[HangsUp]);
+    let builder = builder(&[&one, &other]).token("s3cret\n");
     let session = builder.clone().build().unwrap();
     let error = session.put("a", &7).await.unwrap_err();
     assert!(
@@ -315,10 +151,10 @@ async fn a_denied_call_tries_each_node_once_and_keeps_the_order_of_nodes() {
     assert!(!shown.contains("s3cret"), "{shown}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_denies_what_another_serves_is_avoided() {
-    let one = MockNode::start(&[UNKNOWN_TOKEN]).await;
-    let other = MockNode::start(&[FOUND]).await;
+    let one = MockNode::new(&[UNKNOWN_TOKEN]);
+    let other = MockNode::new(&[FOUND]);
     let session = session(&[&one, &other]);
     for _ in 0..3 {
         session.get::<u8>("a").await.unwrap();
@@ -326,22 +162,20 @@ async fn a_node_that_denies_what_another_serves_is_avoided() {
     assert_eq!((one.requests().len(), other.requests().len()), (1, 3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_changed_token_file_is_followed_without_a_denial() {
-    let node = MockNode::start(&[FOUND]).await;
+    let node = MockNode::new(&[FOUND]);
     let name = format!("token-{}", std::process::id());
     let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     std::fs::write(&file, "old").unwrap();
-    let session = Session::builder([&node.address]).token_file(&file);
+    let session = builder(&[&node]).token_file(&file);
     let session = session.build().unwrap();
     std::fs::write(&file, "new").unwrap();
     for is_missing in [false, true] {
         if is_missing {
             std::fs::remove_file(&file).unwrap();
         }
-        tokio::time::pause();
-        tokio::time::advance(Duration::from_secs(1)).await;
-        tokio::time::resume();
+        sleep(Duration::from_secs(1)).await;
         session.get::<u8>("a").await.unwrap();
         assert!(node.requests().pop().unwrap().contains("Bearer new\r\n"));
     }
@@ -360,10 +194,10 @@ fn an_https_node_needs_the_feature_and_a_usable_ca_file() {
     builder("http://a:1").build().unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_closed_idle_connection_does_not_count_against_the_node() {
-    let one = MockNode::start(&[FOUND, HangsUp, FOUND]).await;
-    let other = MockNode::start(&[FOUND]).await;
+    let one = MockNode::new(&[FOUND, HangsUp, FOUND]);
+    let other = MockNode::new(&[FOUND]);
     let session = session(&[&one, &other]);
     for _ in 0..2 {
         session.get::<u8>("a").await.unwrap();
@@ -371,17 +205,16 @@ async fn a_closed_idle_connection_does_not_count_against_the_node() {
     assert_eq!((one.requests().len(), other.requests().len()), (3, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_request_carries_the_observed_and_the_merged_context() {
-    let node = MockNode::start(&[
+    let node = MockNode::new(&[
         FOUND,
         Respond(
             404,
             r#"{"error":"Key does not exist","causal-metadata":{"a":2}}"#,
         ),
         FOUND,
-    ])
-    .await;
+    ]);
     let session = session(&[&node]);
     session.get::<u8>("a").await.unwrap();
     assert!(session.get::<u8>("b").await.unwrap().is_none());
@@ -397,9 +230,9 @@ async fn each_request_carries_the_observed_and_the_merged_context() {
     assert_eq!(session.save(), r#"[{"a":1}]"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_context_too_large_for_one_request_is_merged_by_extra_requests_first() {
-    let node = MockNode::start(&[FOUND]).await;
+    let node = MockNode::new(&[FOUND]);
     let session = session(&[&node]);
     let tokens: Vec<String> = (0..200).map(|n| format!(r#"{{"s{n:01000}":1}}"#)).collect();
     session.restore(&format!("[{}]", tokens.join(","))).unwrap();
@@ -412,11 +245,11 @@ async fn a_context_too_large_for_one_request_is_merged_by_extra_requests_first()
     assert_eq!(session.save(), r#"[{"a":1}]"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_conflict_returns_the_current_value_and_version() {
     let changed = r#"{"error":"Key has changed","value":[1],"causal-metadata":{"a":3}}"#;
     let gone = r#"{"error":"Key has changed","causal-metadata":{"a":4}}"#;
-    let node = MockNode::start(&[Respond(409, changed), Respond(409, gone)]).await;
+    let node = MockNode::new(&[Respond(409, changed), Respond(409, gone)]);
     let session = session(&[&node]);
     let version: Version = r#"{"a":1}"#.parse().unwrap();
     let put = session.put("a", &7).if_unchanged(&version);
@@ -432,9 +265,9 @@ async fn a_conflict_returns_the_current_value_and_version() {
     assert!(node.requests()[1].contains(r#""if-unchanged":{"a":3},"#));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_list_is_fetched_page_by_page() {
-    let node = MockNode::start(&[
+    let node = MockNode::new(&[
         Respond(
             200,
             r#"{"keys":["u/1","u/2"],"values":[1,null],"after":"u/2","causal-metadata":{"a":1}}"#,
@@ -447,8 +280,7 @@ async fn a_list_is_fetched_page_by_page() {
             200,
             r#"{"keys":["u/6"],"values":["x"],"after":null,"causal-metadata":{"a":1}}"#,
         ),
-    ])
-    .await;
+    ]);
     let session = session(&[&node]);
     let mut entries = session.list("u/").page_size(2).with_values();
     assert_eq!(entries.next().await.unwrap(), Some(("u/1".to_owned(), 1)));

@@ -1,12 +1,13 @@
 //! Patches, in the situations that real replicas of this release do not produce at will.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use causet_client::{Error, Fate, Rejection, Version};
+use tokio::time::sleep;
 
-use super::Behavior::{self, HangsUp, Respond};
-use super::{CREATED, MockNode, session};
+use super::CREATED;
+use super::mock_node::Behavior::{self, HangsUp, Respond};
+use super::mock_node::{MockNode, session};
 
 const OLD_RELEASE: Behavior = Respond(405, r#"{"error":"Method not allowed"}"#);
 const BLOCKED: Behavior = Respond(
@@ -14,27 +15,27 @@ const BLOCKED: Behavior = Respond(
     r#"{"error":"Nodes must be up and upgraded to raise the level","nodes":["10.0.0.7:8090"]}"#,
 );
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_counter_beyond_64_bits_is_exact() {
     let body = r#"{"value":-18446744073709551617,"ttl":1.5,"causal-metadata":{"a":1}}"#;
-    let node = MockNode::start(&[Respond(200, body)]).await;
+    let node = MockNode::new(&[Respond(200, body)]);
     let counter = session(&[&node]).increment("a", 1).await.unwrap();
     assert_eq!(counter.value, Some(-(1 << 64) - 1));
     assert_eq!(counter.expires_in, Some(Duration::from_millis(1500)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_increment_passes_over_a_node_of_an_older_release() {
-    let old = MockNode::start(&[OLD_RELEASE]).await;
-    let new = MockNode::start(&[BLOCKED, CREATED]).await;
+    let old = MockNode::new(&[OLD_RELEASE]);
+    let new = MockNode::new(&[BLOCKED, CREATED]);
     session(&[&old, &new]).increment("a", 1).await.unwrap();
     assert_eq!((old.requests().len(), new.requests().len()), (1, 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_nodes_to_upgrade_are_named() {
-    let old = MockNode::start(&[OLD_RELEASE]).await;
-    let new = MockNode::start(&[BLOCKED]).await;
+    let old = MockNode::new(&[OLD_RELEASE]);
+    let new = MockNode::new(&[BLOCKED]);
     for (session, named) in [
         (session(&[&old]), format!("http://{}", old.address)),
         (session(&[&old, &new]), "10.0.0.7:8090".to_owned()),
@@ -49,10 +50,10 @@ async fn the_nodes_to_upgrade_are_named() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejection_ends_the_call_and_reports_an_earlier_attempt() {
     let body = r#"{"error":"Key is full","detail":"8 MiB","causal-metadata":{"a":9}}"#;
-    let node = MockNode::start(&[HangsUp, Respond(507, body), CREATED]).await;
+    let node = MockNode::new(&[HangsUp, Respond(507, body), CREATED]);
     let session = session(&[&node]);
     match session.add("a/b", ["x"]).await {
         Err(Error::Rejected {
@@ -66,9 +67,9 @@ async fn a_rejection_ends_the_call_and_reports_an_earlier_attempt() {
     assert_eq!(session.save(), r#"[{"a":9}]"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_id_does_not_make_a_conditional_increment_repeatable() {
-    let node = MockNode::start(&[HangsUp]).await;
+    let node = MockNode::new(&[HangsUp]);
     let (session, absent) = (session(&[&node]), Version::absent());
     let single = session.increment("a", 1).if_unchanged(&absent).id("x");
     assert_eq!(single.await.unwrap_err().write(), Fate::MayHaveHappened);
@@ -78,24 +79,20 @@ async fn an_id_does_not_make_a_conditional_increment_repeatable() {
     assert_eq!(node.requests().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn increments_share_a_connection_until_it_has_been_idle_for_a_second() {
-    let node = MockNode::start(&[CREATED]).await;
+    let node = MockNode::new(&[CREATED]);
     let session = session(&[&node]);
-    let connections = || node.connections.load(Ordering::SeqCst);
-    for _ in 0..10 {
+    for (idle_ms, connections) in [(0, 1), (899, 1), (899, 1), (900, 2)] {
+        sleep(Duration::from_millis(idle_ms)).await;
         session.increment("a", 1).await.unwrap();
+        assert_eq!(node.connections(), connections, "after {idle_ms} ms");
     }
-    let before = connections();
-    assert!(before < 10);
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    session.increment("a", 1).await.unwrap();
-    assert_eq!(connections(), before + 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn fields_that_are_no_object_are_not_sent() {
-    let node = MockNode::start(&[CREATED]).await;
+    let node = MockNode::new(&[CREATED]);
     let session = session(&[&node]);
     let single = session.update_fields("a", &[1]).await.unwrap_err();
     let batch = session.batch().update_fields("a", &()).await.unwrap_err();

@@ -9,8 +9,9 @@ use causet_client::{Error, Event, Session, Watch};
 use futures_core::Stream;
 use tokio::time::{Instant, timeout};
 
-use super::Behavior::{self, Events, Respond, RetryAfter, Streams};
-use super::{MockNode, UNKNOWN_TOKEN, session, unused_address};
+use super::UNKNOWN_TOKEN;
+use super::mock_node::Behavior::{self, Events, Respond, RetryAfter, Streams};
+use super::mock_node::{MockNode, session};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,13 +32,9 @@ fn joined(parts: &[&str]) -> &'static str {
     parts.concat().leak()
 }
 
-async fn nodes<const N: usize>(scripts: [&[Behavior]; N]) -> (Session, [MockNode; N]) {
-    let mut nodes = Vec::new();
-    for script in scripts {
-        nodes.push(MockNode::start(script).await);
-    }
-    let session = session(&nodes.iter().collect::<Vec<_>>());
-    (session, nodes.try_into().unwrap())
+fn nodes<const N: usize>(scripts: [&[Behavior]; N]) -> (Session, [MockNode; N]) {
+    let nodes = scripts.map(MockNode::new);
+    (session(&nodes.each_ref()), nodes)
 }
 
 async fn soon<T>(future: impl Future<Output = T>) -> T {
@@ -82,12 +79,12 @@ fn targets(node: &MockNode) -> Vec<String> {
     node.requests().iter().map(target).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_are_decoded_and_recorded_in_the_cursor_and_the_session() {
     let delete = "event: delete\r\nid: d\r\ndata: {\"key\":\"b\",\r\ndata: \"causal-metadata\":{\"b\":2}}\r\n\r\n";
     let unknown = ":\nevent: merge\nid: m\ndata: ?\n\n";
     let events = joined(&[RESET, &put("a", "null"), unknown, delete]);
-    let (session, [node]) = nodes([&[Streams(events, SYNCED)]]).await;
+    let (session, [node]) = nodes([&[Streams(events, SYNCED)]]);
     let mut watch = session.watch("a&/");
     assert_eq!(watch.cursor(), None);
     expect(&mut watch, &["reset", "put a null"]).await;
@@ -99,9 +96,9 @@ async fn events_are_decoded_and_recorded_in_the_cursor_and_the_session() {
     assert_eq!(targets(&node), ["/watch?prefix=a%26%2F&values=true"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_session_s_metadata_is_sent_only_without_a_cursor() {
-    let (session, [node]) = nodes([&[Streams(SYNCED, "")]]).await;
+    let (session, [node]) = nodes([&[Streams(SYNCED, "")]]);
     session.restore(r#"{"a":1}"#).unwrap();
     next(&mut session.watch("").after("")).await;
     next(&mut session.watch("").without_values().after("c")).await;
@@ -111,33 +108,34 @@ async fn the_session_s_metadata_is_sent_only_without_a_cursor() {
     assert_eq!(targets(&node)[1], "/watch?prefix=&cursor=c");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_listing_starts_again_with_the_session_s_metadata() {
-    let (session, [_, other]) = nodes([&[Events(RESET)], &[Streams(SYNCED, "")]]).await;
+    let (session, [_, other]) = nodes([&[Events(RESET)], &[Streams(SYNCED, "")]]);
     session.restore(r#"{"a":1}"#).unwrap();
     expect(&mut session.watch(""), &["reset", "synced 0"]).await;
     assert!(other.requests()[0].contains("\r\ncausal-metadata: {\"a\":1}\r\n"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cut_off_or_malformed_event_is_dropped_and_another_node_resumes_before_it() {
     let (a, b) = (put("a", "1"), put("b", "2"));
     let cut_off = Events(joined(&[&a, &b[..b.len() - 1]]));
     let malformed = Streams(joined(&[&a, "event: put\nid: x\ndata: {}\n\n"]), SYNCED);
     for fault in [cut_off, malformed] {
-        let (session, [_, other]) = nodes([&[fault], &[Streams(SYNCED, "")]]).await;
+        let (session, [_, other]) = nodes([&[fault], &[Streams(SYNCED, "")]]);
         expect(&mut session.watch(""), &["put a 1", "synced 0"]).await;
         assert_eq!(targets(&other), ["/watch?prefix=&values=true&cursor=a"]);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_node_is_left_even_if_the_calls_are_cancelled_but_comments_keep_a_stream() {
-    let (alive, [scanning]) = nodes([&[Streams(RESET, ":\n")]]).await;
-    let (frozen, _nodes) = nodes([&[Streams(RESET, "")], &[Streams(SYNCED, "")]]).await;
+    let (alive, [scanning]) = nodes([&[Streams(RESET, ":\n")]]);
+    let (frozen, _nodes) = nodes([&[Streams(RESET, "")], &[Streams(SYNCED, "")]]);
     let (mut alive, mut frozen) = (alive.watch(""), frozen.watch(""));
     expect(&mut alive, &["reset"]).await;
     expect(&mut frozen, &["reset"]).await;
+    let start = Instant::now();
     let moment = Duration::from_millis(10);
     let event = soon(async {
         loop {
@@ -148,49 +146,52 @@ async fn a_silent_node_is_left_even_if_the_calls_are_cancelled_but_comments_keep
         }
     });
     assert!(matches!(event.await, Event::Synced { unreachable: 0 }));
+    assert_eq!(start.elapsed().as_secs(), 3);
+    // The other stream outlasts many more such silences.
+    assert!(timeout(TIMEOUT, alive.next()).await.is_err());
     assert_eq!(scanning.requests().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_first_connection_has_a_deadline() {
     let deadline = Duration::from_millis(200);
-    let nowhere = Session::new([unused_address().await]).unwrap();
+    let nowhere = session(&[&MockNode::down()]);
     let error = nowhere.with_deadline(deadline).watch("").next().await;
     assert!(matches!(error, Err(Error::NoAnswer { .. })), "{error:?}");
 
     let (odd, recovered) = (Respond(418, "teapot"), Streams(SYNCED, ""));
     let script = [&[Events(RESET), odd], &[BEHIND; 12][..], &[recovered]].concat();
-    let (session, _nodes) = nodes([&script]).await;
+    let (session, _nodes) = nodes([&script]);
     let mut watch = session.with_deadline(5 * deadline).watch("");
     expect(&mut watch, &["reset", "synced 0"]).await;
     assert!(watch.interruption().is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn streams_that_end_at_once_are_reopened_after_growing_pauses() {
-    let (session, _nodes) = nodes([&[Events(RESET)], &[Events(RESET)]]).await;
+    let (session, _nodes) = nodes([&[Events(RESET)], &[Events(RESET)]]);
     let (mut watch, start) = (session.watch(""), Instant::now());
     expect(&mut watch, &["reset"; 4]).await;
-    assert!(start.elapsed() >= Duration::from_millis(100 + 200 + 400));
+    assert_eq!(start.elapsed(), Duration::from_millis(100 + 200 + 400));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_isolated_node_is_left_for_the_one_that_reaches_most_replicas() {
     let isolated: &[_] = &[Streams("", TWO_UNREACHABLE)];
     // The survey must not deliver the events of a node that it rejects.
     let other_isolated: &[_] = &[Streams(joined(&[&put("x", "1")]), TWO_UNREACHABLE)];
     let best: &[_] = &[Streams("", ONE_UNREACHABLE)];
-    let (session, nodes) = nodes([isolated, other_isolated, best]).await;
+    let (session, nodes) = nodes([isolated, other_isolated, best]);
     let mut watch = session.watch("");
     assert_eq!(next_besides(&mut watch, "synced 2").await, "synced 1");
     expect(&mut watch, &["synced 1"; 10]).await;
     assert_eq!(nodes.map(|node| node.requests().len()), [1, 1, 2]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_working_stream_is_kept_if_the_other_nodes_refuse_or_are_no_better() {
     let outage: &[_] = &[Streams("", ONE_UNREACHABLE)];
-    let (session, nodes) = nodes([outage, &[BEHIND], &[NO_ROUTE], &[UNKNOWN_TOKEN], outage]).await;
+    let (session, nodes) = nodes([outage, &[BEHIND], &[NO_ROUTE], &[UNKNOWN_TOKEN], outage]);
     let mut watch = session.watch("");
     soon(async {
         while nodes[4].requests().is_empty() {
@@ -202,13 +203,13 @@ async fn a_working_stream_is_kept_if_the_other_nodes_refuse_or_are_no_better() {
     assert_eq!(nodes.map(|node| node.requests().len()), [1; 5]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejection_ends_the_stream_and_a_further_call_resumes() {
     let malformed = Respond(400, r#"{"error":"Cursor is malformed"}"#);
     let forbidden = Respond(403, r#"{"error":"Token lacks a grant"}"#);
     let rejections = [malformed, UNKNOWN_TOKEN, forbidden, NO_ROUTE];
     for (rejection, status) in rejections.into_iter().zip([400, 401, 403, 404]) {
-        let (session, [node]) = nodes([&[Events(RESET), rejection]]).await;
+        let (session, [node]) = nodes([&[Events(RESET), rejection]]);
         // A denial must last for the deadline.
         let mut watch = session.with_deadline(Duration::from_secs(3)).watch("");
         let mut items = Vec::new();
@@ -222,19 +223,19 @@ async fn a_rejection_ends_the_stream_and_a_further_call_resumes() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_watch_outlasts_the_refusal_of_a_proxy_and_a_short_denial() {
     for refusal in [Respond(404, r#"{"error":"Not Found"}"#), UNKNOWN_TOKEN] {
-        let (session, _nodes) = nodes([&[Events(RESET), refusal, refusal, Events(SYNCED)]]).await;
+        let (session, _nodes) = nodes([&[Events(RESET), refusal, refusal, Events(SYNCED)]]);
         expect(&mut session.watch(""), &["reset", "synced 0"]).await;
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_metadata_of_many_events_is_merged_by_few_requests() {
     let listed = Respond(200, r#"{"keys":[],"causal-metadata":{"merged":1}}"#);
     let events: String = (0..600).map(|n| put(&format!("k{n}"), "0")).collect();
-    let (session, [node]) = nodes([&[Streams(events.leak(), SYNCED), listed]]).await;
+    let (session, [node]) = nodes([&[Streams(events.leak(), SYNCED), listed]]);
     let mut watch = session.watch("k");
     while next(&mut watch).await != "synced 0" {}
     next(&mut watch).await;
@@ -244,11 +245,11 @@ async fn the_metadata_of_many_events_is_merged_by_few_requests() {
     assert!((0..600).all(|n| requests.contains(&format!(r#"{{"k{n}":1}}"#))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_mirror_starts_complete_and_follows_a_reset_at_another_node() {
     let first = Events(joined(&[RESET, &put("a", "1"), &put("b", "2"), SYNCED]));
     let second = Streams(joined(&[RESET, &put("b", "3")]), SYNCED);
-    let (session, _nodes) = nodes([&[first], &[second]]).await;
+    let (session, _nodes) = nodes([&[first], &[second]]);
     let mut mirror = soon(session.mirror("")).await.unwrap();
     assert_eq!(mirror.get("a").unwrap(), Some(1));
     assert!(mirror.is_current());
@@ -261,9 +262,9 @@ async fn a_mirror_starts_complete_and_follows_a_reset_at_another_node() {
     assert!(unchanged.await.is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_mirror_reports_the_error_that_stopped_it() {
-    let (session, _nodes) = nodes([&[Events(joined(&[RESET, SYNCED])), UNKNOWN_TOKEN]]).await;
+    let (session, _nodes) = nodes([&[Events(joined(&[RESET, SYNCED])), UNKNOWN_TOKEN]]);
     let mirror = soon(session.mirror("")).await.unwrap();
     let error = soon(mirror.wait_for(|_| Ok(false))).await.unwrap_err();
     assert!(matches!(error, Error::Denied { .. }), "{error}");
@@ -271,17 +272,17 @@ async fn a_mirror_reports_the_error_that_stopped_it() {
     assert!(!mirror.is_current());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_mirror_whose_first_listing_cannot_be_completed_fails() {
-    let (session, _nodes) = nodes([&[Events(RESET), BEHIND]]).await;
+    let (session, _nodes) = nodes([&[Events(RESET), BEHIND]]);
     let session = session.with_deadline(Duration::from_millis(500));
     let error = soon(session.mirror("")).await.unwrap_err();
     assert!(matches!(error, Error::NoAnswer { .. }), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropping_the_last_handle_of_a_mirror_ends_its_tasks() {
-    let (session, _nodes) = nodes([&[Streams(RESET, SYNCED)]]).await;
+    let (session, _nodes) = nodes([&[Streams(RESET, SYNCED)]]);
     let metrics = tokio::runtime::Handle::current().metrics();
     let before = metrics.num_alive_tasks();
     let mirror = soon(session.mirror("")).await.unwrap();
