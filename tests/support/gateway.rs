@@ -1,23 +1,21 @@
 //! An HTTP proxy between a client and a replica, with the faults that real gateways have.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread;
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::http::{self, Request, Response};
+use super::http::{self, Response};
+use super::listener::{Listener, Server};
+use super::scripted_http::Incoming;
 use super::waiting::sleep;
 
 const METADATA: &str = "causal-metadata";
-
-/// The pause between the pieces of a trickling response.
-const TRICKLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The behaviour of a gateway. The default forwards everything.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -26,9 +24,6 @@ pub(crate) struct Faults {
     pub(crate) always: Vec<Fault>,
     /// One further fault for each request, in order. The last one applies to all later requests.
     pub(crate) in_turn: Vec<Fault>,
-    /// The number of requests after which connections are refused. Each has its own connection.
-    /// No later retry is sent, so the deadline cannot leave a write in doubt.
-    pub(crate) requests_max: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -54,17 +49,10 @@ pub(crate) enum Fault {
     Respond(u16),
     /// Repeats the previous response with an `Age` header, and forwards nothing.
     Cached,
-    /// Accepts the whole request at once, and forwards it at this many bits per second.
-    Uplink(u32),
+    /// Waits this many milliseconds before it forwards the request.
+    DelayMs(u64),
     /// Forwards the request, and hangs up without a response.
     LoseResponse,
-    /// Forwards nothing, and never responds.
-    Silent,
-    /// Spreads the response over 3 s. The head comes within 0.3 s, because `fetch` reports
-    /// no progress before its end.
-    Trickle,
-    /// Sends a response whose head never ends.
-    EndlessHead,
     /// Sends a 200 response whose body never ends.
     EndlessBody,
 }
@@ -73,7 +61,6 @@ pub(crate) enum Fault {
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     requests: usize,
-    is_stopped: bool,
     /// The PUTs and DELETEs that the replica has applied.
     pub(crate) writes: usize,
     /// The metadata of the requests that the replica has served, as compact JSON.
@@ -84,7 +71,7 @@ pub(crate) struct Log {
 /// A running gateway. It stops accepting connections when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Gateway {
-    address: SocketAddr,
+    server: Server,
     shared: Arc<Shared>,
 }
 
@@ -97,20 +84,18 @@ struct Shared {
 
 impl Gateway {
     pub(crate) fn start(replica: SocketAddr, faults: Faults) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().unwrap();
         let shared = Arc::new(Shared {
             replica,
             faults,
             log: Mutex::default(),
         });
-        let for_listener = Arc::clone(&shared);
-        thread::spawn(move || for_listener.listen(listener));
-        Self { address, shared }
+        let for_server = Arc::clone(&shared);
+        let server = Listener::on_any_port().serve(move |client| for_server.serve(&client));
+        Self { server, shared }
     }
 
     pub(crate) fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.server.url()
     }
 
     pub(crate) fn log(&self) -> MutexGuard<'_, Log> {
@@ -118,60 +103,16 @@ impl Gateway {
     }
 }
 
-impl Drop for Gateway {
-    fn drop(&mut self) {
-        if let Ok(mut log) = self.shared.log.lock() {
-            log.is_stopped = true;
-        }
-        // The connection wakes the listener's thread.
-        let _ = TcpStream::connect(self.address);
-    }
-}
-
 impl Shared {
-    fn listen(self: &Arc<Self>, listener: TcpListener) {
-        let serve = |client: TcpStream| {
-            let shared = Arc::clone(self);
-            // An error only means that one side has closed its connection.
-            thread::spawn(move || shared.serve(&client));
-        };
-        let is_running = |_: &TcpStream| !self.log.lock().unwrap().is_stopped;
-        let mut clients = listener.incoming().flatten().take_while(is_running);
-        let count = self.faults.requests_max.unwrap_or(usize::MAX);
-        clients.by_ref().take(count - 1).for_each(serve);
-        // The last response must not come while the listener could still queue a connection.
-        let last = clients.next();
-        drop(listener);
-        last.into_iter().for_each(serve);
-    }
-
     fn serve(&self, mut client: &TcpStream) -> io::Result<()> {
         let mut input = BufReader::new(client);
         loop {
             let request = Incoming::read(&mut input)?;
             let faults = self.next_faults();
-            let has = |fault| faults.contains(&fault);
-            if has(Fault::Silent) {
-                return io::copy(&mut input, &mut io::sink()).map(drop);
-            } else if has(Fault::EndlessHead) {
-                return send_endless(client, "HTTP/1.1 200 OK\r\nX-Padding: ");
-            } else if has(Fault::EndlessBody) {
-                return send_endless(client, "HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n");
+            if faults.contains(&Fault::EndlessBody) {
+                return send_endless_body(client);
             }
-            let response = self.respond(request, &faults)?;
-            if self.faults.requests_max.is_some() {
-                return client.write_all(&closing(&response));
-            }
-            if has(Fault::Trickle) {
-                let head = response.windows(4).position(|it| it == b"\r\n\r\n");
-                let (head, body) = response.split_at(head.map_or(0, |end| end + 4));
-                for piece in pieces(head, 3).chain(pieces(body, 27)) {
-                    sleep(TRICKLE_PAUSE);
-                    client.write_all(piece)?;
-                }
-            } else {
-                client.write_all(&response)?;
-            }
+            client.write_all(&self.respond(request, &faults)?)?;
         }
     }
 
@@ -192,7 +133,7 @@ impl Shared {
                 Fault::DropBody if has_optional_body => request.body.clear(),
                 Fault::RejectBody if has_optional_body => return Ok(own_response(403)),
                 Fault::RemoveHeader => request.headers.retain(|(name, _)| name != METADATA),
-                Fault::HeaderLimit { bytes, status } if request.header_tokens().len() > bytes => {
+                Fault::HeaderLimit { bytes, status } if header_tokens(&request).len() > bytes => {
                     return status.map(own_response).ok_or_else(hang_up);
                 }
                 Fault::Respond(status) => return Ok(own_response(status)),
@@ -200,9 +141,7 @@ impl Shared {
                     let previous = self.log.lock().unwrap().previous_response.clone();
                     return Ok(relayed(&previous.ok_or_else(hang_up)?, faults));
                 }
-                Fault::Uplink(bits_per_s) => {
-                    sleep(Duration::from_secs(8 * request.body.len() as u64) / bits_per_s);
-                }
+                Fault::DelayMs(ms) => sleep(Duration::from_millis(ms)),
                 _ => {}
             }
         }
@@ -217,15 +156,10 @@ impl Shared {
     }
 
     fn forward(&self, request: &Incoming) -> io::Result<Response> {
-        let headers = request.headers.iter();
-        let head = headers.fold(
-            Request::new(&request.method, &request.target),
-            |head, (name, value)| head.header(name, value),
-        );
-        let response = http::request(self.replica, &head.body(request.body.clone()))?;
+        let response = http::request(self.replica, &request.to_request())?;
         let mut log = self.log.lock().unwrap();
         if matches!(response.status, 200 | 201 | 404 | 409) {
-            log.delivered.extend(request.tokens());
+            log.delivered.extend(tokens(request));
         }
         log.writes += usize::from(request.method != "GET" && response.status < 300);
         log.previous_response = Some(response.clone());
@@ -233,68 +167,26 @@ impl Shared {
     }
 }
 
-/// A client's request, without its `Host` and `Content-Length` headers.
-#[derive(Debug)]
-struct Incoming {
-    method: String,
-    target: String,
-    headers: Vec<(String, String)>,
-    body: Vec<u8>,
+fn header_tokens(request: &Incoming) -> String {
+    let lines = request.headers.iter().filter(|(name, _)| name == METADATA);
+    let lines: Vec<&str> = lines.map(|(_, value)| value.as_str()).collect();
+    lines.join(",")
 }
 
-impl Incoming {
-    fn read(input: &mut impl BufRead) -> io::Result<Self> {
-        let lines = input.lines().map_while(Result::ok);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let (first, lines) = head.split_first().ok_or(io::ErrorKind::UnexpectedEof)?;
-        let mut words = first.split(' ').map(str::to_owned);
-        let (mut headers, mut length) = (Vec::new(), 0);
-        for (name, value) in lines.iter().filter_map(|line| line.split_once(": ")) {
-            match name.to_lowercase().as_str() {
-                "content-length" => length = value.parse().expect("a length"),
-                "host" => {}
-                name => headers.push((name.to_owned(), value.to_owned())),
-            }
-        }
-        let mut body = vec![0; length];
-        input.read_exact(&mut body)?;
-        Ok(Self {
-            method: words.next().unwrap_or_default(),
-            target: words.next().unwrap_or_default(),
-            headers,
-            body,
-        })
-    }
-
-    fn header_tokens(&self) -> String {
-        let lines = self.headers.iter().filter(|(name, _)| name == METADATA);
-        let lines: Vec<&str> = lines.map(|(_, value)| value.as_str()).collect();
-        lines.join(",")
-    }
-
-    /// Returns the metadata of a well-formed request.
-    fn tokens(&self) -> Vec<String> {
-        let body: BTreeMap<&str, &RawValue> =
-            serde_json::from_slice(&self.body).unwrap_or_default();
-        let in_body = body.get(METADATA).map_or("null", |token| token.get());
-        let all = format!("{in_body},{}", self.header_tokens());
-        let all = format!("[{}]", all.trim_end_matches(','));
-        let tokens: Vec<Value> = serde_json::from_str(&all).expect("JSON");
-        tokens.iter().map(Value::to_string).collect()
-    }
+/// Returns the metadata of a well-formed request.
+fn tokens(request: &Incoming) -> Vec<String> {
+    let body: BTreeMap<&str, &RawValue> = serde_json::from_slice(&request.body).unwrap_or_default();
+    let in_body = body.get(METADATA).map_or("null", |token| token.get());
+    let all = format!("{in_body},{}", header_tokens(request));
+    let all = format!("[{}]", all.trim_end_matches(','));
+    let tokens: Vec<Value> = serde_json::from_str(&all).expect("JSON");
+    tokens.iter().map(Value::to_string).collect()
 }
 
 fn message(status: u16, headers: &str, body: &[u8]) -> Vec<u8> {
     let length = body.len();
     let head = format!("HTTP/1.1 {status} Status\r\n{headers}Content-Length: {length}\r\n\r\n");
     [head.as_bytes(), body].concat()
-}
-
-/// Adds `Connection: close` to a response.
-fn closing(response: &[u8]) -> Vec<u8> {
-    let line = response.iter().position(|it| *it == b'\n');
-    let (status, rest) = response.split_at(line.expect("a status line") + 1);
-    [status, b"Connection: close\r\n", rest].concat()
 }
 
 fn own_response(status: u16) -> Vec<u8> {
@@ -317,16 +209,10 @@ fn relayed(response: &Response, faults: &[Fault]) -> Vec<u8> {
     message(response.status, &headers, &response.body)
 }
 
-fn send_endless(mut client: &TcpStream, start: &str) -> io::Result<()> {
-    client.write_all(start.as_bytes())?;
+fn send_endless_body(mut client: &TcpStream) -> io::Result<()> {
+    client.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n")?;
     loop {
-        sleep(TRICKLE_PAUSE);
+        sleep(Duration::from_millis(100));
         client.write_all(b"x")?;
     }
-}
-
-/// Cuts `bytes` into `count` pieces of nearly equal length.
-fn pieces(bytes: &[u8], count: usize) -> impl Iterator<Item = &[u8]> {
-    let offset = move |index| index * bytes.len() / count;
-    (0..count).map(move |index| &bytes[offset(index)..offset(index + 1)])
 }

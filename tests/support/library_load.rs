@@ -10,6 +10,7 @@ use causet_client::{Error, Session, Version};
 use futures::future::try_join_all;
 use tokio::runtime::{Builder, Runtime};
 
+use super::rust_library::patient;
 use super::{Cluster, Credentials, TIMEOUT, until};
 
 /// One client for each node. A client prefers its own node, which forwards half of its requests.
@@ -47,7 +48,7 @@ struct Client {
 pub(crate) fn sessions(cluster: &Cluster, credentials: &Credentials) -> [Session; CLIENTS] {
     array::from_fn(|first| {
         let urls = (0..CLIENTS).map(|offset| cluster[(first + offset) % CLIENTS].url());
-        let mut builder = Session::builder(urls);
+        let mut builder = patient(Session::builder(urls));
         if cluster[first].url().starts_with("https:") {
             builder = builder.ca_file(&credentials.ca_file);
             builder = builder.token_file(credentials.token_file());

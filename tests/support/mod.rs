@@ -7,6 +7,7 @@
 //! All tests are threads of one process. A helper must therefore not change the environment or the
 //! working directory, and must release its ports and descriptors when its test ends.
 
+pub(crate) mod client_cases;
 pub(crate) mod cluster;
 pub(crate) mod contents;
 pub(crate) mod credentials;
@@ -32,6 +33,7 @@ pub(crate) mod proxy;
 pub(crate) mod python;
 pub(crate) mod replica;
 pub(crate) mod requests;
+pub(crate) mod rust_library;
 pub(crate) mod scripted_http;
 pub(crate) mod secured_mode;
 pub(crate) mod shards;

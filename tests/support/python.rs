@@ -23,6 +23,7 @@ pub(crate) fn python() -> Option<Command> {
 }
 
 /// Like [`python`], with the packages that the asyncio client, the middleware and the board need.
+#[allow(dead_code, reason = "only the system tests may need these packages")]
 #[track_caller]
 pub(crate) fn web_python() -> Option<Command> {
     let program = format!("{WEB_TOOLS}/bin/python");

@@ -5,6 +5,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
+mod asyncio;
 mod bounds;
 mod console;
 mod containers;

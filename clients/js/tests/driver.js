@@ -1,11 +1,19 @@
-// Runs the scripts that tests/black_box/clients/cases.rs makes from clients/cases.json, and prints their
+// Runs the scripts that tests/support/client_cases/ makes from the shared cases, and prints their
 // outcomes as JSON.
 //
-//   node driver.js SCRIPTS.json
+//   node driver.js unchanged|patient|scripted SCRIPTS.json
 
 import { readFileSync, writeFileSync } from "node:fs";
 
-import { ABSENT, CausetError, KeyChanged, Session, Undecodable, Unsatisfied } from "causet";
+import * as unchanged from "causet";
+
+import { patientClient } from "./client.js";
+import { ScriptedNetwork } from "./scripted-network.js";
+
+const [mode, path] = process.argv.slice(2);
+const network = mode === "scripted" ? new ScriptedNetwork() : null;
+const { ABSENT, CausetError, KeyChanged, Session, Undecodable, Unsatisfied } =
+  network?.client ?? (mode === "patient" ? patientClient() : unchanged);
 
 const KINDS = {
   Denied: "denied",
@@ -39,6 +47,7 @@ const CALLS = {
   put_to_two: async (session, key, value) =>
     (await session.put(key, value, { replicas: 2 })).replicas,
   write_file: (_, path, text) => writeFileSync(path, text),
+  sleep: (_, ms) => network.clock.sleep(Number(ms)),
   put_many: putMany,
   put_many_if_absent: (...operands) => putMany(...operands, { ifUnchanged: ABSENT }),
   count: (session, prefix) => session.count({ prefix }),
@@ -111,24 +120,27 @@ async function outcome(session, [name, ...operands]) {
   }
 }
 
-async function run({ nodes, deadline, access_token, files, tokens, calls, prefer_available }) {
+async function run(script) {
+  const { deadline, access_token, files, tokens, calls, prefer_available } = script;
+  const nodes = network?.addNodes(script.network) ?? script.nodes;
   const token = files.token ? () => readFileSync(files.token, "utf8") : access_token;
   const options = { deadline, token, caFile: files.ca, preferAvailable: prefer_available };
   const session = new Session(nodes, { ...options, metadata: tokens });
   const outcomes = [];
   for (const call of calls) {
-    outcomes.push({ ...(await outcome(session, call)), session: session.metadata });
+    const result = await outcome(session, call);
+    outcomes.push({ ...result, ...network?.endStep(), session: session.metadata });
   }
   return outcomes;
 }
 
-const scripts = JSON.parse(readFileSync(process.argv[2], "utf8"));
+const scripts = JSON.parse(readFileSync(path, "utf8"));
 // Node.js loads `fetch` at its first use, which must not count against a deadline.
 await fetch("data:,");
-// Several scripts run at once, because most of them only wait. All share one thread, so too many
-// would time out on a busy machine.
-const CONCURRENCY = scripts.length > 20 ? 8 : 20;
-const [queue, outcomes] = [scripts.entries(), []];
+// On real sockets, several scripts run at once, because most of them only wait.
+const CONCURRENCY = network ? 1 : 20;
+const queue = scripts.entries();
+const outcomes = [];
 async function work() {
   for (const [index, script] of queue) outcomes[index] = await run(script);
 }

@@ -14,12 +14,16 @@ loop = asyncio.new_event_loop()
 threading.Thread(target=loop.run_forever, daemon=True).start()
 
 
+def run(call):
+    return asyncio.run_coroutine_threadsafe(call, loop).result()
+
+
 def in_loop(function, *arguments, **options):
     async def call():
         result = function(*(it.inner if isinstance(it, Bridge) else it for it in arguments), **options)
         return await result if inspect.isawaitable(result) else result
 
-    result = asyncio.run_coroutine_threadsafe(call(), loop).result()
+    result = run(call())
     return Bridge(result) if isinstance(result, (aio.Session, aio.Mirror, AsyncIterator)) else result
 
 

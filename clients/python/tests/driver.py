@@ -1,6 +1,6 @@
-"""Runs the scripts that tests/black_box/clients/cases.rs makes from clients/cases.json, and prints their outcomes as JSON.
+"""Runs the scripts that tests/support/client_cases/ makes from the shared cases, and prints their outcomes as JSON.
 
-    python3 driver.py SCRIPTS.json
+    python3 driver.py unchanged|patient|scripted SCRIPTS.json
 """
 
 from __future__ import annotations
@@ -8,10 +8,12 @@ from __future__ import annotations
 import json
 import pathlib
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import causet
+from scripted_network import ScriptedNetwork
 
 KINDS = {
     causet.Denied: "denied",
@@ -28,6 +30,12 @@ PATCH_CALLS = ("increment", "increment_if_absent", "update_fields", "add", "remo
 def run(script: dict[str, Any]) -> list[dict[str, Any]]:
     session = start(script)
     return [{**outcome(session, call), "session": json.loads(session.save())} for call in script["calls"]]
+
+
+def run_scripted(script: dict[str, Any], network: ScriptedNetwork) -> list[dict[str, Any]]:
+    with network.installed():
+        session = start(script)
+        return [{**outcome(session, call), **network.end_step()} for call in script["calls"]]
 
 
 def start(script: dict[str, Any]) -> causet.Session:
@@ -114,6 +122,9 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
         return list(session.list(key, reverse=True))
     if name == "delete_prefix":
         return session.delete_prefix(key)
+    if name == "sleep":
+        time.sleep(int(key) / 1000)
+        return None
     if name == "write_file":
         pathlib.Path(key).write_bytes(value.encode())
         return None
@@ -130,7 +141,13 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
 
 
 def main() -> None:
-    scripts = json.loads(pathlib.Path(sys.argv[1]).read_bytes())
+    mode, path = sys.argv[1:]
+    scripts = json.loads(pathlib.Path(path).read_bytes())
+    if mode == "scripted":
+        print(json.dumps([run_scripted(script, ScriptedNetwork(script["network"])) for script in scripts]))
+        return
+    if mode == "patient":
+        causet.cluster.SILENCE = 60.0
     # Most scripts only wait, but all of them at once would time out on a busy machine.
     with ThreadPoolExecutor(20) as threads:
         print(json.dumps(list(threads.map(run, scripts))))

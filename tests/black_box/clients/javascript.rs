@@ -1,12 +1,12 @@
 //! The JavaScript client under Node.js: its own tests, its example and its guide.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use super::python::addresses;
 use crate::support::credentials::Credentials;
-use crate::support::javascript::{PACKAGE, node_js};
-use crate::support::{Cluster, Process, Replica, slots, tools};
+use crate::support::javascript::node_js;
+use crate::support::{Cluster, Process, Replica, slots, timeouts};
 
 /// The deadline for a test suite or an example to finish.
 const RUN_TIMEOUT: Duration = Duration::from_secs(240);
@@ -24,6 +24,7 @@ fn assert_passes(mut node: Command, files: &[&str]) {
 /// Runs `real_failures.js`, which kills node 0 and freezes node 1.
 fn assert_survives_failures(mut node: Command, scheme: &str, settings: &[(&str, &str)]) {
     slots::HEAVY.take_slot();
+    timeouts::detect_silence();
     // Each node acknowledges a write only once the nodes that outlast it have the write too.
     let builder = |replicas| {
         let builder = Replica::builder().settings(settings);

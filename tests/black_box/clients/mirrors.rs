@@ -12,10 +12,11 @@ use super::python::addresses;
 use super::rust_watch::{await_key, block_on, next_update, session};
 use crate::support::contents::Contents;
 use crate::support::credentials::Credentials;
-use crate::support::{Cluster, Metadata, Process, TIMEOUT, causet, until};
+use crate::support::{Cluster, Metadata, Process, TIMEOUT, causet, timeouts, until};
 
 #[test]
 fn a_mirror_starts_again_and_a_watch_fails_once_a_delivered_write_is_lost_with_its_node() {
+    timeouts::detect_silence();
     let (mut cluster, proxy) = Cluster::with_proxy(2);
     // The other node is no better while each lacks the other, so the watches stay at node 0.
     let mut programs = Mirror::in_each_language(&cluster, None);

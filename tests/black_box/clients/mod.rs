@@ -11,5 +11,5 @@ mod rust;
 mod rust_driver;
 mod rust_patches;
 mod rust_watch;
+mod scripted_network;
 mod secured;
-mod tls_front;

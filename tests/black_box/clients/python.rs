@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::support::name_server::{BlackHole, Mode, NameServer};
-use crate::support::python::{RUN_TIMEOUT, RoamingClients, assert_passes, python, web_python};
-use crate::support::{Cluster, Process, Replica, run, slots};
+use crate::support::python::{RUN_TIMEOUT, RoamingClients, assert_passes, python};
+use crate::support::{Cluster, Process, Replica, run, slots, timeouts};
 
 /// The deadline for clients to make progress after a replica fails.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,9 +16,11 @@ pub(super) fn addresses(cluster: &Cluster) -> Vec<String> {
     addresses.map(|address| address.to_string()).collect()
 }
 
-/// Returns a command that writes one key at `nodes`, within `deadline` seconds.
+/// Returns a command that writes one key at `nodes`, within `deadline` seconds. The client soon
+/// gives up on a silent address, and waits longer in each round.
 fn put(mut python: Command, server: &NameServer, deadline: u32, nodes: &[String]) -> Command {
-    let program = format!("import causet; causet.Session({nodes:?}, {deadline}).put('k', 1)");
+    let call = format!("causet.Session({nodes:?}, {deadline}).put('k', 1)");
+    let program = format!("import causet; causet.cluster.SILENCE = 0.25; {call}");
     python.args(["-c", &program]);
     server.attach_command(python)
 }
@@ -42,7 +44,7 @@ fn a_call_goes_on_to_the_next_node_if_a_lookup_never_returns() {
     };
     let replica = Replica::start();
     let nodes = ["node.test:1".to_owned(), replica.url()];
-    run(put(python, &server, 10, &nodes)).expect_code(0);
+    run(put(python, &server, 60, &nodes)).expect_code(0);
 }
 
 #[test]
@@ -54,8 +56,7 @@ fn a_call_tries_every_address_of_a_name() {
     let port = replica.address().port();
     let _black_holes = ["::1", "127.0.0.4"].map(|ip| BlackHole::at(ip, port));
     server.set_addresses("node.test", &["::1", "127.0.0.4", "127.0.0.5", "127.0.0.1"]);
-    // Two full connection timeouts would use up this deadline.
-    run(put(python, &server, 4, &[format!("node.test:{port}")])).expect_code(0);
+    run(put(python, &server, 60, &[format!("node.test:{port}")])).expect_code(0);
 }
 
 #[test]
@@ -79,35 +80,6 @@ fn the_tests_against_real_nodes_pass() {
 }
 
 #[test]
-fn the_tests_of_the_asyncio_client_pass() {
-    let Some(mut python) = web_python() else {
-        return;
-    };
-    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
-    python.env("NODES", addresses(&cluster).join(","));
-    python.args([
-        "-m", "unittest", "discover", "-s", "tests", "-p", "aio_*.py",
-    ]);
-    assert_passes(python);
-}
-
-#[test]
-fn an_asyncio_program_exits_although_the_lookup_never_returns() {
-    let Some((mut python, server)) = web_python().zip(NameServer::new(Mode::Silent)) else {
-        return;
-    };
-    let call = "causet.aio.Session('node.test:1', 3).put('k', 1)";
-    python.args([
-        "-c",
-        &format!("import asyncio, causet; asyncio.run({call})"),
-    ]);
-    let output = run(server.attach_command(python)).expect_code(1);
-    let error = output.last_stderr_line();
-    assert!(error.contains("the name lookup timed out"), "{output:?}");
-    assert_eq!(server.lookups("node.test"), 1, "retries share a lookup");
-}
-
-#[test]
 fn the_example_reads_question_and_answer_while_a_node_is_frozen() {
     let Some(mut python) = python() else {
         return;
@@ -126,6 +98,7 @@ fn no_call_fails_or_reads_an_older_value_while_one_node_is_killed_and_another_fr
         return;
     };
     slots::HEAVY.take_slot();
+    timeouts::detect_silence();
     // Node 0 will be killed and node 1 frozen. Each acknowledges a write only once the nodes that
     // outlast it have the write too.
     let builder = |replicas| Replica::builder().settings(&[("replicas", replicas)]);

@@ -12,7 +12,7 @@ use super::python::addresses;
 use crate::support::contents::{Contents, assert_lists};
 use crate::support::process::{Signal, send_signal};
 use crate::support::python::{assert_passes, python};
-use crate::support::{Cluster, Metadata, Replica, Request, requests, slots};
+use crate::support::{Cluster, Metadata, Replica, Request, requests, slots, timeouts};
 
 /// The pause between two rounds of a writer.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
@@ -103,6 +103,7 @@ fn a_mirror_leaves_a_frozen_node() {
     let Some(python) = python() else {
         return;
     };
+    timeouts::detect_silence();
     let cluster = Cluster::start(2);
     let mut mirror = Mirror::in_python(python, &cluster);
     cluster[0].freeze();
@@ -116,6 +117,7 @@ fn a_mirror_leaves_an_isolated_node_and_is_current_only_after_the_partition() {
     let Some(python) = python() else {
         return;
     };
+    timeouts::detect_silence();
     let (cluster, proxy) = Cluster::with_proxy(3);
     let mut mirror = Mirror::in_python(python, &cluster);
     proxy.isolate(&cluster[0]);

@@ -8,7 +8,8 @@ use causet_client::{Error, Session, Version};
 use futures::future::join_all;
 use tokio::runtime::Builder;
 
-use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
+use crate::support::rust_library::patient;
+use crate::support::{Cluster, Replica, TIMEOUT, slots, timeouts, until};
 
 const TASKS: usize = 4;
 const NODES: usize = 3;
@@ -92,6 +93,7 @@ async fn run_task(index: usize, nodes: &[String], progress: &Progress) {
 #[test]
 fn no_call_fails_or_reads_an_older_value_while_one_node_is_killed_and_another_frozen() {
     slots::HEAVY.take_slot();
+    timeouts::detect_silence();
     let mut cluster = Cluster::start(NODES);
     let nodes: Vec<String> = cluster.iter().map(Replica::name).collect();
     let progress = Progress::default();
@@ -123,7 +125,8 @@ fn no_call_fails_or_reads_an_older_value_while_one_node_is_killed_and_another_fr
 /// Runs `work` with a session on a new replica.
 fn with_session(work: impl AsyncFnOnce(Session)) {
     let replica = Replica::start();
-    let session = Session::new([replica.name()]).expect("an address");
+    let session = patient(Session::builder([replica.name()])).build();
+    let session = session.expect("an address");
     let runtime = Builder::new_current_thread().enable_all().build();
     let session = session.with_deadline(DEADLINE);
     runtime.expect("a runtime").block_on(work(session));

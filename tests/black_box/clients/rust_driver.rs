@@ -1,4 +1,4 @@
-//! Runs the scripts of [`super::cases`] with the Rust client. `clients/python/tests/driver.py` does
+//! Runs the scripts of the shared cases with the Rust client. `clients/python/tests/driver.py` does
 //! the same with the Python client.
 
 use std::collections::BTreeMap;
@@ -6,22 +6,29 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
-use causet_client::{Batch, Error, Fate, Rejection, Session, Version};
+use causet_client::{Batch, Error, Fate, Rejection, Session, SessionBuilder, Version};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
+use tokio::time::{Instant, sleep};
+
+use super::scripted_network::ScriptedNetwork;
+use crate::support::client_cases::Mode;
+use crate::support::rust_library::patient;
 
 /// The number of scripts that run at once. Most only wait, but all of them together would time out
 /// on a busy machine.
 const CONCURRENCY: usize = 20;
 
-pub(super) fn run_all(scripts: &[Value]) -> Vec<Vec<Value>> {
+pub(super) fn run_all(mode: Mode, scripts: &[Value]) -> Vec<Vec<Value>> {
     let next = AtomicUsize::new(0);
     let run_next = || {
         let index = next.fetch_add(1, Ordering::Relaxed);
         let script = scripts.get(index)?;
-        let runtime = Builder::new_current_thread().enable_all().build();
-        Some((index, runtime.expect("a runtime").block_on(run(script))))
+        let mut runtime = Builder::new_current_thread();
+        runtime.enable_all().start_paused(mode == Mode::Scripted);
+        let runtime = runtime.build().expect("a runtime");
+        Some((index, runtime.block_on(run(mode, script))))
     };
     let outcomes: BTreeMap<_, _> = thread::scope(|scope| {
         let spawn = |_| scope.spawn(|| std::iter::from_fn(run_next).collect::<Vec<_>>());
@@ -34,9 +41,39 @@ pub(super) fn run_all(scripts: &[Value]) -> Vec<Vec<Value>> {
     outcomes.into_values().collect()
 }
 
-async fn run(script: &Value) -> Vec<Value> {
-    let items = |name: &str| script[name].as_array().unwrap().iter();
-    let mut builder = Session::builder(items("nodes").filter_map(Value::as_str));
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().unwrap().iter()
+}
+
+async fn run(mode: Mode, script: &Value) -> Vec<Value> {
+    let builder = Session::builder(items(&script["nodes"]).filter_map(Value::as_str));
+    let session = match mode {
+        Mode::Unchanged => start(builder, script),
+        Mode::Patient => start(patient(builder), script),
+        Mode::Scripted => return run_scripted(builder, script).await,
+    };
+    let mut outcomes = Vec::new();
+    for call in items(&script["calls"]) {
+        outcomes.push(outcome(&session, call).await);
+    }
+    outcomes
+}
+
+async fn run_scripted(builder: SessionBuilder, script: &Value) -> Vec<Value> {
+    let network = ScriptedNetwork::new(&script["network"]);
+    let session = start(network.attach(builder), script);
+    let mut outcomes = Vec::new();
+    for call in items(&script["calls"]) {
+        let began = Instant::now();
+        let mut outcome = outcome(&session, call).await;
+        outcome["ms"] = json!(began.elapsed().as_millis());
+        outcome["requests"] = network.take_requests(began);
+        outcomes.push(outcome);
+    }
+    outcomes
+}
+
+fn start(mut builder: SessionBuilder, script: &Value) -> Session {
     if let Some(text) = script["access_token"].as_str() {
         builder = builder.token(text);
     }
@@ -50,21 +87,21 @@ async fn run(script: &Value) -> Vec<Value> {
     let deadline = Duration::from_secs_f64(script["deadline"].as_f64().unwrap());
     let session = session.with_deadline(deadline);
     let session = session.prefer_available(script["prefer_available"] == true);
-    for token in items("tokens") {
+    for token in items(&script["tokens"]) {
         let other = session.another();
         other.restore(&token.to_string()).unwrap();
         session.merge(&other);
     }
-    let mut outcomes = Vec::new();
-    for call in items("calls") {
-        let mut outcome = match execute(&session, call).await {
-            Ok(result) => json!({"result": result, "missing": session.report().missing.is_some()}),
-            Err(error) => failure(&error),
-        };
-        outcome["session"] = serde_json::from_str(&session.save()).unwrap();
-        outcomes.push(outcome);
-    }
-    outcomes
+    session
+}
+
+async fn outcome(session: &Session, call: &Value) -> Value {
+    let mut outcome = match execute(session, call).await {
+        Ok(result) => json!({"result": result, "missing": session.report().missing.is_some()}),
+        Err(error) => failure(&error),
+    };
+    outcome["session"] = serde_json::from_str(&session.save()).unwrap();
+    outcome
 }
 
 async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
@@ -114,6 +151,7 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
         }
         "delete_prefix" => json!(session.delete_prefix(key, |_| {}).await?),
         "write_file" => json!(fs::write(key, value.as_str().unwrap()).unwrap()),
+        "sleep" => json!(sleep(Duration::from_millis(key.parse().unwrap())).await),
         "patch_many" => {
             let patches = value.as_array().unwrap().iter();
             let batch = patches.fold(session.batch(), |batch, it| with_patch(batch, key, it));

@@ -8,14 +8,15 @@ use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
 use crate::support::Cluster;
+use crate::support::rust_library::patient;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Runs `work` with one session for each replica of a new cluster.
 fn with_sessions(work: impl AsyncFnOnce([Session; 2]) -> Result<(), Error>) {
     let cluster = Cluster::start(2);
-    let session = |at: usize| Session::new([cluster[at].name()]).expect("an address");
-    let sessions = [0, 1].map(|at| session(at).with_deadline(DEADLINE));
+    let session = |at: usize| patient(Session::builder([cluster[at].name()])).build();
+    let sessions = [0, 1].map(|at| session(at).expect("an address").with_deadline(DEADLINE));
     let runtime = Builder::new_current_thread().enable_all().build();
     let result = runtime.expect("a runtime").block_on(work(sessions));
     result.expect("every call succeeds");

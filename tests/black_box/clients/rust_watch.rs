@@ -6,7 +6,8 @@ use std::time::Duration;
 use causet_client::{Error, Event, Mirror, Session, Update, Watch};
 use tokio::runtime::Builder;
 
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT};
+use crate::support::rust_library::patient;
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, timeouts};
 
 /// The time limit of a whole test.
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -24,8 +25,8 @@ pub(super) fn session<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Se
     let nodes = replicas
         .into_iter()
         .map(|it| it.client_address().to_string());
-    let session = Session::new(nodes).expect("valid addresses");
-    session.with_deadline(DEADLINE)
+    let session = patient(Session::builder(nodes)).build();
+    session.expect("valid addresses").with_deadline(DEADLINE)
 }
 
 pub(super) async fn await_key(mirror: &Mirror, key: &str) -> Result<(), Error> {
@@ -81,6 +82,7 @@ fn a_mirror_equals_the_store_after_its_node_is_killed() {
 
 #[test]
 fn a_mirror_leaves_a_frozen_node() {
+    timeouts::detect_silence();
     let cluster = Cluster::start(2);
     block_on(async {
         let mirror = session(cluster.iter()).mirror("").await?;
@@ -93,6 +95,7 @@ fn a_mirror_leaves_a_frozen_node() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_mirror_leaves_an_isolated_node_and_is_current_again_after_the_partition() {
+    timeouts::detect_silence();
     let (cluster, proxy) = Cluster::with_proxy(3);
     block_on(async {
         let mirror = session(cluster.iter()).mirror("").await?;

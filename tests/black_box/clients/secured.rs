@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::cases;
+use super::cases::drivers;
+use crate::support::client_cases::Mode;
 use crate::support::credentials::Credentials;
 use crate::support::{Cluster, Replica};
 
@@ -42,8 +43,8 @@ fn the_libraries_work_with_secured_nodes_and_name_a_wrong_scheme() {
         ),
     ];
     let scripts = scripts.map(|(node, calls)| script(&credentials, &node, &calls));
-    for (_, run) in cases::drivers() {
-        let outcomes = run(&scripts);
+    for driver in drivers() {
+        let outcomes = (driver.run)(Mode::Patient, &scripts);
         let errors: Vec<_> = outcomes[0]
             .iter()
             .filter_map(|it| it.get("error"))

@@ -2,9 +2,8 @@
 //! any fault. A real node could not present a certificate that it refuses to load.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{self, SocketAddr};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
@@ -14,11 +13,11 @@ use rustls::{ServerConfig, version};
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio::runtime::Builder;
-use tokio::sync::oneshot;
-use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
 use crate::support::credentials::{Authority, Certificate};
+use crate::support::listener::{Listener, Server};
+use crate::support::waiting::sleep;
 
 /// The behaviour of a front. The default is a valid certificate from the trusted authority.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
@@ -30,6 +29,8 @@ pub(super) struct FrontSettings {
     is_old: bool,
     /// The wait before the front answers the first message of a handshake.
     delay_ms: u64,
+    /// True if the front never answers that message.
+    stalls: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
@@ -93,38 +94,30 @@ fn self_signed(mut params: CertificateParams) -> Certificate {
     }
 }
 
-/// A running front. It closes its connections when it is dropped.
+/// A running front. It stops accepting connections when it is dropped.
 #[derive(Debug)]
 pub(super) struct TlsFront {
     pub(super) url: String,
     pub(super) certificate_pem: String,
-    _stop: oneshot::Sender<()>,
+    _server: Server,
 }
 
 impl TlsFront {
     pub(super) fn start(to: SocketAddr, settings: FrontSettings, issuers: &Authorities) -> Self {
         let certificate = issuers.issue(settings);
         let acceptor = acceptor(&certificate, settings.is_old);
-        let delay = Duration::from_millis(settings.delay_ms);
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let url = format!("https://{}", listener.local_addr().unwrap());
-        listener.set_nonblocking(true).unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let accept = async move {
-            let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-            while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(relay(client, acceptor.clone(), delay, to));
+        let server = Listener::on_any_port().serve(move |mut client| {
+            if settings.stalls {
+                return io::copy(&mut client, &mut io::sink()).map(drop);
             }
-        };
-        thread::spawn(move || {
-            let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.spawn(accept);
-            runtime.block_on(stopped)
+            sleep(Duration::from_millis(settings.delay_ms));
+            let runtime = Builder::new_current_thread().enable_io().build()?;
+            runtime.block_on(relay(client, &acceptor, to))
         });
         Self {
-            url,
+            url: format!("https://{}", server.address()),
             certificate_pem: certificate.pem,
-            _stop: stop,
+            _server: server,
         }
     }
 }
@@ -148,14 +141,9 @@ fn acceptor(certificate: &Certificate, is_old: bool) -> TlsAcceptor {
     Arc::new(config).into()
 }
 
-async fn relay(
-    client: TcpStream,
-    acceptor: TlsAcceptor,
-    delay: Duration,
-    to: SocketAddr,
-) -> io::Result<()> {
-    sleep(delay).await;
-    let mut client = acceptor.accept(client).await?;
+async fn relay(client: net::TcpStream, acceptor: &TlsAcceptor, to: SocketAddr) -> io::Result<()> {
+    client.set_nonblocking(true)?;
+    let mut client = acceptor.accept(TcpStream::from_std(client)?).await?;
     let mut gateway = TcpStream::connect(to).await?;
     let copied = tokio::io::copy_bidirectional(&mut client, &mut gateway).await;
     copied.map(drop)
