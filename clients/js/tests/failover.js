@@ -4,10 +4,12 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
 
-import { ABSENT, Session } from "causet";
-
-import { browserModule, hangUp, pretender, proxyError, refusal } from "./pretender.js";
+import { patientClient } from "./client.js";
+import { hangUp, pretender, proxyError, refusal } from "./pretender.js";
 import { served, silence, until } from "./pretender.js";
+import { VirtualWorld } from "./virtual.js";
+
+const { ABSENT, Session } = patientClient();
 
 const ONCE = { ifUnchanged: ABSENT };
 
@@ -33,19 +35,24 @@ test("a conditional write passes over nodes that cannot have applied it", async 
 });
 
 test("a conditional write that may have been applied is not repeated", async (t) => {
-  const cutOff = (_, response) => response.writeHead(201).write("{", () => response.destroy());
+  const cutOff = (_, response) => response.writeHead(201).write("{", () => response.socket.end());
   const good = await pretender(t, served(1));
-  for (const reply of [hangUp, proxyError(502), refusal(503, "Cannot forward request"), cutOff]) {
+  for (const [reply, happened] of [
+    [hangUp, "maybe"],
+    [proxyError(502), "maybe"],
+    [refusal(503, "Cannot forward request"), "maybe"],
+    [cutOff, "yes"],
+  ]) {
     const { url, requests } = await pretender(t, reply);
     const call = new Session([url, good.url]).put("k", 1, ONCE);
-    await assert.rejects(call, { name: "Unavailable", happened: /maybe|yes/ });
+    await assert.rejects(call, { name: "Unavailable", happened });
     assert.equal(requests.length, 1);
   }
   assert.deepEqual(good.requests, []);
 });
 
 test("in a browser, a conditional write passes over a node that is down", async (t) => {
-  const inBrowser = await browserModule();
+  const inBrowser = patientClient({ isInBrowser: true });
   const opaqueFetch = (url, init) =>
     fetch(url, init).catch(() => Promise.reject(new TypeError("Failed to fetch")));
   const [good, down] = [await pretender(t, served(1)), await pretender(t)];
@@ -83,11 +90,12 @@ test("a call leaves no listener on its signal", async (t) => {
   assert.deepEqual(getEventListeners(signal, "abort"), []);
 });
 
-test("a program that was busy does not take its own delay for the node's silence", async (t) => {
-  const { url } = await pretender(t, (request, response) => {
-    served(1)(request, response);
-    // This blocks the client too, with the response on its way.
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2300);
+test("a program that was busy does not take its own delay for the node's silence", async () => {
+  const world = new VirtualWorld();
+  const { url } = world.node((request, response) => {
+    // The client's timer is overdue, and runs before the response is noticed.
+    world.clock.now += 2300;
+    world.clock.setTimeout(() => served(1)(request, response), 0);
   });
-  await new Session(url, { deadline: 60 }).put("k", 1, ONCE);
+  await new world.client.Session(url).put("k", 1, ONCE);
 });

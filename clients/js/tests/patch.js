@@ -3,9 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { KeyFull, NeedsUpgrade, Session, WrongType } from "causet";
-
+import { patientClient } from "./client.js";
 import { hangUp, metadata, pretender, refusal, served } from "./pretender.js";
+import { VirtualWorld } from "./virtual.js";
+
+const { KeyFull, Session, WrongType } = patientClient();
 
 const oldRelease = refusal(405, "Method not allowed");
 
@@ -43,14 +45,16 @@ test("an increment passes over a node of an older release", async (t) => {
   assert.deepEqual([old.requests.length, current.requests.length], [1, 2]);
 });
 
-test("the nodes to upgrade are named", async (t) => {
-  const [old, current] = [await pretender(t, oldRelease), await pretender(t, blocked)];
+test("the nodes to upgrade are named", async () => {
+  const world = new VirtualWorld();
+  const old = world.node(oldRelease);
+  const current = world.node(blocked);
   for (const [urls, named] of [
     [[old.url], old.url],
     [[old.url, current.url], "10.0.0.7:8090"],
   ]) {
-    const thrown = await new Session(urls, { deadline: 3 }).increment("k", 1).catch((it) => it);
-    assert.ok(thrown instanceof NeedsUpgrade, thrown);
+    const thrown = await new world.client.Session(urls).increment("k", 1).catch((it) => it);
+    assert.ok(thrown instanceof world.client.NeedsUpgrade, thrown);
     assert.deepEqual([thrown.nodes, thrown.happened], [[named], "no"]);
   }
 });

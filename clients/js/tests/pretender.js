@@ -58,15 +58,6 @@ export async function pretender(test, ...replies) {
   return { url: `http://127.0.0.1:${server.address().port}`, requests, stop };
 }
 
-/** Loads a copy of the client that does not find Node.js. It looks once, when it loads. */
-export async function browserModule() {
-  const versions = Object.getOwnPropertyDescriptor(process, "versions");
-  Object.defineProperty(process, "versions", { value: {} });
-  const module = await import("../causet.js?browser");
-  Object.defineProperty(process, "versions", versions);
-  return module;
-}
-
 export async function until(condition) {
   for (const end = Date.now() + 60_000; !(await condition()); await sleep(10)) {
     if (Date.now() > end) throw new Error(`timed out waiting for ${condition}`);

@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { ABSENT, KeyChanged, RawJson, Session } from "causet";
-
+import { patientClient } from "./client.js";
 import { collect, until } from "./pretender.js";
+
+const { ABSENT, KeyChanged, RawJson, Session } = patientClient();
 
 const nodes = process.env.NODES.split(",");
 const connect = (at = nodes) => new Session(at, { deadline: 60 });

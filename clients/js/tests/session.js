@@ -4,9 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 
-import { RawJson, Session, Undecodable } from "causet";
-
+import { patientClient } from "./client.js";
 import { metadata, pretender, refusal, served, until } from "./pretender.js";
+import { VirtualWorld } from "./virtual.js";
+
+const { RawJson, Session, Undecodable } = patientClient();
 
 test("a node may have a path prefix, or lack a scheme", async (t) => {
   const { url, requests } = await pretender(t, served(1));
@@ -169,6 +171,9 @@ test("the last accepted token stands in until the function returns null", async 
 });
 
 test("a token function that never returns ends the call at its deadline", async () => {
-  const session = new Session("h:1", { token: () => new Promise(() => {}), deadline: 0.2 });
+  const { client, clock } = new VirtualWorld();
+  const session = new client.Session("h:1", { token: () => new Promise(() => {}), deadline: 5 });
+  const began = clock.now;
   await assert.rejects(session.put("k", 1), { name: "Unavailable", happened: "no" });
+  assert.equal(clock.now - began, 5000);
 });

@@ -8,12 +8,13 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { rootCertificates } from "node:tls";
 
-import { Session } from "causet";
-
-import { browserModule, metadata, pretender, proxyError, refusal } from "./pretender.js";
+import { patientClient } from "./client.js";
+import { metadata, pretender, proxyError, refusal } from "./pretender.js";
 import { served, silence, until } from "./pretender.js";
 
-const inBrowser = await browserModule();
+const { Session } = patientClient();
+
+const inBrowser = patientClient({ isInBrowser: true });
 const HUGE = { ...metadata(1), padding: "x".repeat(100_000) };
 const probed = refusal(400, "Request body is not a JSON object");
 

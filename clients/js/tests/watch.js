@@ -4,13 +4,16 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { describe, test } from "node:test";
 
-import { Session, Unsatisfied } from "causet";
-
+import { patientClient } from "./client.js";
 import { event, metadata, pretender, proxyError, put, refusal, served } from "./pretender.js";
 import { collect, stream, synced, until } from "./pretender.js";
+import { VirtualWorld } from "./virtual.js";
+
+const { Session } = patientClient();
 
 const ENDS = { ends: true };
 const cursorOf = (request) => new URL(request.url, "http://node").searchParams.get("cursor");
+const wholeSeconds = (requests) => Math.floor((requests.at(-1).at - requests[0].at) / 1000);
 const cursorsUpTo = async (watch, last) =>
   (await collect(watch, ({ cursor }) => cursor === last)).map(({ cursor }) => cursor);
 
@@ -54,12 +57,13 @@ describe("a watch", { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual([watch.cursor, causes[0]], ["d", "Unavailable"]);
   });
 
-  test("keeps reconnecting beyond the deadline of a call", async (t) => {
-    let interruptions = 0;
-    const reply = (...call) => (interruptions < 2 ? proxyError(502) : reporting("b", 0))(...call);
-    const { url } = await pretender(t, stream([synced("a")], ENDS), reply);
-    const watch = new Session(url, { deadline: 3 }).watch({ onInterrupt: () => interruptions++ });
-    assert.deepEqual(await cursorsUpTo(watch, "b"), ["a", "b"]);
+  test("keeps reconnecting beyond the deadline of a call", async () => {
+    const world = new VirtualWorld();
+    const errors = Array(100).fill(proxyError(502));
+    const first = stream([synced("a")], ENDS);
+    const { url, requests } = world.node(first, ...errors, stream([synced("b")]));
+    assert.deepEqual(await cursorsUpTo(new world.client.Session(url).watch(), "b"), ["a", "b"]);
+    assert.ok(requests.at(-1).at - requests[0].at > 30_000, "several deadlines have passed");
   });
 
   test("starts from the session's metadata until its first listing is complete", async (t) => {
@@ -70,11 +74,14 @@ describe("a watch", { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(JSON.parse(requests[3].headers["causal-metadata"]), metadata(9));
   });
 
-  test("leaves a silent node", async (t) => {
-    const frozen = await pretender(t, stream([synced("a")]));
-    const other = await pretender(t, stream([synced("b")]));
-    await cursorsUpTo(new Session([frozen.url, other.url]).watch(), "b");
+  test("leaves a silent node", async () => {
+    const world = new VirtualWorld();
+    const frozen = world.node(stream([synced("a")]));
+    const other = world.node(stream([synced("b")]));
+    await cursorsUpTo(new world.client.Session([frozen.url, other.url]).watch(), "b");
     assert.equal(cursorOf(other.requests[0]), "a");
+    // The silence lasts 3 s, and the pause before a reconnection 50 ms.
+    assert.equal(other.requests[0].at - frozen.requests[0].at, 3050);
     await frozen.requests[0].closed;
   });
 
@@ -87,31 +94,38 @@ describe("a watch", { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test("ends with a refusal of its resume, or a malformed event", async (t) => {
-    const denying = await pretender(t, stream([synced("a")], ENDS), refusal(401, "Token"));
-    const denied = new Session(denying.url, { deadline: 3 }).watch();
+    const world = new VirtualWorld();
+    const denying = world.node(stream([synced("a")], ENDS), refusal(401, "Token"));
+    const denied = new world.client.Session(denying.url).watch();
     await assert.rejects(collect(denied), { name: "Denied" });
+    assert.equal(wholeSeconds(denying.requests), 10);
     const garbling = await pretender(t, stream([event("put", "a", { key: "k" })]));
     await assert.rejects(collect(new Session(garbling.url).watch()), /malformed put/);
     await garbling.requests[0].closed;
   });
 
-  test("says so if the nodes keep lacking a write that it has delivered", async (t) => {
+  test("says so if the nodes keep lacking a write that it has delivered", async () => {
+    const world = new VirtualWorld();
+    const { Session, Unsatisfied } = world.client;
     const lacking = refusal(503, "Causal dependencies not satisfied; try again later");
-    const { url } = await pretender(t, stream([synced("a")], ENDS), lacking);
+    const { url, requests } = world.node(stream([synced("a")], ENDS), lacking);
     await assert.rejects(collect(new Session(url).watch()), Unsatisfied);
+    assert.equal(wholeSeconds(requests), 10);
   });
 
   test("keeps a mirror, which throws while access is denied and then recovers", async (t) => {
     let reply = refusal(401, "Token");
     const first = stream([event("reset", "r"), put("a", "a"), synced("b")], ENDS);
-    const { url } = await pretender(t, first, (...call) => reply(...call));
-    const mirror = await new Session(url, { deadline: 3 }).mirror();
+    const world = new VirtualWorld();
+    const { url } = world.node(first, (...call) => reply(...call));
+    const mirror = await new world.client.Session(url).mirror();
     t.after(() => mirror.close());
     assert.deepEqual([...mirror.snapshot()], [["a", 1]]);
     await assert.rejects(mirror.waitFor(() => false), { name: "Denied" });
     assert.throws(() => mirror.get("a"), { name: "Denied" });
     reply = stream([put("c", "c"), synced("d")]);
-    await until(() => mirror.isCurrent);
+    await world.clock.sleep(1500);
+    assert.ok(mirror.isCurrent);
     assert.deepEqual([mirror.size, mirror.has("a"), mirror.get("c")], [2, true, 1]);
   });
 

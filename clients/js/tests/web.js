@@ -6,9 +6,9 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { describe, test } from "node:test";
 
-import { Session, Unsatisfied } from "../causet.js";
+import { Session } from "../causet.js";
 import { causalHandler, causalMiddleware } from "../web/index.js";
-import { pretender } from "./pretender.js";
+import { VirtualWorld } from "./virtual.js";
 
 const FIXTURE = JSON.parse(
   readFileSync(new URL("../../../tests/fixtures/cookie-1.json", import.meta.url)),
@@ -153,9 +153,10 @@ for (const [kind, server] of Object.entries(KINDS)) {
       assert.equal(warn.mock.callCount(), 1);
     });
 
-    test("only the first request waits for a missing write, unless it is strict", async (t) => {
+    test("only the first request waits for a missing write, unless it is strict", async () => {
       let stamp = 7;
-      const node = await pretender(t, ({ headers }, response) => {
+      const world = new VirtualWorld();
+      const node = world.node(({ headers }, response) => {
         const [metadata, missing] = [seen("a", stamp), seen("a", stamp).clocks];
         const error = "Causal dependencies not satisfied; try again later";
         const isWaived = headers.prefer?.includes("available");
@@ -166,7 +167,7 @@ for (const [kind, server] of Object.entries(KINDS)) {
       const jar = new Jar();
       const read = async (options, deadline = 60) => {
         node.requests.length = 0;
-        const session = new Session(node.url, { deadline });
+        const session = new world.client.Session(node.url, { deadline });
         await jar.visit(server({ session, ...options }), async (causet) => {
           causet.restore(JSON.stringify(seen("a", stamp)));
           await causet.get("a");
@@ -174,11 +175,14 @@ for (const [kind, server] of Object.entries(KINDS)) {
         });
         return node.requests.map(({ headers }) => headers.prefer);
       };
-      assert.ok((await read({ wait: 2 })).length > 2);
+      const waited = () => Math.round(node.requests.at(-1).at - node.requests[0].at);
+      await read({ wait: 2 });
+      assert.equal(waited(), 2000);
       assert.deepEqual(await read({ wait: 20 }), [undefined, "wait=1, available"]);
-      await assert.rejects(read({ strict: true }, 1), Unsatisfied);
+      await assert.rejects(read({ strict: true }, 1), world.client.Unsatisfied);
       stamp++;
-      assert.ok((await read({ wait: 2 })).length > 2, "a later write gets a wait of its own");
+      await read({ wait: 2 });
+      assert.equal(waited(), 2000, "a later write gets a wait of its own");
     });
   });
 }

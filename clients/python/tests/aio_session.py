@@ -76,7 +76,7 @@ class Cancellation(AioTest):
 
     async def test_closing_ends_the_iteration_of_another_task_and_leaves_no_task(self):
         # The second stream never opens.
-        for node in (self.node(stream(reset())), self.node(stream(reset(), END), b"")):
+        for node, requests in ((self.node(stream(reset())), 1), (self.node(stream(reset(), END), b""), 2)):
             before = asyncio.all_tasks()
             watch = await causet.aio.Session(node.address, TIMEOUT_S).watch()
 
@@ -84,8 +84,7 @@ class Cancellation(AioTest):
                 return [event.kind async for event in watch]
 
             reader = asyncio.create_task(kinds())
-            await until(lambda: watch.cursor)  # noqa: B023
-            await asyncio.sleep(0.1)
+            await until(lambda: watch.cursor and len(node.watches) == requests)  # noqa: B023
             await watch.close()
             self.assertEqual(await reader, ["reset"])
             await until(lambda: asyncio.all_tasks() == before)  # noqa: B023
@@ -100,13 +99,14 @@ class Loops(AioTest):
         self.assertEqual(len(node.connections), 1)
 
     async def test_a_blocked_event_loop_is_no_silence_of_the_node(self):
-        node = self.holding_node()
-        session = causet.aio.Session(node.address, TIMEOUT_S)
-        with mock.patch("causet.cluster.SILENCE", 1):
-            write = asyncio.create_task(session.put("held", 1, if_unchanged=None))
-            await until(lambda: node.asked)
-            self.release.set()
-            time.sleep(1.5)  # noqa: ASYNC251
+        node = self.stack.enter_context(Pretender(lambda _: b""))
+        session = causet.aio.Session(node.address, 100 * TIMEOUT_S)
+        write = asyncio.create_task(session.put("a", 1, if_unchanged=None))
+        await until(lambda: node.asked)
+        # When the loop runs again, it finds the response, and a clock that is far past the limit of silence.
+        node.connections[0].sendall(FOUND)
+        with mock.patch("time.monotonic", lambda real=time.monotonic: real() + 10 * TIMEOUT_S):
+            asyncio.get_running_loop().set_debug(False)
             await write
 
 
@@ -135,7 +135,7 @@ class RealNodes(unittest.IsolatedAsyncioTestCase):
 
     async def test_the_blocking_client_continues_the_session(self):
         await self.session.put(self.prefix, "soup")
-        blocking = causet.Session(os.environ["NODES"].split(",")[::-1])
+        blocking = causet.Session(os.environ["NODES"].split(",")[::-1], TIMEOUT_S)
         blocking.merge(self.session)
         self.assertEqual(blocking.get(self.prefix).value, "soup")
 

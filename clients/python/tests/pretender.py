@@ -8,6 +8,10 @@ import socket
 import threading
 from typing import Any, Callable, Dict, List, NamedTuple, Optional
 
+import causet.cluster
+
+causet.cluster.SILENCE = 60.0  # A busy machine must not cause a failover.
+
 
 class Asked(NamedTuple):
     line: str  # Method and path.

@@ -12,6 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import causet
 
+causet.cluster.SILENCE = 60.0  # A busy machine must not cause a failover.
+
 NODES = os.environ.get("NODES", "").split(",")
 
 

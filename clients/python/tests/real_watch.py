@@ -13,6 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 import causet
 from causet.watch_metadata import MERGE_AFTER_TOKENS
 
+causet.cluster.SILENCE = 60.0  # A busy machine must not cause a failover.
+
 NODES = os.environ.get("NODES", "").split(",")
 TIMEOUT_S = 60.0
 

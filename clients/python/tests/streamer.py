@@ -113,7 +113,8 @@ class StreamerTest(unittest.TestCase):
         self.stack = contextlib.ExitStack()
         self.addCleanup(self.stack.close)
         # A scripted node sends no heartbeats, and a slow machine must not cause a failover.
-        for limit in ("event_stream.SILENCE_S", "cluster.SILENCE", "watch_source.SILENCE", "mirror.CURRENT_FOR_S"):
+        silences = ("event_stream.SILENCE_S", "cluster.SILENCE", "watch_source.SILENCE")
+        for limit in (*silences, "watch_source.REFUSAL_S", "mirror.CURRENT_FOR_S"):
             self.stack.enter_context(mock.patch(f"causet.{limit}", 2 * TIMEOUT_S))
 
     def node(self, *replies: Reply) -> Streamer:

@@ -10,6 +10,7 @@ from typing import Any
 from unittest import mock
 
 import causet
+from paused_clock import paused_clock
 from pretender import Pretender, reply
 
 SECRET = "causet_" + "5e" * 32
@@ -90,6 +91,6 @@ class Credentials(unittest.TestCase):
     def test_a_redirect_is_not_followed(self) -> None:
         with Pretender(lambda _: FOUND) as target:
             redirect = reply(307, f"Location: http://{target.address}/kvs/a")
-            with Pretender(lambda _: redirect) as node, self.assertRaises(causet.Refused):
+            with paused_clock(), Pretender(lambda _: redirect) as node, self.assertRaises(causet.Refused):
                 causet.Session(node.address, token=SECRET).get("a")
         self.assertEqual(target.asked, [])

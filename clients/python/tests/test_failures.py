@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-import threading
 import unittest
+from concurrent.futures import Future
 from typing import Any, Dict, Union
 from unittest import mock
 
 import causet
 from causet import Happened
 from causet.node import Node
+from causet.readiness import is_ready
+from paused_clock import paused_clock
 from pretender import Asked, Nobody, Pretender, Reply, cut_off, reply
 
 BUSY = reply(503, "Retry-After: 1", error="Overloaded; try again later")
@@ -27,7 +29,7 @@ class TheNextNode(unittest.TestCase):
             "is busy": Pretender(lambda _: BUSY),
             "is in doubt": Pretender(lambda _: IN_DOUBT),
             "hangs up": Pretender(lambda _: None),
-            "speaks another language": Pretender(lambda _: b"220 mail.example ESMTP\r\n"),
+            "speaks another language": Pretender(lambda _: b"220 mail.example ESMTP\r\n\r\n"),
         }
         for name, first in nodes.items():
             with self.subTest(name), first, Pretender(works) as second:
@@ -50,17 +52,18 @@ class TheNextNode(unittest.TestCase):
         self.assertEqual(second.lines, ["GET /kvs/a"])
 
     def test_one_that_is_silent_is_cut_off(self) -> None:
-        over = threading.Event()
+        was_reset: Future[bool] = Future()
 
-        def say_nothing(_: Asked) -> Reply:
-            over.wait()
-            return None
+        def say_nothing(_: Asked) -> None:
+            # One step more after the end is too short to count as a silence of the second node.
+            while not is_ready(silent.connections[0], 0.01):
+                clock.sleep(0.02)
+            was_reset.set_result(cut_off(silent.connections[0]))
 
-        with Pretender(say_nothing) as silent, Pretender(works) as second:
+        with paused_clock() as clock, Pretender(say_nothing) as silent, Pretender(works) as second:
             with mock.patch("causet.cluster.SILENCE", 0.1):
-                causet.Session([silent.address, second.address]).put("a", 1)
-            self.assertTrue(cut_off(silent.connections[0]))
-            over.set()
+                causet.Session([silent.address, second.address], 600).put("a", 1)
+            self.assertTrue(was_reset.result(60))
         self.assertEqual(second.lines, ["PUT /kvs/a"])
 
 
@@ -91,10 +94,10 @@ class Connections(unittest.TestCase):
 
 
 class Errors(unittest.TestCase):
-    def fail_to_put(self, *nodes: Any, deadline: float = 0.3, **options: Any) -> Any:
+    def fail_to_put(self, *nodes: Any, **options: Any) -> Any:
         """The error of a write."""
-        with self.assertRaises(causet.Error) as raised:
-            causet.Session([node.address for node in nodes], deadline).put("a", 1, **options)
+        with paused_clock(), self.assertRaises(causet.Error) as raised:
+            causet.Session([node.address for node in nodes], 1).put("a", 1, **options)
         return raised.exception
 
     def test_a_refusal_is_final_and_has_the_words_of_the_node(self) -> None:
@@ -106,8 +109,8 @@ class Errors(unittest.TestCase):
         self.assertEqual((error.happened, second.asked), (Happened.NO, []))
 
     def test_what_nobody_has_received_was_not_done(self) -> None:
-        with Nobody() as first, Pretender(lambda _: BUSY) as second, mock.patch("causet.cluster.PAUSE", 60):
-            error = self.fail_to_put(first, second, deadline=2)
+        with Nobody() as first, Pretender(lambda _: BUSY) as second:
+            error = self.fail_to_put(first, second)
             self.assertEqual(error.happened, Happened.NO)
             self.assertEqual(
                 str(error),
@@ -122,7 +125,10 @@ class Errors(unittest.TestCase):
             self.assertEqual(self.fail_to_put(first, second).happened, Happened.MAYBE)
 
     def test_a_write_whose_answer_breaks_off_was_done(self) -> None:
-        with Pretender(lambda asked: works(asked)[:-5]) as node:
+        def break_off(asked: Asked) -> None:
+            node.connections[-1].sendall(works(asked)[:-5])
+
+        with Pretender(break_off) as node:
             self.assertEqual(self.fail_to_put(node).happened, Happened.YES)
 
     def test_a_comparing_write_is_repeated_only_if_nothing_was_done(self) -> None:
@@ -136,7 +142,7 @@ class Errors(unittest.TestCase):
                 self.assertEqual((error.happened, second.asked), (Happened.MAYBE, []))
 
     def test_a_read_never_writes(self) -> None:
-        with Pretender(lambda _: None) as node, self.assertRaises(causet.Unavailable) as raised:
+        with paused_clock(), Pretender(lambda _: None) as node, self.assertRaises(causet.Unavailable) as raised:
             causet.Session(node.address, deadline=0.1).get("a")
         self.assertEqual(raised.exception.happened, Happened.NO)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import unittest
 from typing import Any
-from unittest import mock
 
 import causet
+from paused_clock import paused_clock
 from pretender import Pretender, Reply, reply
 
 OLD_RELEASE = reply(405, error="Method not allowed")
@@ -52,8 +52,7 @@ class Patches(unittest.TestCase):
     def test_the_nodes_to_upgrade_are_named(self) -> None:
         with scripted(OLD_RELEASE) as old, scripted(BLOCKED) as new:
             for nodes, named in [([old], f"http://{old.address}"), ([old, new], "10.0.0.7:8090")]:
-                # The long pause prevents a retry, which the deadline could leave in doubt.
-                with mock.patch("causet.cluster.PAUSE", 60), self.assertRaises(causet.NeedsUpgrade) as raised:
+                with paused_clock(), self.assertRaises(causet.NeedsUpgrade) as raised:
                     causet.Session([node.address for node in nodes], deadline=3).add("a", ["x"])
                 self.assertEqual((raised.exception.nodes, raised.exception.happened), ([named], causet.Happened.NO))
 

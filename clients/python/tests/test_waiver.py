@@ -1,9 +1,11 @@
 """When a request's session does without a missing write."""
 
+import contextlib
 import unittest
 
 import causet
 from causet.cookie_sessions import CookieSessions, Options
+from paused_clock import paused_clock
 from pretender import Pretender, reply
 
 
@@ -17,6 +19,9 @@ class Waiting(unittest.TestCase):
         self.node = Pretender(self.answer)
         self.addCleanup(self.node.__exit__)
         self.cookie = ""
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        self.clock = stack.enter_context(paused_clock())
 
     def answer(self, asked):
         missing = seen(self.stamp)["clocks"]
@@ -32,7 +37,9 @@ class Waiting(unittest.TestCase):
         visit.session.restore(f'{{"stamp":{self.stamp},"clocks":{{"0/1":{{"far":{self.stamp}}}}}}}')
         self.node.asked.clear()
         self.assertFalse(visit.session.may_be_stale)
+        began = self.clock.monotonic()
         (type(shared)(visit.session) if hasattr(shared, "inner") else visit.session).get("a")
+        self.waited = round(self.clock.monotonic() - began, 3)
         self.assertTrue(visit.session.may_be_stale)
         self.cookie = "; ".join(f"{it.name}={it.value}" for it in sessions.close(visit, False)[:1]) or self.cookie
         return [asked.headers.get("prefer", "") for asked in self.node.asked]
@@ -40,16 +47,19 @@ class Waiting(unittest.TestCase):
     def test_only_the_first_request_waits_for_a_write(self):
         first = self.visit(wait=2)
         self.assertEqual((first[0], first[-1]), ("", "wait=1, available"))
-        self.assertGreater(len(first), 2)
+        self.assertEqual(self.waited, 2)
         self.assertEqual(self.visit(wait=20), ["", "wait=1, available"])
+        self.assertEqual(self.waited, 0)
 
     def test_a_later_write_gets_a_wait_of_its_own(self):
         self.visit(wait=0)
         self.stamp += 1
-        self.assertGreater(len(self.visit(wait=2)), 2)
+        self.visit(wait=2)
+        self.assertEqual(self.waited, 2)
 
     def test_a_wait_beyond_the_deadline_leaves_time_for_the_call(self):
         self.assertIn("available", self.visit(deadline=3, wait=60)[-1])
+        self.assertEqual(self.waited, 1.5)
 
     def test_a_strict_session_fails_also_for_a_write_that_it_once_did_without(self):
         self.visit(wait=0)

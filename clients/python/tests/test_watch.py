@@ -17,6 +17,7 @@ from unittest import mock
 import causet
 from causet.background import in_background
 from causet.watch_metadata import MERGE_AFTER_TOKENS
+from paused_clock import paused_clock
 from pretender import Asked, Nobody, reply
 from streamer import (
     BUSY,
@@ -260,7 +261,8 @@ class Errors(WatchTest):
 
     def test_a_success_that_is_no_stream_is_refused(self) -> None:
         session = causet.Session(self.node(reply(200)).address, 2)
-        self.assertRaisesRegex(causet.Refused, "not that of a causet node", session.watch)
+        with paused_clock():
+            self.assertRaisesRegex(causet.Refused, "not that of a causet node", session.watch)
 
     def test_a_watch_outlasts_the_refusals_of_a_proxy_and_a_short_denial(self) -> None:
         for refusal in (reply(404, error="Not Found"), reply(403), reply(401, error="Token is missing or unknown")):
@@ -289,7 +291,7 @@ class Closing(WatchTest):
         node = self.node(stream())
         watch = self.watch(node)
         events = in_background("test", lambda: list(watch))
-        time.sleep(0.05)
+        until(lambda: watch._connection and watch._connection.stream._reading.locked())
         watch.close()
         self.assertEqual((events.result(TIMEOUT_S), node.cursors), ([], [None]))
         until(lambda: not node.has_client())
