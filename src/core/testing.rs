@@ -1,4 +1,6 @@
-//! Fixtures for the unit tests of the core.
+//! Fixtures for the tests of the core.
+//!
+//! `tests/properties/` includes this file too, so it may use only the library's public items.
 
 use std::sync::Arc;
 
@@ -10,6 +12,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::membership::cluster::ClusterState;
+use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::replication::replica::{Replica, ReplicaConfig};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::{Detail, OpenTotals, PatchQuery, Store};
@@ -90,6 +93,11 @@ pub(crate) fn large_write(n: u16, ms: u64) -> Write {
 /// Returns the newly started replica of test member `n`, in a cluster whose other members are
 /// `others`.
 pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
+    replica_with(CONFIG, n, others)
+}
+
+/// Like [`replica`], with another configuration.
+pub(crate) fn replica_with(config: ReplicaConfig, n: u16, others: &[u16]) -> Replica {
     let members: Vec<Member> = others.iter().copied().map(member).collect();
     let mut cluster = ClusterState::new(
         member(n),
@@ -104,7 +112,7 @@ pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
         member(n),
         writer(n).generation,
         Arc::new(cluster),
-        CONFIG,
+        config,
         0,
     )
 }
@@ -119,6 +127,17 @@ pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
     assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
     replica.set_cluster(cluster, [].into(), CONFIG.bootstrap_ms);
     replica
+}
+
+/// Sets the link to member `n`. The link may be silent for ten round trips.
+pub(crate) fn connect(replica: &mut Replica, n: u16, contact: Contact, round_trip_ms: u64) {
+    let status = LinkStatus {
+        contact,
+        round_trip_ms,
+        silence_ms: 10 * round_trip_ms,
+        version: None,
+    };
+    replica.set_link(member(n), Some(status));
 }
 
 /// Returns the heartbeat of a serving replica whose wall clock shows `wall_ms`.

@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use self::cluster::{Cluster, Node, NodeState, OBSERVER, WRITERS, any_steps};
+use self::cluster::{Cluster, NodeState, OBSERVER, WRITERS, any_steps, empty_node};
 
 /// Splits each node's writes into batches of random sizes, and duplicates every second batch.
 /// Returns the batches of all nodes, interleaved. The batches of one node stay in order, as they do
@@ -17,14 +17,14 @@ use self::cluster::{Cluster, Node, NodeState, OBSERVER, WRITERS, any_steps};
 fn interleaved_batches(cluster: &Cluster, choices: &[Index]) -> Vec<WriteBatch> {
     let (mut batches, mut sent) = (Vec::new(), [0; WRITERS]);
     for (round, choice) in choices.iter().cycle().enumerate() {
-        let unsent = (0..WRITERS).filter(|n| sent[*n] < cluster.nodes[*n].log.len());
+        let unsent = (0..WRITERS).filter(|n| sent[*n] < cluster.logs[*n].len());
         let unsent: Vec<usize> = unsent.collect();
         if unsent.is_empty() {
             break;
         }
         let from = *choice.get(&unsent);
-        let end = (sent[from] + 1 + round % 3).min(cluster.nodes[from].log.len());
-        let batch = cluster.nodes[from].batch(sent[from]..end);
+        let end = (sent[from] + 1 + round % 3).min(cluster.logs[from].len());
+        let batch = cluster.batch(from, sent[from]..end);
         batches.extend(std::iter::repeat_n(batch, 1 + round % 2));
         sent[from] = end;
     }
@@ -34,12 +34,12 @@ fn interleaved_batches(cluster: &Cluster, choices: &[Index]) -> Vec<WriteBatch> 
 /// Lets an empty node fetch its missing writes from each node in `order`, one after another.
 /// Returns the resulting state of that node.
 fn repaired_from(cluster: &mut Cluster, order: &[usize]) -> NodeState {
-    cluster.nodes[OBSERVER] = Node::new(OBSERVER);
+    cluster.nodes[OBSERVER] = empty_node(OBSERVER);
     for from in order {
         cluster.repair(*from, OBSERVER);
         cluster.check(OBSERVER);
     }
-    cluster.nodes[OBSERVER].state()
+    cluster.state(OBSERVER)
 }
 
 /// Returns a proptest configuration with a quarter of the usual number of cases, because each case
@@ -63,9 +63,9 @@ proptest! {
         for (from, to) in [(1, 0), (2, 0), (0, 1), (0, 2)] {
             cluster.repair(from, to);
         }
-        for node in &cluster.nodes[..WRITERS] {
-            prop_assert_eq!(node.state(), cluster.expected_state(|_| true));
-            prop_assert_eq!(node.replica.buffer().writes(), 0);
+        for at in 0..WRITERS {
+            prop_assert_eq!(cluster.state(at), cluster.expected_state(|_| true));
+            prop_assert_eq!(cluster.nodes[at].replica.buffer().writes(), 0);
         }
     }
 
@@ -78,9 +78,8 @@ proptest! {
             cluster.nodes[OBSERVER].deliver(batch);
             cluster.check(OBSERVER);
         }
-        let observer = &cluster.nodes[OBSERVER];
-        prop_assert_eq!(observer.state(), cluster.expected_state(|_| true));
-        let buffer = observer.replica.buffer();
+        prop_assert_eq!(cluster.state(OBSERVER), cluster.expected_state(|_| true));
+        let buffer = cluster.nodes[OBSERVER].replica.buffer();
         prop_assert_eq!((buffer.writes(), buffer.bytes()), (0, 0));
     }
 
@@ -107,7 +106,7 @@ proptest! {
         }
         for response in [response.clone(), response].into_iter().flatten() {
             prop_assert_eq!(cluster.finish_repair(OBSERVER, response), 0);
-            prop_assert_eq!(cluster.nodes[OBSERVER].state(), cluster.expected_state(|_| true));
+            prop_assert_eq!(cluster.state(OBSERVER), cluster.expected_state(|_| true));
         }
     }
 
@@ -119,18 +118,17 @@ proptest! {
     ) {
         let mut cluster = Cluster::after(steps);
         for (round, batch) in interleaved_batches(&cluster, &choices).into_iter().enumerate() {
-            let (before, _) = cluster.nodes[OBSERVER].state();
+            let (before, _) = cluster.state(OBSERVER);
             cluster.nodes[OBSERVER].deliver(batch);
             for (_, from) in repairs.iter().filter(|(at, _)| *at == round) {
                 cluster.repair(*from, OBSERVER);
             }
             cluster.check(OBSERVER);
-            let (after, _) = cluster.nodes[OBSERVER].state();
+            let (after, _) = cluster.state(OBSERVER);
             prop_assert!(after.covers_clock(&before, &SlotSet::all()));
         }
-        let observer = &cluster.nodes[OBSERVER];
-        prop_assert_eq!(observer.state(), cluster.expected_state(|_| true));
-        prop_assert_eq!(observer.replica.buffer().writes(), 0);
+        prop_assert_eq!(cluster.state(OBSERVER), cluster.expected_state(|_| true));
+        prop_assert_eq!(cluster.nodes[OBSERVER].replica.buffer().writes(), 0);
     }
 
     #[test]
@@ -139,8 +137,8 @@ proptest! {
         for (id, causes) in &cluster.causes {
             prop_assert!(causes.iter().all(|cause| cause.timestamp < id.timestamp));
         }
-        for node in &cluster.nodes {
-            prop_assert!(node.log.is_sorted_by(|a, b| a.id().timestamp < b.id().timestamp));
+        for log in &cluster.logs {
+            prop_assert!(log.is_sorted_by(|a, b| a.id().timestamp < b.id().timestamp));
         }
     }
 }

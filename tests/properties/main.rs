@@ -1,4 +1,5 @@
-//! Tests of pure code on random input: the core, the protocol without actors, and the checker.
+//! Tests of pure code, mostly on random input: the core, the protocol without actors, and the
+//! checker.
 //!
 //! Tests that use [`seeded`] try the same cases in every run. Set `PROPTEST_RNG_SEED` to try other
 //! cases, and `PROPTEST_CASES` to try more.
@@ -10,6 +11,7 @@ mod clocks;
 mod coverage;
 mod forgetting;
 mod frames;
+mod harness;
 mod histories;
 mod link;
 mod merging;
@@ -18,11 +20,20 @@ mod model;
 mod outbox;
 mod parsers;
 mod queues;
+mod replicas;
 mod slots;
 mod store;
 mod strategies;
+#[expect(
+    dead_code,
+    reason = "some fixtures serve only the library's unit tests"
+)]
+#[path = "../../src/core/testing.rs"]
+mod testing;
 mod watermarks;
 
+// `testing` names the library's items by paths that start with `crate::core`.
+use causet::core;
 use proptest::test_runner::{Config, RngSeed};
 
 /// Returns proptest's default configuration, with a fixed seed unless the environment sets one.

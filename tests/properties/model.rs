@@ -7,8 +7,8 @@
 
 mod clients;
 mod faults;
+mod host;
 mod invariants;
-mod node;
 mod world;
 
 use std::collections::BTreeMap;
@@ -18,16 +18,16 @@ use world::World;
 /// The number of seeds per test, chosen so that a test takes a few seconds.
 const RUNS: u64 = 100;
 
-fn run(seeds: std::ops::Range<u64>, faults: faults::Faults) {
+/// Runs the model for each seed. The default seeds must produce each of the `required` events, so
+/// that a run in which nothing happens does not pass.
+fn run(faults: faults::Faults, required: &[&str]) {
     let setting = |name| std::env::var(name).ok()?.parse().ok();
     let only: Option<u64> = setting("CAUSET_MODEL_SEED");
-    let (first, runs) = (
-        setting("CAUSET_MODEL_FIRST").unwrap_or(seeds.start),
-        setting("CAUSET_MODEL_RUNS").unwrap_or(seeds.end - seeds.start),
-    );
+    let first = setting("CAUSET_MODEL_FIRST").unwrap_or(0);
+    let runs = setting("CAUSET_MODEL_RUNS").unwrap_or(RUNS);
     let seeds = only.map_or(first..first + runs, |seed| seed..seed + 1);
     let (mut failures, mut counts) = (BTreeMap::new(), BTreeMap::new());
-    for seed in seeds {
+    for seed in seeds.clone() {
         let mut world = World::new(seed, faults, only.is_some());
         world.run();
         for (event, count) in world.counts {
@@ -42,19 +42,30 @@ fn run(seeds: std::ops::Range<u64>, faults: faults::Faults) {
     }
     println!("{counts:?}");
     assert!(failures.is_empty(), "{failures:#?}");
+    if seeds == (0..RUNS) {
+        for event in ["writes", "refused", "crashes"].iter().chain(required) {
+            assert!(counts.contains_key(event), "no run had {event}");
+        }
+    }
 }
 
 #[test]
 fn an_unsharded_cluster_stays_consistent_under_faults() {
-    run(0..RUNS, faults::Faults::UNSHARDED);
+    run(
+        faults::Faults::UNSHARDED,
+        &["partitions", "forgotten", "renewals"],
+    );
 }
 
 #[test]
 fn a_sharded_cluster_stays_consistent_under_faults_and_reshards() {
-    run(0..RUNS, faults::Faults::ALL);
+    run(
+        faults::Faults::ALL,
+        &["partitions", "forgotten", "reshards"],
+    );
 }
 
 #[test]
 fn clusters_that_ran_separately_converge_after_they_meet() {
-    run(0..RUNS, faults::Faults::SEPARATE_CLUSTERS);
+    run(faults::Faults::SEPARATE_CLUSTERS, &["clusters introduced"]);
 }

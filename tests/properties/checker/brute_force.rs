@@ -191,7 +191,7 @@ fn is_rejected(history: &History) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(3000))]
+    #![proptest_config(ProptestConfig { cases: 3_000, ..crate::seeded() })]
 
     #[test]
     fn the_checker_agrees_with_the_definition(choices in choices(5)) {

@@ -8,7 +8,7 @@ use crate::checker::model::{Bug, Plan, run};
 const SEEDS: u64 = 40;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig { cases: 300, ..crate::seeded() })]
 
     #[test]
     fn a_correct_store_is_never_rejected(

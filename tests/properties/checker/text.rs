@@ -97,7 +97,7 @@ fn the_examples_in_the_documentation_match_the_output() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig { cases: 200, ..crate::seeded() })]
 
     #[test]
     fn a_history_gets_the_same_verdict_after_a_round_trip_through_text(

@@ -2,15 +2,13 @@
 
 use rand::RngExt;
 
-use crate::model::node::Message;
+use crate::model::host::Message;
 use crate::model::world::World;
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::{Content, Value, Write};
 use causet::core::id::Key;
 use causet::core::id::writer::WriteId;
-use causet::core::replication::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
-use causet::core::wire::WriteBatch;
 
 const KEYS: u32 = 12;
 /// After two separate clusters are joined, clients stay in their own cluster for this long. The
@@ -118,14 +116,14 @@ impl World {
             _ => Operation::Get,
         };
         let key = keys().nth(self.rng.random_range(0..KEYS) as usize).unwrap();
-        let first = self.rng.random_range(0..self.nodes.len());
-        let order = (first..self.nodes.len()).chain(0..first);
+        let first = self.rng.random_range(0..self.hosts.len());
+        let order = (first..self.hosts.len()).chain(0..first);
         let side = self.side_of(client_index);
         let holds = |at: &usize| {
-            let node = self.nodes[*at].as_ref();
+            let host = self.hosts[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
-                && node.is_some_and(|node| {
-                    let (replica, slot) = (&node.replica, slot_of(&key));
+                && host.is_some_and(|host| {
+                    let (replica, slot) = (&host.node.replica, slot_of(&key));
                     let serves = replica.is_bootstrapped() && replica.owned_slots().contains(slot);
                     serves
                         || replica
@@ -149,13 +147,12 @@ impl World {
 
     fn perform(&mut self, at: usize, key: &Key, operation: Operation, client: &mut Client) -> bool {
         let wall_ms = self.wall(at);
-        let Some(node) = &mut self.nodes[at] else {
+        let Some(host) = &mut self.hosts[at] else {
             return false;
         };
-        let Ok(admission) = node.replica.admit(RequestScope::Key(key), &client.metadata) else {
+        let Ok((admission, current)) = host.node.read(key, &client.metadata) else {
             return false;
         };
-        let current = node.store.get(key);
         let is_live = current
             .as_ref()
             .is_some_and(|it| it.content.value().is_some());
@@ -179,30 +176,19 @@ impl World {
             self.count_loss_reports(&lost, has_losses);
             return true;
         };
-        if !node.replica.is_bootstrapped() {
+        if !host.node.replica.is_bootstrapped() {
             return false;
         }
         let deletes = content.value().is_none();
-        let written = node
-            .replica
-            .write(key.clone(), content, &client.metadata, wall_ms);
-        let Some((write, after)) = written else {
+        let Some(push) = host.node.write(key, content, &client.metadata, wall_ms) else {
             return false;
         };
-        let peers = node.cluster.shard_peers(node.own);
-        node.store.apply(write.clone());
+        let write = &push.writes[0];
         client.metadata =
             admission.response_metadata(client.metadata.clone(), Some(&write.version));
-        let batch = WriteBatch {
-            writer: write.id().writer,
-            previous_timestamp: after,
-            writes: vec![write.clone()],
-        };
-        let sent = peers
-            .into_iter()
-            .map(|to| (to, Message::Push(batch.clone())));
-        let sent = sent.collect();
-        self.record_write(at, &write, deletes, client);
+        let peers = host.cluster.shard_peers(host.own).into_iter();
+        let sent = peers.map(|to| (to, Message::Push(push.clone()))).collect();
+        self.record_write(at, write, deletes, client);
         self.send(at, sent);
         self.count_loss_reports(&lost, has_losses);
         true

@@ -70,7 +70,7 @@ impl Faults {
 
 impl World {
     pub(crate) fn fault(&mut self) {
-        let nodes = self.nodes.len();
+        let nodes = self.hosts.len();
         match self.rng.random_range(0..100) {
             0..35 => self.crash_some(),
             35..62 if !self.faults.separate_clusters => {
@@ -99,14 +99,14 @@ impl World {
     }
 
     fn crash_some(&mut self) {
-        let at = self.rng.random_range(0..self.nodes.len());
-        let down = self.nodes.iter().filter(|node| node.is_none()).count();
-        if self.nodes[at].is_none() || down >= 2 {
+        let at = self.rng.random_range(0..self.hosts.len());
+        let down = self.hosts.iter().filter(|host| host.is_none()).count();
+        if self.hosts[at].is_none() || down >= 2 {
             return;
         }
         self.count("crashes");
         self.trace(|| format!("CRASH n{at}"));
-        self.nodes[at] = None;
+        self.hosts[at] = None;
         self.find_lost(0);
         let long = self.rng.random_bool(0.15);
         let lasts = self.rng.random_range(20..if long { 3_000 } else { 700 });
@@ -117,15 +117,15 @@ impl World {
     pub(crate) fn introduce(&mut self) {
         self.partition.fill(0);
         self.introduced_at.get_or_insert(self.now);
-        let (one, other) = (0, self.nodes.len() - 1);
+        let (one, other) = (0, self.hosts.len() - 1);
         self.count("clusters introduced");
         self.trace(|| format!("n{one} is introduced to n{other}"));
         // A node that restarts from now on has all members in its view.
         self.startup
             .fill((self.members.clone(), ShardMap::unsharded()));
         let theirs = self.members[other];
-        if let Some(node) = &mut self.nodes[one] {
-            node.cluster.record_generation(theirs, Generation::UNKNOWN);
+        if let Some(host) = &mut self.hosts[one] {
+            host.cluster.record_generation(theirs, Generation::UNKNOWN);
         }
     }
 
@@ -133,18 +133,18 @@ impl World {
     /// them. An operator's request may forget any number of members. An automatic decision forgets
     /// one member, and requires that the node can reach a majority.
     fn forget_some(&mut self) {
-        let at = self.rng.random_range(0..self.nodes.len());
+        let at = self.rng.random_range(0..self.hosts.len());
         let (now, wall_ms) = (self.now, self.wall(at));
         let by_operator = self.rng.random_bool(0.7);
         let all = self.rng.random_bool(0.4);
-        let Some(node) = self.nodes[at]
+        let Some(host) = self.hosts[at]
             .as_mut()
-            .filter(|node| node.replica.is_bootstrapped())
+            .filter(|host| host.node.replica.is_bootstrapped())
         else {
             return;
         };
-        let up = node.up(now);
-        let members: Vec<Member> = node.cluster.members().collect();
+        let up = host.up(now);
+        let members: Vec<Member> = host.cluster.members().collect();
         let mut down: Vec<Member> = members
             .iter()
             .copied()
@@ -158,32 +158,32 @@ impl World {
         for member in &down {
             let decision = ForgetDecision {
                 decided_at: Timestamp::from_ms(wall_ms),
-                decided_by: node.own,
+                decided_by: host.own,
                 by_operator,
             };
-            node.cluster.forget(*member, decision);
+            host.cluster.forget(*member, decision);
         }
-        node.sync_cluster(now);
+        host.sync_cluster(now);
         self.count("forgotten");
         self.trace(|| format!("n{at} FORGETS {down:?}, reaches {}", up.len()));
         self.find_lost(0);
     }
 
     fn reshard(&mut self) {
-        let at = self.rng.random_range(0..self.nodes.len());
+        let at = self.rng.random_range(0..self.hosts.len());
         let (now, wall_ms) = (self.now, self.wall(at));
-        let Some(node) = &mut self.nodes[at] else {
+        let Some(host) = &mut self.hosts[at] else {
             return;
         };
-        let up = node.up(now);
+        let up = host.up(now);
         let shards = self.rng.random_range(1..=(up.len() / 2).max(1));
         let origin = MapOrigin {
-            author: node.own,
+            author: host.own,
             wall_ms,
         };
-        if let Ok(map) = node.cluster.newest_map().resharded(up, shards, origin) {
-            node.cluster.merge_map(&map);
-            node.sync_cluster(now);
+        if let Ok(map) = host.cluster.newest_map().resharded(up, shards, origin) {
+            host.cluster.merge_map(&map);
+            host.sync_cluster(now);
             self.count("reshards");
             self.trace(|| format!("n{at} RESHARDS to {shards}: {map:?}"));
         }

@@ -9,30 +9,31 @@ use causet::core::replication::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
 
 use crate::model::clients::{Client, RecordedWrite, keys};
-use crate::model::node::Node;
+use crate::model::host::Host;
 use crate::model::world::World;
 
-fn range_state<'a>(node: &'a Node, key: &Key) -> Option<&'a RangeState> {
+fn range_state<'a>(host: &'a Host, key: &Key) -> Option<&'a RangeState> {
     let slot = slot_of(key);
-    node.replica
+    host.node
+        .replica
         .held_states()
         .find(|it| it.slots.contains(slot))
 }
 
-fn covers(node: &Node, write: &RecordedWrite) -> bool {
-    range_state(node, &write.key).is_some_and(|it| it.coverage.clock.covers(&write.id))
+fn covers(host: &Host, write: &RecordedWrite) -> bool {
+    range_state(host, &write.key).is_some_and(|it| it.coverage.clock.covers(&write.id))
 }
 
 impl World {
     /// Updates the `lost` and `missing` flags of the writes from index `first` on. A write is lost
     /// if no node holds it. It is missing if any node has no holder of the write among its members.
     pub(crate) fn find_lost(&mut self, first: usize) {
-        let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
+        let hosts: Vec<&Host> = self.hosts.iter().flatten().collect();
         for write in &mut self.writes[first..] {
-            let holders = nodes.iter().filter(|node| covers(node, write));
-            let holders: Vec<_> = holders.map(|node| node.own).collect();
-            let reaches = |node: &&Node| holders.iter().any(|it| node.cluster.is_member(*it));
-            write.missing |= holders.is_empty() || !nodes.iter().all(reaches);
+            let holders = hosts.iter().filter(|host| covers(host, write));
+            let holders: Vec<_> = holders.map(|host| host.own).collect();
+            let reaches = |host: &&Host| holders.iter().any(|it| host.cluster.is_member(*it));
+            write.missing |= holders.is_empty() || !hosts.iter().all(reaches);
             write.lost |= holders.is_empty();
         }
     }
@@ -41,9 +42,9 @@ impl World {
     /// version must normally be `write` or a later one. If the node has applied a delete since, the
     /// key may be absent. It may then also have an older version that was once out of reach for
     /// some node.
-    fn may_hold(&self, node: &Node, write: &RecordedWrite, found: Option<WriteId>) -> bool {
+    fn may_hold(&self, host: &Host, write: &RecordedWrite, found: Option<WriteId>) -> bool {
         let mut of_key = self.writes.iter().filter(|it| it.key == write.key);
-        let later_delete = |it: &RecordedWrite| it.deletes && it.id >= write.id && covers(node, it);
+        let later_delete = |it: &RecordedWrite| it.deletes && it.id >= write.id && covers(host, it);
         match found {
             Some(found) if found >= write.id => true,
             Some(found) => {
@@ -58,15 +59,15 @@ impl World {
     /// once out of reach for some node.
     pub(crate) fn check_coverage(&mut self) {
         let mut failures = Vec::new();
-        for node in self.nodes.iter().flatten() {
+        for host in self.hosts.iter().flatten() {
             for (index, write) in self.writes.iter().enumerate() {
-                let Some(range_state) = range_state(node, &write.key) else {
+                let Some(range_state) = range_state(host, &write.key) else {
                     continue;
                 };
-                let found = node.store.get(&write.key).map(|version| version.id);
-                let text = || format!("{} has {found:?} for write {index} {}", node.own, write.id);
+                let found = host.node.store.get(&write.key).map(|version| version.id);
+                let text = || format!("{} has {found:?} for write {index} {}", host.own, write.id);
                 if range_state.coverage.clock.covers(&write.id) {
-                    if !self.may_hold(node, write, found) {
+                    if !self.may_hold(host, write, found) {
                         failures.push(("covered but not held", text()));
                     }
                 } else if !range_state.coverage.awaits(&write.id) && !write.missing {
@@ -94,10 +95,10 @@ impl World {
         let Some((index, latest)) = seen.max_by_key(|(_, it)| it.id).filter(|_| !has_losses) else {
             return;
         };
-        let (node, found) = (self.nodes[at].as_ref().unwrap(), found.map(|it| it.id));
-        if !self.may_hold(node, latest, found) {
+        let (host, found) = (self.hosts[at].as_ref().unwrap(), found.map(|it| it.id));
+        if !self.may_hold(host, latest, found) {
             let (since, metadata) = (latest.at, client.metadata.to_json());
-            let range_state = range_state(node, key);
+            let range_state = range_state(host, key);
             let text = format!(
                 "n{at} returns {found:?} for {key:?}, but the client has seen write {index} from {since} ms: {metadata} {range_state:?}"
             );
@@ -128,19 +129,19 @@ impl World {
     pub(crate) fn check_convergence(&mut self) {
         self.check_coverage();
         let mut failures = Vec::new();
-        let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
-        for (at, node) in nodes.iter().enumerate() {
-            let map = node.cluster.active_map().id();
-            if map != nodes[0].cluster.newest_map().id() {
+        let hosts: Vec<&Host> = self.hosts.iter().flatten().collect();
+        for (at, host) in hosts.iter().enumerate() {
+            let map = host.cluster.active_map().id();
+            if map != hosts[0].cluster.newest_map().id() {
                 failures.push(("maps differ", format!("n{at} uses {map}")));
             }
-            if !node.cluster.agrees_with(&nodes[0].cluster) {
+            if !host.cluster.agrees_with(&hosts[0].cluster) {
                 failures.push((
                     "clusters differ",
-                    format!("{:?} {:?}", node.cluster, nodes[0].cluster),
+                    format!("{:?} {:?}", host.cluster, hosts[0].cluster),
                 ));
             }
-            let range_states: Vec<_> = node.replica.range_states().iter().collect();
+            let range_states: Vec<_> = host.node.replica.range_states().iter().collect();
             let is_at_rest = range_states
                 .iter()
                 .all(|it| it.unstable_writes().next().is_none() && it.bootstrapped);
@@ -149,14 +150,20 @@ impl World {
                 let (one, other) = (&pair[0].coverage, &pair[1].coverage);
                 one.watermark == other.watermark && one.clock != other.clock
             });
-            if !is_united || !is_at_rest || node.replica.pending_merge().is_some() {
+            if !is_united || !is_at_rest || host.node.replica.pending_merge().is_some() {
                 failures.push((
                     "clocks are not stable",
-                    format!("n{at} {range_states:?} stable {:?}", node.replica.stable()),
+                    format!(
+                        "n{at} {range_states:?} stable {:?}",
+                        host.node.replica.stable()
+                    ),
                 ));
             }
-            let owned = node.cluster.active_map().slots_of(node.own);
-            let (all, of_owned) = (node.store.summary(), node.store.summary_of(&owned));
+            let owned = host.cluster.active_map().slots_of(host.own);
+            let (all, of_owned) = (
+                host.node.store.summary(),
+                host.node.store.summary_of(&owned),
+            );
             if all != of_owned {
                 failures.push((
                     "handoff copies remain",
@@ -166,13 +173,14 @@ impl World {
             if all.tombstones > 0 {
                 failures.push((
                     "tombstones remain",
-                    format!("n{at} {all:?} stable {:?}", node.replica.stable()),
+                    format!("n{at} {all:?} stable {:?}", host.node.replica.stable()),
                 ));
             }
             for client in &self.snapshots {
                 let refused = keys().find(|key| {
                     owned.contains(slot_of(key))
-                        && node
+                        && host
+                            .node
                             .replica
                             .admit(RequestScope::Key(key), &client.metadata)
                             .is_err()
@@ -188,7 +196,7 @@ impl World {
             }
         }
         for key in keys() {
-            let owners = nodes.iter().filter(|it| {
+            let owners = hosts.iter().filter(|it| {
                 it.cluster
                     .active_map()
                     .slots_of(it.own)
@@ -196,14 +204,14 @@ impl World {
             });
             let held: Vec<_> = owners
                 .clone()
-                .map(|it| it.store.get(&key).map(|it| it.id))
+                .map(|it| it.node.store.get(&key).map(|it| it.id))
                 .collect();
             if held.iter().any(|id| *id != held[0]) {
                 failures.push(("replicas differ", format!("{key:?}: {held:?}")));
             }
             let surviving = self.writes.iter().filter(|it| it.key == key && !it.lost);
             for write in surviving {
-                if owners.clone().any(|node| !covers(node, write)) {
+                if owners.clone().any(|host| !covers(host, write)) {
                     failures.push(("a write is lost", format!("{write:?}")));
                 }
             }

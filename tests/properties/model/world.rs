@@ -8,7 +8,7 @@ use rand::{Rng, RngExt, SeedableRng};
 
 use crate::model::clients::{Client, RecordedWrite};
 use crate::model::faults::Faults;
-use crate::model::node::{Message, Node, Outgoing};
+use crate::model::host::{Host, Message, Outgoing};
 use causet::core::Millis;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::sharding::map::ShardMap;
@@ -40,7 +40,8 @@ pub(crate) struct World {
     events: BTreeMap<u64, Event>,
     queue: BinaryHeap<Reverse<(Millis, u64)>>,
     next: u64,
-    pub(crate) nodes: Vec<Option<Node>>,
+    /// `None` stands for a node that is down.
+    pub(crate) hosts: Vec<Option<Host>>,
     pub(crate) members: Vec<Member>,
     /// Each node's side of the current partition. Messages between different sides are dropped.
     pub(crate) partition: Vec<u32>,
@@ -81,7 +82,7 @@ impl World {
             events: BTreeMap::new(),
             queue: BinaryHeap::new(),
             next: 0,
-            nodes: (0..nodes).map(|_| None).collect(),
+            hosts: (0..nodes).map(|_| None).collect(),
             members,
             partition: Faults::initial_sides(&startup),
             sides: Faults::initial_sides(&startup),
@@ -112,7 +113,7 @@ impl World {
         self.quiet = true;
         self.trace(|| "QUIET".to_owned());
         self.partition.fill(0);
-        for node in 0..self.nodes.len() {
+        for node in 0..self.hosts.len() {
             self.start(node);
         }
         if self.sides.contains(&1) {
@@ -140,17 +141,17 @@ impl World {
         match event {
             Event::Message(to, message) => {
                 let at = (self.now, self.wall(to));
-                if let Some(node) = &mut self.nodes[to] {
-                    let (renewals, members) = (node.renewals, node.cluster.members().count());
-                    let sent = node.receive(message, at);
-                    let renewed = node.renewals > renewals;
-                    if renewed || node.cluster.members().count() != members {
+                if let Some(host) = &mut self.hosts[to] {
+                    let (renewals, members) = (host.renewals, host.cluster.members().count());
+                    let sent = host.receive(message, at);
+                    let renewed = host.renewals > renewals;
+                    if renewed || host.cluster.members().count() != members {
                         self.find_lost(0);
                     }
                     if renewed {
                         self.count("renewals");
                         self.trace(|| format!("n{to} takes a later generation"));
-                        let generation = self.nodes[to].as_ref().map(|node| node.generation);
+                        let generation = self.hosts[to].as_ref().map(|host| host.generation);
                         self.schedule(1, Event::Tick(to, generation.unwrap_or_default()));
                     }
                     self.send(to, sent);
@@ -158,11 +159,11 @@ impl World {
             }
             Event::Tick(at, generation) => {
                 let time = (self.now, self.wall(at));
-                let node = self.nodes[at]
+                let host = self.hosts[at]
                     .as_mut()
-                    .filter(|node| node.generation == generation);
-                if let Some(node) = node {
-                    let sent = node.tick(time.0, time.1);
+                    .filter(|host| host.generation == generation);
+                if let Some(host) = host {
+                    let sent = host.tick(time.0, time.1);
                     self.send(at, sent);
                     self.schedule(TICK_MS, Event::Tick(at, generation));
                 }
@@ -221,14 +222,14 @@ impl World {
 
     /// Starts an empty node at index `at`, unless one is running there.
     pub(crate) fn start(&mut self, at: usize) {
-        if self.nodes[at].is_some() {
+        if self.hosts[at].is_some() {
             return;
         }
         let generation = Generation::new(self.wall(at), self.rng.next_u64());
         self.trace(|| format!("START n{at} {generation}"));
         let (view, map) = self.startup[at].clone();
         let identity = (self.members[at], generation);
-        self.nodes[at] = Some(Node::start(identity, &view, map, self.page_bytes, self.now));
+        self.hosts[at] = Some(Host::start(identity, &view, map, self.page_bytes, self.now));
         self.schedule(1, Event::Tick(at, generation));
     }
 

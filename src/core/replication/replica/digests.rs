@@ -133,3 +133,23 @@ impl Replica {
         &self.comparisons.differing
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::sharding::slots::SlotSet;
+    use crate::core::testing::{bootstrapped, member, wall};
+
+    #[test]
+    fn a_digest_mismatch_does_not_restart_a_full_repair_that_is_running() {
+        let mut replica = bootstrapped(1, &[2]);
+        replica.tick(1_000, wall(1_000));
+        let (scope, _) = replica.tick(2_000, wall(2_000)).digest.unwrap();
+        replica.set_digest(Digest { scope, hash: 0 });
+        let theirs = Digest { scope, hash: 1 };
+        replica.compare(member(2), theirs, 2_000);
+        replica.record_full_repair(member(2), &SlotSet::between(0, 99));
+        replica.compare(member(2), theirs, 100_000);
+        assert_eq!(replica.full_repairs[&member(2)].first_from(0), Some(100));
+    }
+}

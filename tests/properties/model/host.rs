@@ -1,18 +1,21 @@
-//! A model node: the core state machines, wired together without actors.
+//! The surroundings of a model's node: its membership state, its failure detector and the
+//! deadlines of its repairs. A host reacts to each message and tick with the messages to send.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::model::world::SILENCE_MS;
 use causet::core::Millis;
 use causet::core::causality::buffer::BufferLimits;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::LinkStatus;
-use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, ReplicaConfig};
+use causet::core::replication::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::{PageLimits, Store, StoreLimits};
-use causet::core::wire::{Heartbeat, RepairRequest, RepairResponse, ServingStatus, WriteBatch};
+use causet::core::store::PageLimits;
+use causet::core::wire::{Heartbeat, RepairRequest, RepairResponse, WriteBatch};
+
+use crate::harness::Node;
+use crate::model::world::SILENCE_MS;
 
 /// A message between nodes.
 #[derive(Debug, Clone)]
@@ -44,12 +47,12 @@ pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
 
 /// A running node. A crash discards it with all its data.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct Host {
     pub(crate) own: Member,
     pub(crate) generation: Generation,
+    /// The membership state. The node learns of a change with [`Self::sync_cluster`].
     pub(crate) cluster: ClusterState,
-    pub(crate) replica: Replica,
-    pub(crate) store: Store,
+    pub(crate) node: Node,
     /// When each peer's last heartbeat arrived.
     last_heard: BTreeMap<Member, Millis>,
     page: PageLimits,
@@ -61,7 +64,7 @@ pub(crate) struct Node {
     pub(crate) renewals: u64,
 }
 
-impl Node {
+impl Host {
     pub(crate) fn start(
         (own, generation): (Member, Generation),
         view: &[Member],
@@ -84,8 +87,7 @@ impl Node {
             own,
             generation,
             cluster,
-            replica,
-            store: Store::default(),
+            node: Node::new(replica),
             last_heard: BTreeMap::new(),
             page: PageLimits { bytes: page_bytes },
             repair_deadlines: Vec::new(),
@@ -105,8 +107,8 @@ impl Node {
     }
 
     pub(crate) fn sync_cluster(&mut self, now: Millis) {
-        let cluster = Arc::new(self.cluster.clone());
-        self.replica.set_cluster(cluster, self.up(now), now);
+        self.node
+            .set_cluster(self.cluster.clone(), self.up(now), now);
     }
 
     fn renew(&mut self, wall_ms: u64) {
@@ -116,23 +118,16 @@ impl Node {
             .max(self.generation)
             .successor(wall_ms, 7);
         self.cluster.record_generation(self.own, self.generation);
-        self.replica.renew(self.generation);
+        self.node.replica.renew(self.generation);
         self.renewals += 1;
     }
 
     pub(crate) fn tick(&mut self, now: Millis, wall_ms: u64) -> Vec<Outgoing> {
         self.sync_cluster(now);
-        let wall = self.replica.wall_time(wall_ms, now);
-        let due = self.replica.tick(now, wall);
-        let limits = StoreLimits {
-            bytes: 1 << 30,
-            tombstones: 8,
-        };
-        (self.store).collect_garbage(due.collect_upto, due.delete_retention, limits);
-        self.store
-            .prune_dependencies(due.collect_upto, self.replica.stable());
-        self.store.retain_collected(&due.recent_writers);
-        self.store.release(&due.released_slots);
+        let wall = self.node.replica.wall_time(wall_ms, now);
+        // The model computes no digest, because the repair after a mismatch would hide the fault
+        // that made the replicas differ.
+        let due = self.node.maintain(now, wall);
         if let Some(map) = due.activate_map {
             self.cluster.activate_map(map);
             self.sync_cluster(now);
@@ -143,8 +138,8 @@ impl Node {
     }
 
     fn heartbeats(&mut self, now: Millis, wall_ms: u64) -> impl Iterator<Item = Outgoing> + use<> {
-        let wall = self.replica.wall_time(wall_ms, now);
-        let heartbeat = Arc::new(self.replica.heartbeat(ServingStatus::Serving, wall));
+        let wall = self.node.replica.wall_time(wall_ms, now);
+        let heartbeat = Arc::new(self.node.heartbeat(wall));
         let others = self
             .cluster
             .known_members()
@@ -157,10 +152,10 @@ impl Node {
 
     fn repair_request(&mut self, now: Millis) -> Vec<Outgoing> {
         for (number, _) in (self.repair_deadlines).extract_if(.., |(_, at)| *at <= now) {
-            self.replica.receive_repair(number, None, now);
+            self.node.fail_repair(number, now);
         }
         let mut sent = Vec::new();
-        while let Some((peer, request)) = self.replica.next_repair(now) {
+        while let Some((peer, request)) = self.node.replica.next_repair(now) {
             // Some requests outlast the slowest message, so that very old pages are applied too.
             let patience_ms = if request.number % 8 == 0 { 650 } else { 150 };
             (self.repair_deadlines).push((request.number, now + patience_ms));
@@ -180,7 +175,7 @@ impl Node {
         let known = self.cluster.clone();
         self.cluster.merge(theirs);
         self.cluster.record_generation(from.member, from.generation);
-        if self.cluster.has_ended(self.replica.identity()) {
+        if self.cluster.has_ended(self.node.replica.identity()) {
             self.renew(wall_ms);
         }
         if self.cluster != known {
@@ -194,19 +189,17 @@ impl Node {
         message: Message,
         (now, wall_ms): (Millis, u64),
     ) -> Vec<Outgoing> {
-        let respond = |node: &Self, to: Member| {
-            let cluster = node.replica.cluster().clone();
-            vec![(to, Message::Table(node.replica.identity(), cluster))]
-        };
         match message {
             Message::Heartbeat(heartbeat) => {
                 let from = heartbeat.from;
                 let known = self.cluster.clone();
                 if !self.merge_cluster(from, &heartbeat.cluster, (now, wall_ms)) {
-                    return respond(self, from.member);
+                    let replica = &self.node.replica;
+                    let table = Message::Table(replica.identity(), replica.cluster().clone());
+                    return vec![(from.member, table)];
                 }
                 self.last_heard.insert(from.member, now);
-                self.replica.receive_heartbeat(heartbeat, now);
+                self.node.replica.receive_heartbeat(heartbeat, now);
                 let mut sent = self.repair_request(now);
                 if self.cluster != known {
                     sent.extend(self.heartbeats(now, wall_ms));
@@ -218,23 +211,12 @@ impl Node {
                 Vec::new()
             }
             Message::Push(batch) => {
-                let delivery = self.replica.deliver(batch);
-                for write in delivery.ready {
-                    self.store.apply(write);
-                }
+                self.node.deliver(batch);
                 Vec::new()
             }
             Message::RepairRequest(request) => {
                 let (to, number) = (request.from, request.number);
-                let limits = self.page.granting(request.page_bytes);
-                let response = match self.replica.plan_repair(request, now) {
-                    RepairPlan::ReadPage(queries) => {
-                        let mut page = self.store.read_page(queries, limits);
-                        page.merge_mark = self.replica.pending_merge().unwrap_or_default();
-                        RepairResponse::Page(page)
-                    }
-                    RepairPlan::Respond(response) => response,
-                };
+                let response = self.node.serve_repair(request, self.page, now);
                 vec![(
                     to.member,
                     Message::RepairResponse(to.generation, number, response),
@@ -245,13 +227,7 @@ impl Node {
                     return Vec::new();
                 }
                 let is_answered = !matches!(response, RepairResponse::Refused(_));
-                let outcome = self.replica.receive_repair(number, Some(response), now);
-                if let RepairOutcome::Apply(page, released) = outcome {
-                    self.store.apply_page(page);
-                    for write in released {
-                        self.store.apply(write);
-                    }
-                }
+                self.node.finish_repair(number, response, now);
                 if is_answered {
                     self.repair_request(now)
                 } else {

@@ -1,9 +1,19 @@
 //! Whether a replica continues the history of a watch's cursor.
 
-use super::*;
-use crate::core::replication::replica::bootstrap::SOURCE_PATIENCE_MS;
-use crate::core::sharding::map::ShardMap;
-use crate::core::watch::{Cursor, FeedProgress, ResetReason, SentWrites};
+use causet::core::Millis;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::Generation;
+use causet::core::membership::cluster::ClusterState;
+use causet::core::membership::liveness::Contact;
+use causet::core::replication::replica::{AdmitError, Replica, ReplicaCheckpoint, RequestScope};
+use causet::core::sharding::map::ShardMap;
+use causet::core::store::PageLimits;
+use causet::core::watch::{Cursor, FeedProgress, ResetReason, SentWrites};
+
+use crate::harness::Node;
+use crate::harness::scripted::{key, run};
+use crate::replicas::SOURCE_PATIENCE_MS;
+use crate::testing::{CONFIG, connect, member, wall};
 
 /// Returns two replicas that have run until their GC horizons advance, and the time.
 fn pair() -> ([Node; 2], Millis) {
@@ -37,25 +47,20 @@ impl Node {
 
     /// Returns member `n` after a restart at `now`, from a checkpoint or empty.
     fn restarted(n: u16, checkpoint: Option<&ReplicaCheckpoint>, now: Millis) -> Self {
-        let (own, generation) = (member(n), Generation::new(10_000 + now, n.into()));
-        let replica = if let Some(checkpoint) = checkpoint {
-            let cluster = ClusterState::clone(&checkpoint.cluster).resumed(own, generation, &[]);
-            Replica {
-                // The tests write no further checkpoints.
-                persisted_report: None,
-                ..Replica::resume(checkpoint, (own, generation), cluster.into(), CONFIG, 0)
-            }
-        } else {
-            let cluster =
-                ClusterState::new(own, generation, &[member(3 - n)], ShardMap::unsharded());
-            Replica::new(own, generation, cluster.into(), CONFIG, 0)
-        };
-        let store = Store::default();
-        Self { replica, store }
-    }
-
-    fn checkpoint(&self, now: Millis) -> ReplicaCheckpoint {
-        self.replica.checkpoint(ServingStatus::Serving, now)
+        let generation = Generation::new(10_000 + now, n.into());
+        let view = [member(3 - n)];
+        let cluster = ClusterState::new(member(n), generation, &view, ShardMap::unsharded());
+        let mut node = Self::new(Replica::new(
+            member(n),
+            generation,
+            cluster.into(),
+            CONFIG,
+            0,
+        ));
+        if let Some(checkpoint) = checkpoint {
+            node.restart(checkpoint, generation);
+        }
+        node
     }
 }
 
@@ -92,7 +97,7 @@ fn a_cursor_is_reset_if_its_witnesses_ended_during_a_copy() {
     source.put("a", early);
     source.put("b", early);
     let (cursor, mut node) = (source.cursor(early), Node::restarted(1, None, early));
-    node.receive_heartbeat(&source, early);
+    node.receive_heartbeat(&mut source, early);
     node.request_repair(&mut source, PageLimits { bytes: 1 }, early);
     assert_eq!(node.keys().len(), 1);
     node.forget(2, true);
@@ -138,7 +143,7 @@ fn a_cursor_that_names_a_missing_write_waits_and_is_reset_once_the_write_is_lost
 fn a_bootstrap_copies_the_recent_deletes() {
     let (mut nodes, now) = pair();
     let cursor = nodes[0].cursor(now);
-    nodes[0].write("k", Content::Tombstone, now);
+    nodes[0].delete("k", now);
     let now = run(&mut nodes, now);
     assert_eq!(nodes[1].store.summary().tombstones, 0);
     (nodes[1].store.recent_deletes_mut()).mark_incomplete_upto(cursor.since);
@@ -157,8 +162,8 @@ fn a_pending_merge_holds_back_the_horizon_and_heartbeats_spread_its_mark() {
     let ([mut first, mut second], now) = pair();
     // The second node does not join a merge that its stable watermark has passed.
     let mark = second.replica.stable().highest();
-    first.replica.merge_marks.latest = mark;
-    second.receive_heartbeat(&first, now);
+    first.amend(now, |it| it.merge_marks.latest = mark);
+    second.receive_heartbeat(&mut first, now);
     assert_eq!(first.progress(now).horizon, Timestamp::ZERO);
     assert_eq!(second.progress(now).merge_mark, mark);
     assert_eq!(second.replica.pending_merge(), None);
@@ -166,8 +171,8 @@ fn a_pending_merge_holds_back_the_horizon_and_heartbeats_spread_its_mark() {
 
 #[test]
 fn an_owner_is_unreachable_unless_its_link_is_steady_and_its_heartbeat_recent() {
-    let ([mut first, second], now) = pair();
-    first.receive_heartbeat(&second, now);
+    let ([mut first, mut second], now) = pair();
+    first.receive_heartbeat(&mut second, now);
     for (contact, later_ms, expected) in [
         (Contact::Steady, 0, 0),
         (Contact::Steady, 100, 1),

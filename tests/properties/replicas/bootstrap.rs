@@ -1,12 +1,19 @@
 //! Tests of when an empty replica stops looking for a peer with data.
 
-use super::*;
+use causet::core::Millis;
+use causet::core::membership::liveness::Contact;
+use causet::core::replication::replica::{Replica, ReplicaConfig};
+
+use crate::harness::Node;
+use crate::testing::{CONFIG, connect, heartbeat, member, replica_with};
 
 /// Returns an empty replica that waits 3 s for pending links to members 2 and 3.
 fn empty() -> Replica {
-    let mut replica = replica(1, &[2, 3]);
-    replica.config.pending_max_ms = 3_000;
-    replica
+    let config = ReplicaConfig {
+        pending_max_ms: 3_000,
+        ..CONFIG
+    };
+    replica_with(config, 1, &[2, 3])
 }
 
 fn starts_empty(replica: &mut Replica, now: Millis) -> bool {
@@ -50,7 +57,7 @@ fn a_peer_that_is_heard_is_awaited_until_its_heartbeat_arrives() {
 
 #[test]
 fn an_incompatible_member_blocks_an_empty_start_but_not_a_copy_from_another_peer() {
-    let mut node = newcomer(&[2, 3]);
+    let mut node = Node::newcomer(&[2, 3]);
     connect(&mut node.replica, 3, Contact::Incompatible, 0);
     assert!(!starts_empty(&mut node.replica, 600_000));
     assert_eq!(*node.replica.bootstrap_blockers(), [member(3)].into());

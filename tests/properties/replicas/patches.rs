@@ -1,26 +1,29 @@
 //! Tests of cells in pushes and repairs, and of the level. All patches are of the key `x`.
 
-use super::*;
-use crate::core::causality::patch::Patch;
-use crate::core::causality::write::Write;
-use crate::core::id::ShardId;
-use crate::core::store::PatchQuery;
-use crate::core::testing::{increment, members, patch_write, text_at};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use causet::core::Millis;
+use causet::core::causality::patch::Patch;
+use causet::core::id::ShardId;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{ShardRange, WriteId};
+use causet::core::membership::cluster::ClusterState;
+use causet::core::membership::liveness::LinkStatus;
+use causet::core::sharding::placement::slot_of;
+use causet::core::store::Store;
+use causet::core::wire::{Level, RepairResponse};
+
+use crate::harness::Node;
+use crate::harness::scripted::{LARGE_PAGES, forget_decision, key};
+use crate::testing::{
+    batch, bootstrapped, heartbeat, increment, member, members, patch_write, replica, text_at,
+    write_after, write_id,
+};
 
 impl Node {
-    fn patch(&mut self, patch: &Patch, now: Millis) -> Write {
-        let query = PatchQuery {
-            patch,
-            ttl_ms: None,
-            now: Timestamp::from_ms(now),
-            totals: self.replica.open_totals().unwrap(),
-        };
-        let plan = self.store.plan_patch(&key("x"), query).unwrap();
-        let content = |id| Content::Patch(patch.changes(&plan, id));
-        let written = (self.replica).write_with(key("x"), content, &Metadata::default(), now);
-        let (write, _) = written.unwrap();
-        self.store.apply(write.clone());
-        write
+    fn patch(&mut self, patch: &Patch, now: Millis) -> WriteId {
+        self.write_patch(&key("x"), patch, now).unwrap().writes[0].id()
     }
 
     fn text(&self) -> String {
@@ -28,7 +31,7 @@ impl Node {
     }
 
     fn delete_and_collect(&mut self, text: &str, now: Millis) {
-        let id = self.write(text, Content::Tombstone, now);
+        let id = self.delete(text, now);
         self.store.collect_tombstones(id.timestamp);
     }
 }
@@ -44,10 +47,9 @@ fn a_repair_brings_only_the_missing_cells_and_the_level() {
     two.repair_from(&mut one, 20);
     assert_eq!(two.replica.level(), Level::Mergeable);
     one.patch(&members(&["c"]), 25);
-    two.receive_heartbeat(&one, 30);
-    two.receive_heartbeat(&one, 30);
+    two.notice_missing_writes(&mut one, 30);
     let (_, request) = two.replica.next_repair(30).unwrap();
-    let response = one.respond(&request, PageLimits { bytes: 1 << 20 }, 30);
+    let response = one.respond(&request, LARGE_PAGES, 30);
     let RepairResponse::Page(page) = &response else {
         panic!("expected a page, got {response:?}");
     };
@@ -65,7 +67,7 @@ fn a_full_repair_tells_apart_the_cells_of_one_patch() {
     one.patch(&members(&["a", "b"]), 15);
     two.repair_from(&mut one, 20);
     let removal = one.patch(&members(&["-a"]), 25);
-    one.store.collect_tombstones(removal.id().timestamp);
+    one.store.collect_tombstones(removal.timestamp);
     two.repair_from(&mut one, 30);
     assert_eq!(two.text(), r#"["b"]"#);
 }
@@ -91,9 +93,7 @@ fn a_total_that_began_below_the_watermark_sets_the_merge_mark() {
     let (mut one, mut two) = pair();
     two.patch(&increment(1), 15);
     two.patch(&increment(1), 50);
-    for range_state in one.replica.range_states.iter_mut() {
-        (range_state.coverage.watermark).raise(member(2), Timestamp::from_ms(30));
-    }
+    one.raise_watermark(2, 30, 60);
     one.repair_from(&mut two, 60);
     assert_eq!(one.text(), "2");
     assert!(one.replica.pending_merge().is_some());
@@ -104,7 +104,7 @@ fn an_increment_after_a_merge_survives_the_erasure_of_the_writers_old_total() {
     let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
     let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));
     three.patch(&increment(1), 15);
-    two.write("x", Content::Tombstone, 20);
+    two.delete("x", 20);
     one.repair_from(&mut two, 25);
     one.store.collect_tombstones(Timestamp::from_ms(20));
     two.repair_from(&mut three, 1_000);

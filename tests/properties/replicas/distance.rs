@@ -1,11 +1,20 @@
 //! Tests of deadlines and repairs on long and slow links.
 
-use super::*;
+use causet::core::Millis;
+use causet::core::id::writer::Member;
+use causet::core::membership::liveness::Contact;
+use causet::core::sharding::slots::SlotSet;
+use causet::core::store::PageLimits;
+use causet::core::wire::{RepairQuery, RepairRequest};
+
+use crate::harness::Node;
+use crate::harness::scripted::set;
+use crate::testing::{connect, member, wall};
 
 const SMALL_PAGES: PageLimits = PageLimits { bytes: 500 };
 
-fn requests(replica: &mut Replica, now: Millis) -> Vec<(Member, RepairRequest)> {
-    std::iter::from_fn(|| replica.next_repair(now)).collect()
+fn requests(node: &mut Node, now: Millis) -> Vec<(Member, RepairRequest)> {
+    std::iter::from_fn(|| node.replica.next_repair(now)).collect()
 }
 
 fn slots(request: &RepairRequest) -> SlotSet {
@@ -22,30 +31,30 @@ fn fill(node: &mut Node, now: Millis) {
 }
 
 /// Returns an empty node that has heard members 2, 3 and so on over links of these round trips.
-fn hearing(round_trips_ms: &[u64]) -> Replica {
+fn hearing(round_trips_ms: &[u64]) -> Node {
     let peers: Vec<u16> = (2..).take(round_trips_ms.len()).collect();
-    let mut replica = replica(1, &peers);
+    let mut node = Node::newcomer(&peers);
     for (n, round_trip_ms) in peers.iter().zip(round_trips_ms) {
-        connect(&mut replica, *n, Contact::Steady, *round_trip_ms);
-        replica.receive_heartbeat(heartbeat(&Node::empty(*n, &[1]).replica, 20), 20);
+        connect(&mut node.replica, *n, Contact::Steady, *round_trip_ms);
+        node.receive_heartbeat(&mut Node::empty(*n, &[1]), 20);
     }
-    replica
+    node
 }
 
 #[test]
 fn a_peer_stays_reachable_for_as_long_as_its_link_may_be_silent() {
-    let replica = hearing(&[0, 100]);
-    let reachable = [29, 30, 1_019, 1_020].map(|now| replica.reachable(now).count());
-    assert_eq!(reachable, [2, 1, 1, 0]);
+    let node = hearing(&[0, 100]);
+    let unreachable = |now| node.replica.feed_progress(true, wall(now), now).unreachable;
+    assert_eq!([29, 30, 1_019, 1_020].map(unreachable), [0, 1, 1, 2]);
 }
 
 #[test]
 fn the_margin_of_the_closed_timestamp_grows_with_the_largest_round_trip() {
-    let mut replica = replica(1, &[2, 3]);
-    connect(&mut replica, 2, Contact::Steady, 600);
-    connect(&mut replica, 3, Contact::Steady, 50);
-    replica.tick(0, wall(10_000));
-    assert_eq!(replica.closed_timestamp.ms(), 7_600);
+    let mut node = Node::newcomer(&[2, 3]);
+    connect(&mut node.replica, 2, Contact::Steady, 600);
+    connect(&mut node.replica, 3, Contact::Steady, 50);
+    node.maintain(0, wall(10_000));
+    assert_eq!(node.report().closed_timestamp.ms(), 7_600);
 }
 
 #[test]
@@ -66,36 +75,36 @@ fn a_bootstrap_asks_a_near_peer_once_and_a_distant_peer_for_disjoint_shares() {
 
 #[test]
 fn the_nearest_peer_is_asked_first_and_all_peers_take_turns_after_failures() {
-    let mut replica = hearing(&[250, 80, 150]);
+    let mut node = hearing(&[250, 80, 150]);
     for expected in [3, 4, 2, 3] {
-        let sent = requests(&mut replica, 20);
+        let sent = requests(&mut node, 20);
         assert!(!sent.is_empty());
         for (peer, request) in sent {
             assert_eq!(peer, member(expected));
-            replica.receive_repair(request.number, None, 20);
+            node.fail_repair(request.number, 20);
         }
     }
 }
 
 #[test]
 fn the_requests_on_a_link_that_has_stopped_are_abandoned() {
-    let mut replica = hearing(&[1, 80]);
-    let (_, request) = replica.next_repair(20).unwrap();
-    replica.set_link(member(2), None);
-    assert!(!replica.is_repairing() && !is_used(&mut replica, request.number, 21));
+    let mut node = hearing(&[1, 80]);
+    let (_, request) = node.replica.next_repair(20).unwrap();
+    node.replica.set_link(member(2), None);
+    assert!(!node.replica.is_repairing() && !node.uses_response(request.number, 21));
 }
 
 #[test]
 fn range_states_unite_after_a_distant_bootstrap_under_writes_that_are_never_pushed() {
-    let (mut node, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
+    let (mut node, mut source) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
     fill(&mut source, 15);
     connect(&mut node.replica, 2, Contact::Steady, 120);
     let (mut in_flight, mut most_in_flight) = (Vec::new(), 0);
     for step in 1..2_000 {
         let now = 20 * step;
         source.put(&format!("k{step}"), now);
-        node.receive_heartbeat(&source, now);
-        for (_, request) in requests(&mut node.replica, now) {
+        node.receive_heartbeat(&mut source, now);
+        for (_, request) in requests(&mut node, now) {
             in_flight.push((request.number, source.respond(&request, SMALL_PAGES, now)));
         }
         most_in_flight = most_in_flight.max(in_flight.len());
@@ -104,7 +113,7 @@ fn range_states_unite_after_a_distant_bootstrap_under_writes_that_are_never_push
                 in_flight.remove(usize::try_from(step).unwrap() % in_flight.len());
             node.finish_repair(number, response, now);
         }
-        if node.replica.is_bootstrapped() && node.replica.range_states.iter().count() == 1 {
+        if node.replica.is_bootstrapped() && node.replica.range_states().iter().count() == 1 {
             assert_eq!(most_in_flight, 8);
             node.repair_from(&mut source, now);
             return assert_eq!(node.keys(), source.keys());
@@ -118,12 +127,12 @@ fn a_distant_repair_starts_with_one_request_and_widens_if_much_is_missing() {
     let (mut node, mut source) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
     fill(&mut source, 15);
     connect(&mut node.replica, 2, Contact::Steady, 120);
-    node.receive_heartbeat(&source, 20);
-    let [(_, first)] = &requests(&mut node.replica, 20)[..] else {
+    node.receive_heartbeat(&mut source, 20);
+    let [(_, first)] = &requests(&mut node, 20)[..] else {
         panic!("expected one request");
     };
     node.finish_repair(first.number, source.respond(first, SMALL_PAGES, 80), 140);
-    assert_eq!(requests(&mut node.replica, 140).len(), 4);
+    assert_eq!(requests(&mut node, 140).len(), 4);
 }
 
 #[test]
@@ -133,29 +142,12 @@ fn a_slow_page_is_applied_although_the_peers_stable_clock_has_changed_since() {
     source.renew(&[], 20);
     source.tick(22);
     source.tick(25);
-    let mut node = newcomer(&[2]);
-    node.receive_heartbeat(&source, 30);
+    let mut node = Node::newcomer(&[2]);
+    node.receive_heartbeat(&mut source, 30);
     node.request_repair(&mut source, SMALL_PAGES, 30);
     let (_, request) = node.replica.next_repair(30).unwrap();
     let page = source.respond(&request, SMALL_PAGES, 30);
     node.tick(30_000);
     node.finish_repair(request.number, page, 30_000);
     assert_eq!(node.keys(), set(&["x"]));
-}
-
-#[test]
-fn a_digest_mismatch_does_not_restart_a_full_repair_that_is_running() {
-    let mut node = Node::empty(1, &[2]);
-    for now in [1_000, 2_000] {
-        node.tick(now);
-    }
-    let own = node.replica.comparisons.own_digest().unwrap();
-    let theirs = Digest { hash: 1, ..own };
-    node.replica.compare(member(2), theirs, 2_000);
-    (node.replica).record_full_repair(member(2), &SlotSet::between(0, 99));
-    node.replica.compare(member(2), theirs, 100_000);
-    assert_eq!(
-        node.replica.full_repairs[&member(2)].first_from(0),
-        Some(100)
-    );
 }

@@ -1,32 +1,36 @@
 //! Tests of the rules that depend on wall time.
 
-use super::*;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::wall_time::{TimeSupport, WallTime};
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::Generation;
+use causet::core::replication::replica::ReplicaConfig;
+
+use crate::harness::Node;
+use crate::testing::{CONFIG, heartbeat, replica, replica_with, wall};
 
 const DAY_MS: u64 = 86_400_000;
 
 #[test]
 fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
-    let (mut node, peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
+    let (mut node, mut peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
     let unconfirmed = WallTime {
         support: TimeSupport::OwnClock,
         ..wall(DAY_MS)
     };
+    assert_eq!(node.maintain(20, unconfirmed).expire_upto, Timestamp::ZERO);
     assert_eq!(
-        node.replica.tick(20, unconfirmed).expire_upto,
-        Timestamp::ZERO
-    );
-    assert_eq!(
-        node.replica.closed_timestamp,
+        node.report().closed_timestamp,
         Timestamp::ZERO,
         "no member has checked it"
     );
-    node.receive_heartbeat(&peer, 30);
+    node.receive_heartbeat(&mut peer, 30);
     assert_eq!(
-        node.replica.tick(30, unconfirmed).expire_upto,
+        node.maintain(30, unconfirmed).expire_upto,
         Timestamp::from_ms(30)
     );
     assert_eq!(
-        node.replica.tick(90, unconfirmed).expire_upto,
+        node.maintain(90, unconfirmed).expire_upto,
         Timestamp::from_ms(90),
         "only the monotonic clock counts"
     );
@@ -35,11 +39,11 @@ fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_i
 #[test]
 fn without_a_majority_removal_never_passes_the_wall_clock() {
     let mut node = Node::empty(1, &[2, 3]);
-    node.receive_heartbeat(&Node::empty(2, &[1, 3]), 30);
+    node.receive_heartbeat(&mut Node::empty(2, &[1, 3]), 30);
     node.tick(30);
     for (now, wall_ms, expected_ms) in [(500, 500, 500), (600, 100, 100), (700, DAY_MS, 700)] {
         assert_eq!(
-            node.replica.tick(now, wall(wall_ms)).expire_upto.ms(),
+            node.maintain(now, wall(wall_ms)).expire_upto.ms(),
             expected_ms
         );
     }
@@ -48,8 +52,8 @@ fn without_a_majority_removal_never_passes_the_wall_clock() {
 #[test]
 fn the_age_of_the_last_report_does_not_delay_removal_during_an_outage() {
     let mut node = Node::empty(1, &[2, 3]);
-    node.receive_heartbeat(&Node::empty(2, &[1, 3]), 30);
-    let mut expire_upto_ms = |now| node.replica.tick(now, wall(now)).expire_upto.ms();
+    node.receive_heartbeat(&mut Node::empty(2, &[1, 3]), 30);
+    let mut expire_upto_ms = |now| node.maintain(now, wall(now)).expire_upto.ms();
     assert_eq!(expire_upto_ms(29 + CONFIG.silence_ms), 30, "the report");
     assert_eq!(expire_upto_ms(60_000), 60_000);
 }
@@ -57,13 +61,11 @@ fn the_age_of_the_last_report_does_not_delay_removal_during_an_outage() {
 #[test]
 fn a_restart_without_a_majority_continues_from_the_checked_time() {
     let mut node = Node::empty(1, &[2, 3]);
-    node.receive_heartbeat(&Node::empty(2, &[1, 3]), 30);
+    node.receive_heartbeat(&mut Node::empty(2, &[1, 3]), 30);
     node.tick(30);
     node.tick(5_000);
-    let checkpoint = node.replica.checkpoint(ServingStatus::Serving, DAY_MS);
-    let run = (member(1), Generation::new(DAY_MS, 0));
-    let mut resumed = Replica::resume(&checkpoint, run, checkpoint.cluster.clone(), CONFIG, 0);
-    assert_eq!(resumed.tick(100, wall(DAY_MS)).expire_upto.ms(), 5_100);
+    node.restart(&node.checkpoint(DAY_MS), Generation::new(DAY_MS, 0));
+    assert_eq!(node.maintain(100, wall(DAY_MS)).expire_upto.ms(), 5_100);
 }
 
 #[test]
@@ -86,13 +88,17 @@ fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
 /// `margin_ms`, the node's new writes are still later than every garbage-collected tombstone.
 #[test]
 fn the_closed_timestamp_trails_the_slowest_clock_by_the_margin_and_never_goes_back() {
+    let config = ReplicaConfig {
+        margin_ms: 2_000,
+        ..CONFIG
+    };
     for slow_by_ms in [0, 30_000] {
-        let (mut node, peer) = (replica(1, &[2]), replica(2, &[1]));
-        node.config.margin_ms = 2_000;
-        node.receive_heartbeat(heartbeat(&peer, 100_000 - slow_by_ms), 0);
+        let mut node = Node::new(replica_with(config, 1, &[2]));
+        let report = heartbeat(&replica(2, &[1]), 100_000 - slow_by_ms);
+        node.replica.receive_heartbeat(report, 0);
         for own_ms in [100_000, 50_000] {
-            node.tick(0, wall(own_ms));
-            assert_eq!(node.closed_timestamp.ms(), 98_000 - slow_by_ms);
+            node.maintain(0, wall(own_ms));
+            assert_eq!(node.report().closed_timestamp.ms(), 98_000 - slow_by_ms);
         }
     }
 }

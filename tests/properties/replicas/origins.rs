@@ -1,6 +1,13 @@
 //! Tests of the time that tells a `base` from before an empty start from one after it.
 
-use super::*;
+use std::sync::Arc;
+
+use causet::core::causality::metadata::Metadata;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::replication::replica::RequestScope;
+
+use crate::harness::Node;
+use crate::testing::{member, wall};
 
 fn is_lost(node: &Node, base: Timestamp) -> bool {
     let mut metadata = Metadata::default();
@@ -30,9 +37,9 @@ fn no_base_of_a_new_cluster_is_reported_as_lost() {
 #[test]
 fn a_slow_clock_does_not_date_an_empty_start_before_a_peers_watermark() {
     let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
-    peer.receive_heartbeat(&node, 10_000);
+    peer.receive_heartbeat(&mut node, 10_000);
     peer.tick(10_000);
-    let mut heartbeat = peer.replica.heartbeat(ServingStatus::Serving, wall(10_000));
+    let mut heartbeat = peer.heartbeat(wall(10_000));
     // The peer has this watermark for another shard, from before the node's start.
     let old_base = Timestamp::from_ms(70_000);
     let reported = &mut Arc::make_mut(&mut heartbeat.report).range_states[0];
@@ -41,7 +48,7 @@ fn a_slow_clock_does_not_date_an_empty_start_before_a_peers_watermark() {
     node.tick(10_000);
     assert!(
         node.replica
-            .range_states
+            .range_states()
             .iter()
             .all(|it| it.history.is_base_lost(old_base))
     );

@@ -1,29 +1,24 @@
 //! Tests of members that fall silent during a copy or a reshard, or that stay away.
 
-use super::*;
-use crate::core::replication::replica::bootstrap::SOURCE_PATIENCE_MS;
-use crate::core::sharding::map::{MapOrigin, ShardMap};
-use crate::core::store::DeleteRetention;
+use std::sync::Arc;
+
+use causet::core::Millis;
+use causet::core::causality::metadata::Metadata;
+use causet::core::id::writer::Generation;
+use causet::core::replication::replica::{CatchUp, CatchUpStatus, RequestScope};
+use causet::core::sharding::map::{MapOrigin, ShardMap};
+use causet::core::sharding::placement::slot_of;
+use causet::core::store::{DeleteRetention, PageLimits};
+
+use crate::harness::Node;
+use crate::harness::scripted::{forget_decision, key, run, set};
+use crate::replicas::SOURCE_PATIENCE_MS;
+use crate::testing::{member, replica};
 
 /// A time by which a node has stopped waiting for a source that fell silent at 20 ms.
 const LATE: Millis = 20 + SOURCE_PATIENCE_MS;
 
 impl Node {
-    fn change_cluster(&mut self, up: &[u16], change: impl FnOnce(&mut ClusterState)) {
-        let mut cluster = ClusterState::clone(self.replica.cluster());
-        change(&mut cluster);
-        let up = up.iter().copied().map(member).collect();
-        self.replica.set_cluster(Arc::new(cluster), up, 20);
-    }
-
-    pub(super) fn forget(&mut self, n: u16, by_operator: bool) {
-        let decision = ForgetDecision {
-            by_operator,
-            ..forget_decision()
-        };
-        self.change_cluster(&[1], |it| it.forget(member(n), decision));
-    }
-
     /// Returns whether the node serves at `now`, and whether it has a complete copy.
     fn review(&mut self, now: Millis) -> (bool, bool) {
         assert_eq!(self.replica.next_repair(now), None);
@@ -42,10 +37,10 @@ impl Node {
 
 /// Returns member 1, which has copied one of the two keys of member 2 by 20 ms, and member 2.
 fn half_copied() -> (Node, Node) {
-    let (mut node, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
+    let (mut node, mut source) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
     source.put("a", 15);
     source.put("b", 16);
-    node.receive_heartbeat(&source, 20);
+    node.receive_heartbeat(&mut source, 20);
     node.request_repair(&mut source, PageLimits { bytes: 1 }, 20);
     assert_eq!(node.keys().len(), 1);
     (node, source)
@@ -70,9 +65,7 @@ fn half_a_copy_is_served_after_thirty_seconds_but_is_complete_only_with_its_sour
 fn half_a_copy_stays_incomplete_across_a_restart() {
     let (mut node, _) = half_copied();
     node.review(LATE);
-    let checkpoint = node.replica.checkpoint(ServingStatus::Serving, LATE);
-    let run = (member(1), Generation::new(LATE, 0));
-    node.replica = Replica::resume(&checkpoint, run, checkpoint.cluster.clone(), CONFIG, 0);
+    node.restart(&node.checkpoint(LATE), Generation::new(LATE, 0));
     assert_eq!(node.review(LATE), (true, false));
     assert_ne!(node.catch_up_status(LATE), CatchUpStatus::CaughtUp);
 }
@@ -99,11 +92,8 @@ fn a_copy_of_half_a_copy_has_its_writes_and_is_incomplete_too() {
     half.review(LATE);
     half.put("a", LATE);
     half.put("b", LATE);
-    let mut third = Node {
-        replica: replica(3, &[1, 2]),
-        store: Store::default(),
-    };
-    third.receive_heartbeat(&half, LATE);
+    let mut third = Node::new(replica(3, &[1, 2]));
+    third.receive_heartbeat(&mut half, LATE);
     while third.keys().len() < 2 {
         assert!(!third.replica.is_bootstrapped());
         third
@@ -123,10 +113,15 @@ fn resharding(new_owners: [u16; 2]) -> Node {
     };
     let pending = active.resharded(new_owners.map(member), 1, origin).unwrap();
     let mut node = Node::empty(1, &[2, 3, 4]);
-    node.change_cluster(&[1], |it| it.merge_active_map(&active));
-    node.replica.handoff_copies = RangeStates::default();
+    node.change_cluster(&[1], 20, |it| it.merge_active_map(&active));
+    // The node has released the slots of the other shard.
+    let owned = node.replica.owned_slots();
+    node.amend(20, |checkpoint| {
+        let report = Arc::make_mut(&mut checkpoint.report);
+        report.range_states.retain(|it| it.slots.intersects(&owned));
+    });
     node.tick(20);
-    node.change_cluster(&[1], |it| it.merge_map(&pending));
+    node.change_cluster(&[1], 20, |it| it.merge_map(&pending));
     node
 }
 
@@ -146,7 +141,7 @@ fn a_slot_of_a_pending_map_waits_until_an_operator_has_forgotten_its_silent_owne
 #[test]
 fn a_map_stays_pending_while_no_new_owner_of_a_slot_is_up() {
     let mut node = resharding([2, 4]);
-    assert!(node.replica.is_ready());
+    assert!(node.report().ready);
     assert_eq!(node.tick(LATE).activate_map, None);
     assert_eq!(node.replica.awaited_members(), [2, 4].map(member).into());
 }
@@ -167,7 +162,7 @@ fn a_list_does_not_wait_for_the_copy_of_a_pending_map() {
 fn a_delete_outlasts_the_older_write_of_a_member_that_was_away() {
     let (mut node, mut away) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
     away.put("x", 15);
-    node.write("x", Content::Tombstone, 16);
+    node.delete("x", 16);
     node.forget(2, false);
     node.tick(20);
     for now in [25, 30] {
@@ -192,7 +187,7 @@ fn deletes_are_kept_after_a_start_and_after_news_of_an_absence_that_is_over() {
         [20, 21].map(|now| node.tick(now).delete_retention),
         [AwaitingWatermark, Unneeded]
     );
-    node.change_cluster(&[1], |it| {
+    node.change_cluster(&[1], 20, |it| {
         it.forget(member(1), forget_decision());
         it.record_generation(member(1), Generation::new(9_000, 0));
     });

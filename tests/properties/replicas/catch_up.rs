@@ -1,6 +1,14 @@
 //! Tests of when a node counts as caught up since its start.
 
-use super::*;
+use std::sync::Arc;
+
+use causet::core::Millis;
+use causet::core::membership::liveness::{Contact, LinkStatus};
+use causet::core::replication::replica::{CatchUp, CatchUpStatus};
+use causet::core::wire::ServingStatus;
+
+use crate::harness::Node;
+use crate::testing::{connect, member, wall};
 
 /// Member 1, which serves and follows its own progress since time 0.
 struct Restarted {
@@ -22,12 +30,12 @@ impl Restarted {
 
     /// Receives a heartbeat of `peer` whose report is up to date, on a steady link.
     fn hear(&mut self, peer: &mut Node, now: Millis) {
-        peer.replica.closed_timestamp = Timestamp::from_ms(now);
+        peer.tick(now);
         let status = LinkStatus {
             contact: Contact::Steady,
             ..LinkStatus::default()
         };
-        self.node.replica.set_link(peer.replica.own, Some(status));
+        self.node.replica.set_link(peer.member(), Some(status));
         self.node.receive_heartbeat(peer, now);
     }
 
@@ -51,7 +59,7 @@ fn peer_with_a_write() -> Node {
 #[test]
 fn a_single_node_has_caught_up_as_soon_as_it_serves() {
     let mut one = Restarted::among(&[]);
-    one.node.replica = replica(1, &[]);
+    one.node = Node::newcomer(&[]);
     assert_eq!(one.status(0), awaiting(&[]));
     one.node.replica.next_repair(10);
     assert_eq!(one.status(10), CatchUpStatus::CaughtUp);
@@ -93,7 +101,7 @@ fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
     let (mut one, mut peer) = (Restarted::among(&[2]), Node::empty(2, &[]));
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), awaiting(&[2]));
-    peer.receive_heartbeat(&one.node, 30);
+    peer.receive_heartbeat(&mut one.node, 30);
     one.hear(&mut peer, 30);
     assert_eq!(one.status(30), CatchUpStatus::CaughtUp);
 }
@@ -101,11 +109,12 @@ fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
 #[test]
 fn a_report_from_an_earlier_checkpoint_does_not_count() {
     let (mut one, mut peer) = (Restarted::among(&[2]), Node::empty(2, &[1]));
-    peer.replica.persisted_report = Some(Arc::new(peer.replica.report(ServingStatus::Serving, 10)));
+    peer.persist(10);
     peer.put("not yet synced", 15);
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), awaiting(&[2]));
-    peer.replica.persisted_report = None;
+    peer.tick(30);
+    peer.persist(30);
     one.hear(&mut peer, 30);
     assert_eq!(one.status(30), awaiting(&[2]));
     one.node.repair_from(&mut peer, 30);
@@ -116,7 +125,7 @@ fn a_report_from_an_earlier_checkpoint_does_not_count() {
 fn a_closed_timestamp_that_stands_still_delays_the_check_by_ten_seconds() {
     let mut one = Restarted::among(&[2]);
     one.link(2, Contact::Steady);
-    one.node.receive_heartbeat(&Node::empty(2, &[1]), 20);
+    one.node.receive_heartbeat(&mut Node::empty(2, &[1]), 20);
     assert_eq!(one.status(20), awaiting(&[2]));
     assert_eq!(one.status(10_020), CatchUpStatus::CaughtUp);
 }

@@ -1,6 +1,10 @@
 //! Tests of the estimate of how long a peer has lacked a write.
 
-use super::*;
+use causet::core::Millis;
+use causet::core::id::writer::{Generation, WriteId};
+
+use crate::harness::Node;
+use crate::testing::member;
 
 fn lag(node: &mut Node, now: Millis) -> Millis {
     node.replica.measure_lags([member(2)], now, now)[&member(2)]
@@ -41,7 +45,7 @@ fn the_lag_survives_a_new_generation_and_ends_with_the_peers_report() {
     node.renew(&[2], 30);
     assert_eq!(lag(&mut node, 5_020), 5_000);
     peer.repair_from(&mut node, 5_020);
-    node.receive_heartbeat(&peer, 5_020);
+    node.receive_heartbeat(&mut peer, 5_020);
     assert_eq!(lag(&mut node, 5_020), 0);
 }
 
@@ -50,8 +54,8 @@ fn the_acknowledgements_of_a_peer_end_with_its_generation() {
     let mut node = Node::empty(1, &[2]);
     let id = node.put("k", 20);
     acknowledge(&mut node, id);
-    let mut cluster = ClusterState::clone(node.replica.cluster());
-    cluster.record_generation(member(2), Generation::new(9_000, 0));
-    (node.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), 30);
+    node.change_cluster(&[], 30, |it| {
+        it.record_generation(member(2), Generation::new(9_000, 0));
+    });
     assert_eq!([30, 130].map(|now| lag(&mut node, now)), [0, 100]);
 }

@@ -1,6 +1,8 @@
 //! Tests of the writes that a replica claims for a part of a snapshot.
 
-use super::*;
+use causet::core::store::PageLimits;
+
+use crate::harness::Node;
 
 #[test]
 fn the_coverage_includes_a_write_only_once_every_slot_has_been_repaired() {
@@ -9,8 +11,7 @@ fn the_coverage_includes_a_write_only_once_every_slot_has_been_repaired() {
         .map(|it| peer.put(&format!("k{it}"), 5_000))
         .collect();
     let covered = |node: &Node| node.replica.coverage().clock.get(&ids[0].writer);
-    node.receive_heartbeat(&peer, 5_000);
-    node.receive_heartbeat(&peer, 5_000);
+    node.notice_missing_writes(&mut peer, 5_000);
 
     node.request_repair(&mut peer, PageLimits { bytes: 500 }, 5_000)
         .unwrap();

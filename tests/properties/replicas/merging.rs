@@ -1,6 +1,13 @@
 //! Tests of the merge mark, which makes replicas compare all data after old data has returned.
 
-use super::*;
+use causet::core::Millis;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::Generation;
+use causet::core::store::Store;
+
+use crate::harness::Node;
+use crate::harness::scripted::{forget_decision, run, set};
+use crate::testing::member;
 
 /// Returns three nodes that disagree about the key `x`. Member 3 wrote `x` after the others had
 /// stopped waiting for member 3. Member 1 deleted `x` later and still has the tombstone. Member 2
@@ -9,16 +16,11 @@ fn diverged() -> [Node; 3] {
     let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
     let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));
     three.put("x", 15);
-    one.write("x", Content::Tombstone, 20);
+    one.delete("x", 20);
     two.repair_from(&mut one, 25);
     two.store.collect_tombstones(Timestamp::from_ms(20));
     for node in [&mut one, &mut two] {
-        for range_state in node.replica.range_states.iter_mut() {
-            range_state
-                .coverage
-                .watermark
-                .raise(member(3), Timestamp::from_ms(30));
-        }
+        node.raise_watermark(3, 30, 40);
         node.tick(40);
         node.repair_from(&mut three, 40);
     }
@@ -47,10 +49,7 @@ fn returning_and_peer(times: &[Millis], watermark_ms: u64) -> (Node, Node) {
         returning.put("x", *time);
     }
     peer.put("y", 35);
-    for range_state in peer.replica.range_states.iter_mut() {
-        let watermark = &mut range_state.coverage.watermark;
-        watermark.raise(member(1), Timestamp::from_ms(watermark_ms));
-    }
+    peer.raise_watermark(1, watermark_ms, 35);
     (returning, peer)
 }
 
@@ -82,13 +81,13 @@ fn a_forgotten_writer_sets_the_merge_mark_even_if_its_last_write_is_above_the_wa
     for was_forgotten in [false, true] {
         let (mut returning, mut peer) = returning_and_peer(&[15, 33], 30);
         let generation = Generation::new(10_000, 0);
-        let mut cluster = ClusterState::clone(returning.replica.cluster());
-        if was_forgotten {
-            cluster.forget(member(1), forget_decision());
-        }
-        cluster.record_generation(member(1), generation);
         returning.replica.renew(generation);
-        (returning.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), 38);
+        returning.change_cluster(&[], 38, |cluster| {
+            if was_forgotten {
+                cluster.forget(member(1), forget_decision());
+            }
+            cluster.record_generation(member(1), generation);
+        });
         returning.repair_from(&mut peer, 40);
         assert_eq!(returning.keys(), set(&["x", "y"]));
         assert_eq!(returning.replica.pending_merge().is_some(), was_forgotten);
@@ -98,14 +97,11 @@ fn a_forgotten_writer_sets_the_merge_mark_even_if_its_last_write_is_above_the_wa
 #[test]
 fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica() {
     let [_, mut two, _] = diverged();
-    let (mark, checkpoint) = (
-        two.replica.pending_merge(),
-        two.replica.checkpoint(ServingStatus::Serving, 50),
-    );
-    let next = (member(2), Generation::new(9_000, 0));
-    let resumed = Replica::resume(&checkpoint, next, checkpoint.cluster.clone(), CONFIG, 0);
-    assert_eq!(resumed.pending_merge(), mark);
-    let mut newcomer = newcomer(&[2, 3]);
+    let mark = two.replica.pending_merge();
+    assert!(mark.is_some());
+    two.restart(&two.checkpoint(50), Generation::new(9_000, 0));
+    assert_eq!(two.replica.pending_merge(), mark);
+    let mut newcomer = Node::newcomer(&[2, 3]);
     newcomer.repair_from(&mut two, 60);
     assert_eq!(newcomer.replica.pending_merge(), mark);
 }
@@ -122,11 +118,11 @@ fn an_owner_with_nothing_to_fetch_joins_a_merge_unless_it_is_over() {
         // Only the returning replica has applied a delete, and it has collected the tombstone.
         returning.store = Store::default();
         let mark = if is_over { stable } else { stable.next() };
-        returning.replica.merge_marks.latest = mark;
+        returning.amend(now, |it| it.merge_marks.latest = mark);
         stayer.receive_heartbeat(returning, now);
         assert_eq!(stayer.replica.pending_merge(), (!is_over).then_some(mark));
         if !is_over {
-            returning.replica.merge_marks.settled = mark;
+            returning.amend(now, |it| it.merge_marks.settled = mark);
             run(&mut nodes, now);
             assert_eq!(nodes[0].keys(), set(&[]));
         }
@@ -137,11 +133,11 @@ fn an_owner_with_nothing_to_fetch_joins_a_merge_unless_it_is_over() {
 fn a_new_replica_does_not_repeat_a_completed_merge() {
     let mut source = Node::empty(2, &[1]);
     let mark = Timestamp::from_ms(10);
-    (
-        source.replica.merge_marks.latest,
-        source.replica.merge_marks.settled,
-    ) = (mark, mark);
-    let mut newcomer = newcomer(&[2]);
+    source.amend(20, |checkpoint| {
+        checkpoint.merge_marks.latest = mark;
+        checkpoint.merge_marks.settled = mark;
+    });
+    let mut newcomer = Node::newcomer(&[2]);
     newcomer.repair_from(&mut source, 60);
     assert_eq!(newcomer.replica.pending_merge(), None);
 }

@@ -1,0 +1,248 @@
+//! Steps for tests that say exactly what happens to each node.
+//!
+//! A message arrives at once. It is encoded and decoded on its way, so that its receiver gets only
+//! the ID of a vector clock's stable part, as in production. One value serves as both the monotonic
+//! time and the wall time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use causet::core::Millis;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::wall_time::{TimeSupport, WallTime};
+use causet::core::causality::write::{Content, Value};
+use causet::core::id::Key;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, WriteId};
+use causet::core::membership::cluster::{ClusterState, ForgetDecision};
+use causet::core::replication::replica::{Maintenance, Replica, ReplicaCheckpoint};
+use causet::core::store::PageLimits;
+use causet::core::wire::{
+    ProgressReport, RepairPage, RepairQuery, RepairRequest, RepairResponse, decode, encode,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::harness::Node;
+use crate::testing::{CONFIG, bootstrapped, member, replica, wall};
+
+/// The limits of a page that holds all writes of a test.
+pub(crate) const LARGE_PAGES: PageLimits = PageLimits { bytes: 1 << 20 };
+
+pub(crate) fn key(text: &str) -> Key {
+    Key::new(text).unwrap()
+}
+
+/// Returns a set of keys, for a comparison with [`Node::keys`].
+pub(crate) fn set(keys: &[&str]) -> BTreeSet<String> {
+    keys.iter().map(|key| (*key).to_owned()).collect()
+}
+
+/// Returns an automatic decision of member 1 to forget a member.
+pub(crate) fn forget_decision() -> ForgetDecision {
+    ForgetDecision {
+        decided_at: Timestamp::from_ms(5_000),
+        decided_by: member(1),
+        by_operator: false,
+    }
+}
+
+fn round_trip<M: Serialize + DeserializeOwned>(message: &M) -> M {
+    decode(&encode(message)).unwrap()
+}
+
+/// Runs ten rounds in which each node ticks and then repairs from every other node. Returns the
+/// time at which the last round ends.
+pub(crate) fn run(nodes: &mut [Node], mut now: Millis) -> Millis {
+    for _ in 0..10 {
+        for at in 0..nodes.len() {
+            nodes[at].tick(now);
+            for other in (0..nodes.len()).filter(|other| *other != at) {
+                // Only one peer counts as reachable at a time.
+                now += CONFIG.silence_ms;
+                let [node, peer] = nodes.get_disjoint_mut([at, other]).unwrap();
+                node.repair_from(peer, now);
+            }
+        }
+    }
+    now
+}
+
+impl Node {
+    /// Returns an empty node for member `n`, whose peers are `others`. The node has given up
+    /// looking for a peer to copy data from.
+    pub(crate) fn empty(n: u16, others: &[u16]) -> Self {
+        Self::new(bootstrapped(n, others))
+    }
+
+    /// Returns member 1, which has just started and still has to copy its data from `others`.
+    pub(crate) fn newcomer(others: &[u16]) -> Self {
+        Self::new(replica(1, others))
+    }
+
+    pub(crate) fn put(&mut self, text: &str, now: Millis) -> WriteId {
+        self.write_for_new_client(text, Content::Value(Value::new("1").unwrap()), now)
+    }
+
+    pub(crate) fn delete(&mut self, text: &str, now: Millis) -> WriteId {
+        self.write_for_new_client(text, Content::Tombstone, now)
+    }
+
+    fn write_for_new_client(&mut self, text: &str, content: Content, now: Millis) -> WriteId {
+        let push = self.write(&key(text), content, &Metadata::default(), now);
+        push.unwrap().writes[0].id()
+    }
+
+    /// Returns the keys that have a value.
+    pub(crate) fn keys(&self) -> BTreeSet<String> {
+        let live = self.store.writes();
+        let live = live.filter(|it| it.version.content.value().is_some());
+        live.map(|it| it.key.as_str().to_owned()).collect()
+    }
+
+    /// Returns the replica's present progress, whether it is persisted or not.
+    pub(crate) fn report(&self) -> Arc<ProgressReport> {
+        self.checkpoint(0).report
+    }
+
+    /// Does the periodic work, at a wall time that a majority confirms.
+    pub(crate) fn tick(&mut self, now: Millis) -> Maintenance {
+        let wall = WallTime {
+            support: TimeSupport::Majority,
+            ..self.replica.wall_time(now, now)
+        };
+        let due = self.maintain(now, wall);
+        if let Some((scope, slots)) = &due.digest {
+            self.compute_digest(*scope, slots);
+        }
+        due
+    }
+
+    /// Receives a heartbeat of `peer`, and merges its membership state. All members count as up.
+    pub(crate) fn receive_heartbeat(&mut self, peer: &mut Self, now: Millis) {
+        let heartbeat = round_trip(&peer.heartbeat(wall(now)));
+        let mut cluster = self.cluster();
+        cluster.merge(&heartbeat.cluster);
+        let up = cluster.members().collect();
+        self.set_cluster(cluster, up, now);
+        self.replica.receive_heartbeat(Arc::new(heartbeat), now);
+    }
+
+    /// Receives two heartbeats of `peer`. A write counts as missing once both have reported it.
+    pub(crate) fn notice_missing_writes(&mut self, peer: &mut Self, now: Millis) {
+        self.receive_heartbeat(peer, now);
+        self.receive_heartbeat(peer, now);
+    }
+
+    /// Answers a repair request.
+    pub(crate) fn respond(
+        &mut self,
+        request: &RepairRequest,
+        limits: PageLimits,
+        now: Millis,
+    ) -> RepairResponse {
+        round_trip(&self.serve_repair(round_trip(request), limits, now))
+    }
+
+    /// Sends the next repair request to `peer` and applies the response. Returns the request's
+    /// query, or `None` if no repair is due.
+    pub(crate) fn request_repair(
+        &mut self,
+        peer: &mut Self,
+        limits: PageLimits,
+        now: Millis,
+    ) -> Option<RepairQuery> {
+        let (receiver, request) = self.replica.next_repair(now)?;
+        assert_eq!(receiver, peer.member());
+        let response = peer.respond(&request, limits, now);
+        self.finish_repair(request.number, response, now);
+        Some(request.query)
+    }
+
+    /// Receives an empty page for the repair request with this number. Returns true if the node
+    /// has applied it.
+    pub(crate) fn uses_response(&mut self, number: u64, now: Millis) -> bool {
+        let response = RepairResponse::Page(RepairPage::default());
+        self.finish_repair(number, response, now).is_some()
+    }
+
+    /// Receives two heartbeats from `peer`, then requests repairs from `peer` until none is due.
+    /// Returns the requests.
+    pub(crate) fn repair_from(&mut self, peer: &mut Self, now: Millis) -> Vec<RepairQuery> {
+        self.notice_missing_writes(peer, now);
+        let requests = std::iter::from_fn(|| self.request_repair(peer, LARGE_PAGES, now));
+        let requests: Vec<RepairQuery> = requests.take(100).collect();
+        assert!(requests.len() < 100, "the repair does not end");
+        requests
+    }
+
+    fn cluster(&self) -> ClusterState {
+        ClusterState::clone(self.replica.cluster())
+    }
+
+    /// Changes the membership state. The members `up` count as up afterwards.
+    pub(crate) fn change_cluster(
+        &mut self,
+        up: &[u16],
+        now: Millis,
+        change: impl FnOnce(&mut ClusterState),
+    ) {
+        let mut cluster = self.cluster();
+        change(&mut cluster);
+        self.set_cluster(cluster, up.iter().copied().map(member).collect(), now);
+    }
+
+    /// Makes member 1 forget member `n` at 20 ms.
+    pub(crate) fn forget(&mut self, n: u16, by_operator: bool) {
+        let decision = ForgetDecision {
+            by_operator,
+            ..forget_decision()
+        };
+        self.change_cluster(&[1], 20, |it| it.forget(member(n), decision));
+    }
+
+    /// Switches the node to a later generation (run), in a cluster whose other members are
+    /// `others`.
+    pub(crate) fn renew(&mut self, others: &[u16], now: Millis) {
+        let generation = Generation::new(10_000 + now, 0);
+        let mut cluster = ClusterState::clone(replica(9, others).cluster());
+        let for_good = ForgetDecision {
+            by_operator: true,
+            ..forget_decision()
+        };
+        cluster.forget(member(9), for_good);
+        cluster.record_generation(self.member(), generation);
+        self.replica.renew(generation);
+        self.set_cluster(cluster, BTreeSet::new(), now);
+    }
+
+    /// Restarts the node from `checkpoint`, as the run `generation`. The store stays.
+    pub(crate) fn restart(&mut self, checkpoint: &ReplicaCheckpoint, generation: Generation) {
+        let own = checkpoint.member;
+        let cluster = ClusterState::clone(&checkpoint.cluster).resumed(own, generation, &[]);
+        let run = (own, generation);
+        self.resume(Replica::resume(checkpoint, run, cluster.into(), CONFIG, 0));
+    }
+
+    /// Puts the replica into a state that would take a long history to reach, by resuming its
+    /// present run from a changed checkpoint. The replica loses what a checkpoint omits, such as its
+    /// links, its buffered writes and its peers' heartbeats.
+    pub(crate) fn amend(&mut self, now: Millis, change: impl FnOnce(&mut ReplicaCheckpoint)) {
+        let mut checkpoint = self.checkpoint(now);
+        change(&mut checkpoint);
+        let run = (checkpoint.member, checkpoint.generation);
+        let cluster = checkpoint.cluster.clone();
+        self.resume(Replica::resume(&checkpoint, run, cluster, CONFIG, now));
+    }
+
+    /// [Amends](Self::amend) the replica, so that it waits for no write of member `n` up to
+    /// `upto_ms`.
+    pub(crate) fn raise_watermark(&mut self, n: u16, upto_ms: u64, now: Millis) {
+        self.amend(now, |checkpoint| {
+            for state in &mut Arc::make_mut(&mut checkpoint.report).range_states {
+                let watermark = &mut state.coverage.watermark;
+                watermark.raise(member(n), Timestamp::from_ms(upto_ms));
+            }
+        });
+    }
+}
