@@ -30,8 +30,6 @@ mod error;
 mod handler_wrapper;
 mod handlers;
 mod json;
-#[cfg(test)]
-mod openapi;
 mod precondition;
 mod request;
 mod response;
@@ -48,3 +46,8 @@ pub use self::route::Route;
 pub use self::series::start_request_series;
 pub(crate) use self::state::ConnectionGauges;
 pub use self::state::SharedState;
+
+#[cfg(test)]
+mod tests {
+    mod openapi;
+}

@@ -428,15 +428,13 @@ impl Membership {
 }
 
 #[cfg(test)]
-mod simulation;
-
-#[cfg(test)]
 mod tests {
     mod automatic;
     mod forgotten;
     mod links;
     mod maps;
     mod removed;
+    mod simulation;
 
     use rand::SeedableRng;
 
@@ -444,7 +442,7 @@ mod tests {
     use crate::core::membership::liveness::{Contact, LinkStatus};
     use crate::core::sharding::map::ShardMap;
 
-    pub(super) const CONFIG: MembershipConfig = MembershipConfig {
+    const CONFIG: MembershipConfig = MembershipConfig {
         zone: None,
         suspicion_ms: 1_000,
         grace_ms: 10_000,
@@ -453,18 +451,18 @@ mod tests {
     };
 
     /// Returns the address of node `number`.
-    pub(super) fn address(number: u8) -> Address {
+    fn address(number: u8) -> Address {
         format!("10.10.0.{number}:8090")
             .parse()
             .expect("an address")
     }
 
-    pub(super) fn generation(ms: u64) -> Generation {
+    fn generation(ms: u64) -> Generation {
         Generation::new(ms, 0)
     }
 
     /// Returns the identity of node `number`, with a generation that started at `ms`.
-    pub(super) fn identity(number: u8, ms: u64) -> NodeIdentity {
+    fn identity(number: u8, ms: u64) -> NodeIdentity {
         NodeIdentity {
             member: Member::new(address(number)),
             generation: generation(ms),
@@ -473,23 +471,18 @@ mod tests {
 
     /// Returns the membership state of node `number`, which started at `ms` and knows no other
     /// node.
-    pub(super) fn cluster(number: u8, ms: u64) -> ClusterState {
+    fn cluster(number: u8, ms: u64) -> ClusterState {
         let member = Member::new(address(number));
         ClusterState::new(member, generation(ms), &[], ShardMap::unsharded())
     }
 
     /// Delivers a heartbeat from a node that knows only itself.
-    pub(super) fn heartbeat(
-        node: &mut Membership,
-        number: u8,
-        ms: u64,
-        now: Millis,
-    ) -> Vec<MembershipEffect> {
+    fn heartbeat(node: &mut Membership, number: u8, ms: u64, now: Millis) -> Vec<MembershipEffect> {
         merge(node, identity(number, ms), &cluster(number, ms), now, now).1
     }
 
     /// Delivers a heartbeat with a new allocation of the membership state `theirs`.
-    pub(super) fn merge(
+    fn merge(
         node: &mut Membership,
         from: NodeIdentity,
         theirs: &ClusterState,
@@ -500,7 +493,7 @@ mod tests {
     }
 
     /// Returns the last snapshot that `effects` publish.
-    pub(super) fn published(effects: &[MembershipEffect]) -> MembershipSnapshot {
+    fn published(effects: &[MembershipEffect]) -> MembershipSnapshot {
         let published = effects.iter().rev().find_map(|effect| match effect {
             MembershipEffect::Changed(published) => Some(published.clone()),
             _ => None,
@@ -509,11 +502,11 @@ mod tests {
     }
 
     /// Returns node 1, started at time 0 with nodes 1 to `size` in `VIEW`.
-    pub(super) fn node(size: u8) -> Membership {
+    fn node(size: u8) -> Membership {
         node_with(CONFIG, size)
     }
 
-    pub(super) fn node_with(config: MembershipConfig, size: u8) -> Membership {
+    fn node_with(config: MembershipConfig, size: u8) -> Membership {
         let view: Vec<Address> = (1..=size).map(address).collect();
         let identity = identity(1, 1_000);
         let rng = ChaCha8Rng::seed_from_u64(1);
@@ -529,7 +522,7 @@ mod tests {
         node
     }
 
-    pub(super) fn status(contact: Contact) -> LinkStatus {
+    fn status(contact: Contact) -> LinkStatus {
         LinkStatus {
             contact,
             ..LinkStatus::default()
@@ -574,7 +567,7 @@ mod tests {
         node.set_report(address(number), Arc::new(liveness(heard, down)));
     }
 
-    pub(super) fn events(effects: &[MembershipEffect]) -> Vec<MembershipEvent> {
+    fn events(effects: &[MembershipEffect]) -> Vec<MembershipEvent> {
         let event = |effect: &MembershipEffect| match effect {
             MembershipEffect::Log(event) => Some(*event),
             _ => None,
@@ -592,7 +585,7 @@ mod tests {
     }
 
     /// Runs the timers of `node` until `end`, and returns the effects.
-    pub(super) fn run(node: &mut Membership, end: Millis) -> Vec<MembershipEffect> {
+    fn run(node: &mut Membership, end: Millis) -> Vec<MembershipEffect> {
         let mut effects = Vec::new();
         while let Some(due) = node.next_due().filter(|due| *due <= end) {
             effects.extend(node.tick(due));
@@ -600,7 +593,7 @@ mod tests {
         effects
     }
 
-    pub(super) fn view(numbers: &[u8]) -> Vec<Address> {
+    fn view(numbers: &[u8]) -> Vec<Address> {
         numbers.iter().map(|number| address(*number)).collect()
     }
 

@@ -6,7 +6,6 @@ mod network;
 use rand::RngExt;
 
 use self::network::Network;
-use super::tests::address;
 use super::*;
 
 fn addresses(size: u8) -> Vec<Address> {

@@ -13,11 +13,11 @@ use std::sync::LazyLock;
 use actix_web::http::Method;
 use serde_json::Value;
 
-use super::route::Route;
-use super::series::RESPONSES;
+use crate::http::route::Route;
+use crate::http::series::RESPONSES;
 
 static DOCUMENT: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(include_str!("openapi.json")).unwrap());
+    LazyLock::new(|| serde_json::from_str(include_str!("../openapi.json")).unwrap());
 
 /// Returns the routes that the document must describe, once for each of their methods.
 fn public_routes() -> impl Iterator<Item = (Route, &'static Method)> {
