@@ -128,9 +128,10 @@ async fn responds_as_node(dialer: &Dialer, address: Address, request: &[u8]) -> 
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
+    use tokio::net::TcpSocket;
 
     use super::*;
+    use crate::transport::testing::{StoppedClock, advance_until};
 
     fn listening() -> (TcpListener, Address) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -138,62 +139,69 @@ mod tests {
         (listener, address.try_into().unwrap())
     }
 
+    /// Returns the listener of a node that the test plays.
+    fn other_node() -> (tokio::net::TcpListener, Address) {
+        let (listener, address) = listening();
+        listener.set_nonblocking(true).unwrap();
+        (listener.try_into().unwrap(), address)
+    }
+
+    async fn respond(mut stream: TcpStream, body: &[u8]) {
+        assert!(stream.read(&mut [0; 500]).await.unwrap() > 0);
+        let response = [b"HTTP/1.1 200 OK\r\n\r\n", body].concat();
+        stream.write_all(&response).await.unwrap();
+    }
+
+    async fn is_used(own: &TcpListener, address: Address) -> bool {
+        let dialer = Dialer::default();
+        is_used_by_another(&dialer, own, address).await.unwrap()
+    }
+
     #[tokio::test]
     async fn a_node_that_reaches_itself_owns_its_address_despite_other_connections() {
+        let clock = StoppedClock::new();
         let (own, address) = listening();
         let mut other = TcpStream::connect(address.to_string()).await.unwrap();
         other.write_all(b"GET /").await.unwrap();
-        assert!(
-            !is_used_by_another(&Dialer::default(), &own, address)
-                .await
-                .unwrap()
-        );
+        assert!(!is_used(&own, address).await);
+        assert_eq!(clock.elapsed(), Duration::ZERO, "the probe timed out");
     }
 
     #[tokio::test]
     async fn an_address_at_which_another_node_responds_is_in_use() {
+        let _clock = StoppedClock::new();
         let (own, _) = listening();
-        let (other, address) = listening();
-        let responded = std::thread::spawn(move || {
+        let (other, address) = other_node();
+        let serve = async {
             // The other node is still starting, and closes the first connection.
-            drop(other.accept().unwrap());
-            let (mut stream, _) = other.accept().unwrap();
-            assert!(stream.read(&mut [0; 500]).unwrap() > 0);
-            let response = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"status\":\"up\"}";
-            stream.write_all(response).unwrap();
-        });
-        assert!(
-            is_used_by_another(&Dialer::default(), &own, address)
-                .await
-                .unwrap()
-        );
-        responded.join().unwrap();
+            drop(other.accept().await.unwrap());
+            let retry = advance_until(PROBE_TIMEOUT / 20, other.accept()).await;
+            respond(retry.unwrap().0, HEALTH_BODY).await;
+        };
+        assert!(tokio::join!(is_used(&own, address), serve).0);
     }
 
     #[tokio::test]
     async fn an_earlier_release_names_its_directory_in_its_digest() {
-        let (other, address) = listening();
-        let responded = std::thread::spawn(move || {
+        let _clock = StoppedClock::new();
+        let (other, address) = other_node();
+        tokio::spawn(async move {
             for body in [HEALTH_BODY, br#"{"directory":"a1"}"#] {
-                let (mut stream, _) = other.accept().unwrap();
-                assert!(stream.read(&mut [0; 500]).unwrap() > 0);
-                let response = [b"HTTP/1.1 200 OK\r\n\r\n", body].concat();
-                stream.write_all(&response).unwrap();
+                respond(other.accept().await.unwrap().0, body).await;
             }
         });
         assert!(serves_directory(&Dialer::default(), address, "a1").await);
-        responded.join().unwrap();
     }
 
     #[tokio::test]
     async fn an_address_that_refuses_connections_is_not_in_use() {
+        let clock = StoppedClock::new();
         let (own, _) = listening();
-        let (closed, address) = listening();
-        drop(closed);
-        assert!(
-            !is_used_by_another(&Dialer::default(), &own, address)
-                .await
-                .unwrap()
-        );
+        // A socket that does not listen refuses connections, and keeps other tests off its port.
+        let refusing = TcpSocket::new_v4().unwrap();
+        refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = refusing.local_addr().unwrap().try_into().unwrap();
+        assert!(!is_used(&own, address).await);
+        assert_eq!(clock.elapsed(), Duration::ZERO, "the probe timed out");
     }
 }

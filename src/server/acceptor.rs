@@ -380,6 +380,7 @@ mod tests {
     use crate::security::reload::Reloaded;
     use crate::security::secret::{self, SecretList};
     use crate::server::inline::InlineThread;
+    use crate::transport::testing::StoppedClock;
 
     const SENDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
     const REQUEST: &[u8] = b"GET /health HTTP/1.1\r\n\r\n";
@@ -434,6 +435,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_server_admits_peers_and_refuses_further_clients() {
+        let _clock = StoppedClock::new();
         let (acceptor, mut links) = smallest();
         let _clients = (acceptor.take_place(), acceptor.take_place());
 
@@ -466,9 +468,10 @@ mod tests {
         let (_remote, first) = connection(REQUEST).await;
         let first = acceptor.admit(first, SENDER).await.unwrap();
         let (_remote, second) = connection(REQUEST).await;
+        second.readable().await.unwrap();
         let mut second = pin!(acceptor.admit(second, SENDER));
-        let early = timeout(Duration::from_millis(20), &mut second).await;
-        assert!(early.is_err());
+        assert!(futures::poll!(&mut second).is_pending());
+        assert_eq!(acceptor.waiting_room.available_permits(), 0);
         drop(first);
         assert!(second.await.is_some());
         assert_eq!(acceptor.waiting_room.available_permits(), 1);
@@ -561,6 +564,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_server_admits_only_proven_peers_and_refuses_clients_over_tls() {
+        let _clock = StoppedClock::new();
         let mut server = Secured::new();
         let (_remote, client) = server.admit(server.client.clone()).await;
         assert_eq!(client.as_ref().unwrap().channel, Channel::Tls);
@@ -599,6 +603,7 @@ mod tests {
             (client_hello(server.peer(Purpose::Calls)), STEP_TIMEOUT),
         ] {
             let (_remote, stalled) = connection(&start).await;
+            // The clock may jump from here on, because no further bytes are on their way.
             stalled.readable().await.unwrap();
             tokio::time::pause();
             let (started, mut admitted) = (Instant::now(), pin!(acceptor.admit(stalled, SENDER)));

@@ -58,6 +58,7 @@ pub(crate) fn key(key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -71,6 +72,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn a_printed_key_is_safe_and_can_be_read_back(
             original in "\"?[an\"\\\\ \n\t\0\x1b\x7f\u{9b}\u{2028}\u{202e}é]{0,4}\"?"

@@ -354,9 +354,10 @@ mod tests {
     use socket2::{Domain, Type};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
-    use tokio::time::{sleep, timeout};
+    use tokio::time::{advance, timeout};
 
     use super::*;
+    use crate::transport::testing::{StoppedClock, wait_until};
 
     #[test]
     fn no_call_is_lost_on_a_connection_that_the_peer_has_closed_while_it_was_idle() {
@@ -462,29 +463,31 @@ mod tests {
 
     #[actix_rt::test]
     async fn a_response_that_keeps_arriving_may_take_longer_than_the_timeout() {
+        const BYTES: usize = 4 * BULK_RESPONSE_BYTES;
+        let _clock = StoppedClock::new();
         let (peer, to) = listening().await;
+        let transport = HttpTransport::new(Dialer::default(), BYTES);
         let trickle = async {
             let (mut stream, _) = peer.accept().await.unwrap();
-            respond(
-                &mut stream,
-                "HTTP/1.1 200 OK\r\ncontent-length: 30000\r\n\r\n",
-            )
-            .await;
-            for _ in 0..30 {
-                sleep(TIMEOUT / 20).await;
-                stream.write_all(&[0; 1_000]).await.unwrap();
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {BYTES}\r\n\r\n");
+            respond(&mut stream, &head).await;
+            for _ in 0..4 {
+                advance(TIMEOUT * 3 / 4).await;
+                stream.write_all(&[0; BULK_RESPONSE_BYTES]).await.unwrap();
+                wait_until(|| transport.last_response_bytes(to) == Some(Instant::now())).await;
             }
+            Ok(())
         };
-        let transport = HttpTransport::new(Dialer::default(), 30_000);
         assert_eq!(transport.last_response_bytes(to), None);
         let start = Instant::now();
         let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT.into());
-        assert_eq!(futures::join!(call, trickle).0.unwrap().len(), 30_000);
-        assert!(transport.last_response_bytes(to) > Some(start + TIMEOUT));
+        assert_eq!(futures::try_join!(call, trickle).unwrap().0.len(), BYTES);
+        assert_eq!(transport.last_response_bytes(to), Some(start + TIMEOUT * 3));
     }
 
     #[actix_rt::test]
     async fn a_request_that_keeps_leaving_may_take_longer_than_the_timeout() {
+        let clock = StoppedClock::new();
         let (peer, to) = listening().await;
         let mut body = vec![0; 750_000];
         body.push(b'$');
@@ -495,13 +498,14 @@ mod tests {
                 piece.clear();
                 let length = stream.read_buf(&mut piece).await.unwrap();
                 assert!(length > 0, "the caller has given up");
-                sleep(Duration::from_micros(4 * length as u64)).await;
+                advance(Duration::from_micros(4 * length as u64)).await;
             }
             stream.write_all(ok("ok").as_bytes()).await.unwrap();
         };
         let transport = HttpTransport::new(Dialer::default(), 2);
         let call = transport.call(to, Call::Forward, body.into(), TIMEOUT.into());
         assert_eq!(futures::join!(call, read_at_two_megabits).0.unwrap(), "ok");
+        assert!(clock.elapsed() > TIMEOUT);
     }
 
     #[actix_rt::test]
@@ -546,6 +550,7 @@ mod tests {
 
     #[actix_rt::test]
     async fn only_the_health_response_of_a_node_identifies_one() {
+        let clock = StoppedClock::new();
         let transport = HttpTransport::new(Dialer::default(), 1);
         for (response, is_node) in [
             (ok(r#"{"status":"up"}"#), true),
@@ -559,17 +564,19 @@ mod tests {
                 is_node
             );
         }
+        assert_eq!(clock.elapsed(), Duration::ZERO, "a request timed out");
     }
 
     #[test]
     fn a_call_beyond_the_pooled_slots_closes_its_connection_and_one_beyond_all_is_not_sent() {
         actix_rt::System::new().block_on(async {
+            let _clock = StoppedClock::new();
             let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let to = Address::try_from(peer.local_addr().unwrap()).unwrap();
             // A single slot is a transient one.
             let transport = HttpTransport::new(Dialer::default(), 10)
                 .with_slots(CallSlots::new(1))
-                .with_connect_timeout(|_| Duration::from_secs(1));
+                .with_connect_timeout(|_| TIMEOUT / 2);
             let call = || {
                 transport.call(
                     to,
@@ -581,7 +588,9 @@ mod tests {
             let serve = async {
                 let (mut stream, _) = peer.accept().await.unwrap();
                 assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);
-                assert!(matches!(call().await, Err(CallError::Unreachable(_))));
+                let beyond = call();
+                advance(TIMEOUT).await;
+                assert!(matches!(beyond.await, Err(CallError::Unreachable(_))));
                 let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
                 stream.write_all(answer).await.unwrap();
                 stream.read_to_end(&mut Vec::new()).await.unwrap();

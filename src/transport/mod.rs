@@ -13,6 +13,8 @@ mod progress;
 pub mod sealed;
 pub mod stream;
 pub mod tcp;
+#[cfg(test)]
+pub(crate) mod testing;
 mod timeout;
 pub mod tls;
 

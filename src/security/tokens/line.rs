@@ -111,6 +111,7 @@ fn split_word(text: &str) -> (&str, &str) {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -129,6 +130,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
         #[test]
         fn any_prefix_round_trips_and_no_part_of_its_line_parses(prefix in prefixes()) {
             let grants = [Grant::Read(prefix.clone()), Grant::Monitor, Grant::Write(prefix)];

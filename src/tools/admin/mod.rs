@@ -252,6 +252,7 @@ mod tests {
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
+    use tokio::time::pause;
 
     use super::*;
 
@@ -361,16 +362,18 @@ mod tests {
         }
     }
 
-    /// Starts a server that reads one request, writes `start`, and then freezes. Time is virtual
-    /// from then on.
-    async fn freeze_after(start: &'static str) -> Endpoint {
+    /// Starts a server that reads one request, writes `start`, calls `on_freeze` and freezes.
+    ///
+    /// A paused clock jumps whenever the client waits, so a test may pause it only once the client
+    /// needs no more bytes.
+    async fn freeze_after(start: &'static str, on_freeze: fn()) -> Endpoint {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let node = listener.local_addr().unwrap().into();
         actix_rt::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);
             stream.write_all(start.as_bytes()).await.unwrap();
-            tokio::time::pause();
+            on_freeze();
             std::future::pending::<()>().await;
         });
         node
@@ -384,22 +387,23 @@ mod tests {
 
     #[actix_rt::test]
     async fn an_export_fails_if_the_replica_freezes_before_it() {
-        let node = freeze_after("").await;
+        let node = freeze_after("", pause).await;
         assert_stalled(AdminClient::new().export(&node).await);
     }
 
     #[actix_rt::test]
     async fn an_export_fails_if_the_replica_freezes_during_it() {
         let start = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n1\n2\n\r\n";
-        let node = freeze_after(start).await;
+        let node = freeze_after(start, || ()).await;
         let (_, mut stream) = AdminClient::new().export(&node).await.unwrap();
         assert_eq!(stream.next_batch().await.unwrap().unwrap().bytes, b"1\n");
+        pause();
         assert_stalled(stream.next_batch().await);
     }
 
     #[actix_rt::test]
     async fn a_request_without_a_timeout_fails_if_the_replica_freezes() {
-        let node = freeze_after("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{").await;
+        let node = freeze_after("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{", pause).await;
         let client =
             AdminClient::pooled(DEFAULT_TIMEOUT, &Credentials::default()).without_timeout();
         let request = KeyRequest::new(Method::PUT, "k");
@@ -408,7 +412,7 @@ mod tests {
 
     #[actix_rt::test]
     async fn a_reshard_fails_if_the_replica_freezes() {
-        let node = freeze_after("").await;
+        let node = freeze_after("", pause).await;
         assert_stalled(AdminClient::new().reshard(&node, 2).await);
     }
 }
