@@ -291,8 +291,8 @@ impl ContainerCluster {
         for replica in self.all() {
             await_check("every link is steady", || {
                 let metrics = self.fetch(replica, "/metrics");
-                let lines = metrics.text().lines();
-                let links = lines.filter(|line| line.starts_with("causet_link_state{"));
+                let samples = metrics.text().lines();
+                let links = samples.filter(|line| line.starts_with("causet_link_state{"));
                 let steady = links.filter(|link| link.ends_with(" 2")).count();
                 let error = || format!("replica {replica} has {steady} steady links");
                 (steady == self.size - 1).then_some(()).ok_or_else(error)

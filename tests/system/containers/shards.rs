@@ -24,7 +24,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
         metadata = response.metadata();
     }
     cluster.await_convergence();
-    read_all(&cluster, &mut connections, &metadata);
+    read_all(&mut connections, &metadata);
     let counts = key_counts(&cluster, A, 2);
     for at in cluster.all() {
         assert_eq!(key_counts(&cluster, at, 2), counts, "at {at}");
@@ -48,7 +48,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
         ready.map(drop).map_err(|response| format!("{response:?}"))
     });
     let mut at_newcomer = vec![cluster.connect(newcomer)];
-    read_all(&cluster, &mut at_newcomer, &metadata);
+    read_all(&mut at_newcomer, &metadata);
     assert_eq!(key_counts(&cluster, newcomer, 2), counts);
 
     let shard = "s1";
@@ -67,7 +67,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     }
     let own = cluster.fetch(newcomer, "/shard/node-shard-id");
     assert_eq!(own.json(), json!({ "node-shard-id": shard }));
-    read_all(&cluster, &mut at_newcomer, &metadata);
+    read_all(&mut at_newcomer, &metadata);
 
     let too_few = "Not enough nodes to provide fault tolerance with requested shard count";
     reshard(&cluster, B, 10).expect_error(400, too_few);
@@ -151,7 +151,7 @@ fn members(cluster: &ContainerCluster, at: usize, shard: &str) -> Vec<String> {
 
 /// Reads each key once, without retries. With one connection per replica, each read goes to the
 /// replica after the one that accepted the key's write.
-fn read_all(cluster: &ContainerCluster, connections: &mut [Connection], metadata: &Metadata) {
+fn read_all(connections: &mut [Connection], metadata: &Metadata) {
     for n in 0..KEYS {
         let at = (n + 1) % connections.len();
         let request = get(&format!("key{n}"), metadata);
@@ -166,7 +166,7 @@ fn read_everywhere(cluster: &ContainerCluster, metadata: &Metadata) -> Response 
     let mut last = None;
     for at in cluster.all() {
         let mut connection = cluster.connect(at);
-        read_all(cluster, std::slice::from_mut(&mut connection), metadata);
+        read_all(std::slice::from_mut(&mut connection), metadata);
         let request = get("key0", metadata);
         last = Some(connection.request(&request).unwrap());
     }
