@@ -22,3 +22,7 @@ mod steady;
 mod waiting;
 mod watch;
 mod wrong_clocks;
+
+/// The allocator of the `causet` command. A simulation spends much of its time on allocations.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
