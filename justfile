@@ -4,15 +4,21 @@
 cluster:
     cargo run
 
-# Run all tests; those that need a missing tool, such as Docker, are skipped
+# Run the tests that need only Rust and a C compiler
 test:
     cargo test
+
+# Run the tests that need Docker, namespaces, a browser, Kubernetes or a web framework
+system-test:
+    cargo test --test system
 
 # Check formatting, lints and documentation
 lint:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
+    cargo clippy --test system -- -D warnings
     scripts/lint-js
+    scripts/lint-py
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
 
 # Build the container image
