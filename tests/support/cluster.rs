@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::metadata::{Metadata, timestamp_in};
 use super::proxy::Proxy;
 use super::replica::{Replica, ReplicaBuilder};
-
 use super::waiting::{TIMEOUT, eventually, until};
 
 /// The IP address of the proxy. A replica behind the proxy advertises this address, but listens on
@@ -185,9 +184,9 @@ impl Cluster {
         let mut unmarked = shards.as_array().expect("a list of shards").clone();
         let mut keys = (0..).map(|number| format!("horizon{number}"));
         while let Some(key) = keys.next().filter(|_| !unmarked.is_empty()) {
-            let created = writer.put_with_wait(&key, "0", &Metadata::none());
+            let created = writer.put_waiting(&key, "0", &Metadata::none());
             let created = created.expect_status(201);
-            let deleted = writer.delete_with_wait(&key, &created.metadata());
+            let deleted = writer.delete_waiting(&key, &created.metadata());
             let deleted = deleted.expect_status(200).metadata();
             for replica in &replicas {
                 replica.get_waiting(&key, &deleted).expect_status(404);

@@ -18,7 +18,7 @@ fn list(replica: &Replica, metadata: &Metadata) -> Result<Contents, String> {
         let target = format!("/kvs?limit=1000&values=true&after={after}");
         let body = format!(r#"{{"causal-metadata":{}}}"#, metadata.text());
         let request = Request::new("GET", &target).body(body);
-        let response = replica.request(&request.header("Prefer", "wait=15"));
+        let response = replica.request(&request.waiting());
         if response.status != 200 {
             return Err(format!("the list was refused: {response:?}"));
         }

@@ -125,3 +125,9 @@ pub(crate) fn series(replica: &Replica) -> BTreeSet<String> {
     let names = samples.filter_map(|line| line.rsplit_once(' '));
     names.map(|(name, _)| name.to_owned()).collect()
 }
+
+/// Returns the number of steady links in the text of a replica's metrics.
+pub(crate) fn steady_links(text: &str) -> usize {
+    let is_steady = |line: &&str| line.starts_with("causet_link_state{") && line.ends_with(" 2");
+    text.lines().filter(is_steady).count()
+}

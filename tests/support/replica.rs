@@ -13,7 +13,7 @@ use super::credentials::{CA_FILE, TOKEN_FILE};
 use super::endpoint::Endpoint;
 use super::http::{self, Connection, Request, Response};
 use super::metadata::Metadata;
-use super::metrics::Metrics;
+use super::metrics::{self, Metrics};
 use super::process::{Finished, Process, Signal, causet, causet_at, launched_by, run};
 use super::secured_mode::Secured;
 use super::timeouts::NEVER_MS;
@@ -374,14 +374,14 @@ impl Replica {
     /// Like [`Replica::put`], but lets the replica wait like [`Replica::get_waiting`]. An owner
     /// refuses a forwarded write without a wait if its process has just paused for a second.
     #[track_caller]
-    pub(crate) fn put_with_wait(&self, key: &str, value: &str, metadata: &Metadata) -> Response {
-        self.request(&requests::put(key, value, metadata).header("Prefer", "wait=15"))
+    pub(crate) fn put_waiting(&self, key: &str, value: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::put(key, value, metadata).waiting())
     }
 
     /// Writes a new key without dependencies, asserts status 201, and returns the metadata.
     #[track_caller]
     pub(crate) fn create(&self, key: &str, value: &str) -> Metadata {
-        let response = self.put_with_wait(key, value, &Metadata::none());
+        let response = self.put_waiting(key, value, &Metadata::none());
         response.expect_status(201).metadata()
     }
 
@@ -393,7 +393,7 @@ impl Replica {
     /// Reads a key, and lets the replica wait up to 15 s for the dependencies in `metadata`.
     #[track_caller]
     pub(crate) fn get_waiting(&self, key: &str, metadata: &Metadata) -> Response {
-        self.request(&requests::get(key, metadata).header("Prefer", "wait=15"))
+        self.request(&requests::get(key, metadata).waiting())
     }
 
     #[track_caller]
@@ -401,16 +401,16 @@ impl Replica {
         self.request(&requests::delete(key, metadata))
     }
 
-    /// Like [`Replica::delete`], but lets the replica wait like [`Replica::put_with_wait`].
+    /// Like [`Replica::delete`], but lets the replica wait like [`Replica::put_waiting`].
     #[track_caller]
-    pub(crate) fn delete_with_wait(&self, key: &str, metadata: &Metadata) -> Response {
-        self.request(&requests::delete(key, metadata).header("Prefer", "wait=15"))
+    pub(crate) fn delete_waiting(&self, key: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::delete(key, metadata).waiting())
     }
 
     /// Sends a [PATCH](requests::patch), and lets the replica wait like [`Replica::get_waiting`].
     #[track_caller]
     pub(crate) fn patch(&self, key: &str, members: &str, metadata: &Metadata) -> Response {
-        self.request(&requests::patch(key, members, metadata).header("Prefer", "wait=15"))
+        self.request(&requests::patch(key, members, metadata).waiting())
     }
 
     #[track_caller]
@@ -480,10 +480,7 @@ impl Replica {
     /// Returns the number of peers to which the replica can send writes and requests.
     #[track_caller]
     pub(crate) fn steady_links(&self) -> usize {
-        let metrics = self.fetch("/metrics");
-        let series = metrics.text().lines();
-        let links = series.filter(|line| line.starts_with("causet_link_state{"));
-        links.filter(|link| link.ends_with(" 2")).count()
+        metrics::steady_links(self.fetch("/metrics").text())
     }
 
     /// Returns the resident memory of the process, in bytes.

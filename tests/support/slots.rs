@@ -1,23 +1,23 @@
 //! Limits how many tests run at once.
 //!
-//! The tests measure the contract's time limits in real time, so they fail on an overloaded
-//! machine. Each test therefore takes a slot from one of three pools, and holds it until its thread
-//! ends. A test's first call to `take_slot` decides the pool, and later calls do nothing.
-//! `.cargo/config.toml` sets the number of test threads.
+//! Forty clusters at once would exhaust even generous deadlines. Each test therefore takes a slot
+//! from a pool, and holds it until its thread ends. A test's first request decides the pool, and
+//! later ones do nothing. `.cargo/config.toml` sets the number of test threads.
 
 use std::cell::OnceCell;
 use std::sync::{Condvar, Mutex};
-use std::thread;
+use std::{ptr, thread};
 
-/// The pool for tests that run containers. One such test runs up to eight containers.
-pub(crate) static CONTAINERS: Pool = Pool::new(2);
 /// The pool for tests that keep a core busy for seconds. Such a test must call `take_slot` first.
 pub(crate) static HEAVY: Pool = Pool::new(1);
 /// The pool for all other tests. A test joins it when it takes its first port or starts a process.
 pub(crate) static LIGHT: Pool = Pool::new(6);
 
+/// Every test also holds one slot of this pool, so a test that takes all of them runs alone.
+pub(crate) static MACHINE: Pool = Pool::new(1_000);
+
 thread_local! {
-    static SLOT: OnceCell<Slot> = const { OnceCell::new() };
+    static SLOTS: OnceCell<Vec<Slot>> = const { OnceCell::new() };
 }
 
 /// A counting semaphore that admits tests in their order of arrival.
@@ -35,7 +35,7 @@ struct Counts {
 }
 
 impl Pool {
-    const fn new(size: usize) -> Self {
+    pub(crate) const fn new(size: usize) -> Self {
         Self {
             size,
             counts: Mutex::new(Counts {
@@ -52,6 +52,7 @@ impl Pool {
     }
 
     /// Like [`Pool::take_slot`], but no other test of this pool runs at the same time.
+    #[allow(dead_code, reason = "only the system tests use it")]
     pub(crate) fn take_all_slots(&'static self) {
         self.take(self.size);
     }
@@ -60,8 +61,12 @@ impl Pool {
         // The harness names each test's thread. An unnamed thread was spawned by a test and uses
         // that test's slot; waiting for a second one could deadlock.
         if thread::current().name().is_some() {
-            SLOT.with(|slot| {
-                slot.get_or_init(|| self.acquire(slots));
+            SLOTS.with(|held| {
+                held.get_or_init(|| {
+                    let mut taken = vec![self.acquire(slots)];
+                    taken.extend((!ptr::eq(self, &raw const MACHINE)).then(|| MACHINE.acquire(1)));
+                    taken
+                });
             });
         }
     }

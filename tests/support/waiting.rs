@@ -57,27 +57,6 @@ pub(crate) fn until(timeout: Duration, what: &str, mut condition: impl FnMut() -
     eventually(timeout, what, || if condition() { Ok(()) } else { Err(()) });
 }
 
-/// Polls until `check` succeeds, and returns the time since `start`. Panics if that time exceeds
-/// `bound`. Unlike [`eventually`], it does not accept a late success.
-#[track_caller]
-pub(crate) fn within(
-    start: Instant,
-    bound: Duration,
-    mut check: impl FnMut() -> Result<(), String>,
-) -> Duration {
-    loop {
-        let result = check();
-        let elapsed = start.elapsed();
-        match result {
-            Ok(()) if elapsed <= bound => return elapsed,
-            Ok(()) => panic!("took {elapsed:?}, but the bound is {bound:?}"),
-            Err(error) => assert!(elapsed < bound, "not within {bound:?}: {error}"),
-        }
-        // Each check of a container starts processes, so it is repeated less often.
-        sleep(2 * POLL_INTERVAL);
-    }
-}
-
 /// Repeats the assertions in `check` until `span` has passed since `start`, and at least once.
 pub(crate) fn always(start: Instant, span: Duration, mut check: impl FnMut()) {
     check();

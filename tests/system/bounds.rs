@@ -3,13 +3,10 @@
 //! `tests/simulation/bounds.rs` checks the same bounds exactly. These tests show that processes and
 //! sockets add little to them, and fail on a machine that stalls.
 
-use std::sync::mpsc::{self, SyncSender};
-use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::support::slots::{self, Pool};
-use crate::support::waiting::{now, within};
-use crate::support::{Cluster, Replica, Request, TIMEOUT, ports, requests, timeouts};
+use crate::support::waiting::{now, pause};
+use crate::support::{Cluster, Replica, Request, TIMEOUT, ports, requests, slots, timeouts};
 
 /// The time limit for a replica to appear in all views and to catch up after it starts.
 const START_BOUND: Duration = Duration::from_secs(3);
@@ -20,28 +17,30 @@ const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
 /// What a test allows beyond a fixed wait of the product, to start a process and to poll it.
 const SLACK: Duration = Duration::from_secs(1);
 
-/// Gives the test the default timeouts, and keeps all other tests waiting until the result is
-/// dropped.
-fn measure_alone() -> [SyncSender<()>; 2] {
-    let blocks = [&slots::CONTAINERS, &slots::HEAVY].map(block);
-    slots::LIGHT.take_all_slots();
-    timeouts::use_defaults();
-    blocks
+/// Polls until `check` succeeds, and returns the time since `start`. Panics if that time exceeds
+/// `bound`. Unlike `eventually`, it does not accept a late success.
+#[track_caller]
+fn within(
+    start: Instant,
+    bound: Duration,
+    mut check: impl FnMut() -> Result<(), String>,
+) -> Duration {
+    loop {
+        let result = check();
+        let elapsed = start.elapsed();
+        match result {
+            Ok(()) if elapsed <= bound => return elapsed,
+            Ok(()) => panic!("took {elapsed:?}, but the bound is {bound:?}"),
+            Err(error) => assert!(elapsed < bound, "not within {bound:?}: {error}"),
+        }
+        pause();
+    }
 }
 
-/// Takes all slots of `pool` until the result is dropped. A thread can hold slots of only one pool,
-/// and only if it has a name.
-fn block(pool: &'static Pool) -> SyncSender<()> {
-    let (sender, receiver) = mpsc::sync_channel(0);
-    let holder = thread::Builder::new().name("holder of slots".to_owned());
-    let hold = move || {
-        pool.take_all_slots();
-        while receiver.recv().is_ok() {}
-    };
-    holder.spawn(hold).unwrap();
-    // The channel has no buffer, so this returns once the thread has the slots.
-    sender.send(()).unwrap();
-    sender
+/// Gives the calling test the default timeouts, and keeps all other tests waiting until it ends.
+pub(crate) fn measure_alone() {
+    slots::MACHINE.take_all_slots();
+    timeouts::use_defaults();
 }
 
 /// Succeeds if the view of each of the `observers` is exactly `members`.
@@ -66,7 +65,7 @@ fn check_serves(replica: &Replica, request: &Request) -> Result<(), String> {
 fn a_write_reaches_the_others_at_once_and_not_on_a_timer() {
     /// A fifth of the time between two heartbeats.
     const MEDIAN_BOUND: Duration = Duration::from_millis(50);
-    let _alone = measure_alone();
+    measure_alone();
     let cluster = Cluster::start(2);
     let mut delays: Vec<Duration> = (0..21)
         .map(|round| {
@@ -83,7 +82,7 @@ fn a_write_reaches_the_others_at_once_and_not_on_a_timer() {
 
 #[test]
 fn all_views_are_full_within_three_seconds_of_the_last_start() {
-    let _alone = measure_alone();
+    measure_alone();
     let cluster = Cluster::spawn((0..3).map(|_| Replica::builder()).collect());
     within(now(), START_BOUND, || {
         for replica in cluster.iter() {
@@ -100,7 +99,7 @@ fn all_views_are_full_within_three_seconds_of_the_last_start() {
 #[test]
 fn full_views_stay_full_and_drop_a_member_that_never_starts_after_ten_seconds() {
     const GRACE: Duration = Duration::from_secs(10);
-    let _alone = measure_alone();
+    measure_alone();
     let absent = ports::unused_address();
     let builders = [Replica::builder(), Replica::builder()];
     let names = builders.each_ref().map(|it| it.address().to_string());
@@ -122,7 +121,7 @@ fn full_views_stay_full_and_drop_a_member_that_never_starts_after_ten_seconds() 
 
 #[test]
 fn a_killed_or_partitioned_replica_is_gone_from_all_views_within_five_seconds() {
-    let _alone = measure_alone();
+    measure_alone();
     let (mut cluster, proxy) = Cluster::with_proxy(3);
     cluster[2].kill();
     within(now(), DETECTION_BOUND, || {
@@ -137,7 +136,7 @@ fn a_killed_or_partitioned_replica_is_gone_from_all_views_within_five_seconds() 
 
 #[test]
 fn a_restarted_replica_is_in_all_views_and_caught_up_within_three_seconds() {
-    let _alone = measure_alone();
+    measure_alone();
     let mut cluster = Cluster::start(3);
     cluster[2].kill();
     cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
@@ -152,7 +151,7 @@ fn a_restarted_replica_is_in_all_views_and_caught_up_within_three_seconds() {
 #[test]
 fn after_a_partition_heals_no_data_flows_at_first_and_replicas_converge_in_five_seconds() {
     const SETTLING: Duration = Duration::from_millis(2_500);
-    let _alone = measure_alone();
+    measure_alone();
     let (cluster, proxy) = Cluster::with_proxy(2);
     let old = cluster[0].create("k", "1");
     cluster[1].get_waiting("k", &old).expect_status(200);
@@ -184,7 +183,7 @@ fn after_a_partition_heals_no_data_flows_at_first_and_replicas_converge_in_five_
 
 #[test]
 fn an_empty_replica_waits_half_a_second_for_an_absent_peer_and_three_for_a_silent_one() {
-    let _alone = measure_alone();
+    measure_alone();
     let silent = Replica::start();
     silent.freeze();
     for (peer, wait) in [
@@ -204,7 +203,7 @@ fn an_empty_replica_waits_half_a_second_for_an_absent_peer_and_three_for_a_silen
 #[test]
 fn a_replica_stops_within_two_seconds_although_a_peer_is_silent() {
     const STOP_BOUND: Duration = Duration::from_secs(2);
-    let _alone = measure_alone();
+    measure_alone();
     let mut cluster = Cluster::start(2);
     let mut idle = cluster[0].connect();
     idle.request(&Request::new("GET", "/view"))

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use crate::bounds::measure_alone;
 use crate::support::requests::get;
 use crate::support::waiting::now;
-use crate::support::{Cluster, Metadata, Replica, Request, timeouts};
+use crate::support::{Cluster, Metadata, Replica, Request};
 
 /// The time limit for a refusal that the contract calls immediate.
 const IMMEDIATE: Duration = Duration::from_millis(50);
@@ -30,7 +31,7 @@ fn median_time_to_refuse(replica: &Replica, request: &Request) -> Duration {
 
 /// Starts two replicas. Also returns a GET of a write that replica 1 expects from replica 0.
 fn expecting_a_write() -> (Cluster, Request) {
-    timeouts::use_defaults();
+    measure_alone();
     let cluster = Cluster::start(2);
     let later = cluster[0].create("k", "1").with_future_write();
     (cluster, get("k", &later))

@@ -16,7 +16,7 @@ fn a_client_reads_its_own_writes_at_every_replica() {
     let mut metadata = Metadata::none();
     for round in 0..ROUNDS {
         let value = round.to_string();
-        metadata = cluster[round % 3].put_waiting("k", &value, &metadata);
+        metadata = cluster[round % 3].write_after("k", &value, &metadata);
         let found = cluster[(round + 1) % 3]
             .get_waiting("k", &metadata)
             .expect_status(200);
@@ -76,7 +76,7 @@ fn a_write_wins_over_the_value_that_its_client_had_read() {
     for round in 0..ROUNDS {
         let key = format!("k{round}");
         let first = cluster[0].create(&key, "1");
-        let second = cluster[1].put_waiting(&key, "2", &first);
+        let second = cluster[1].write_after(&key, "2", &first);
         let found = cluster[0].get_waiting(&key, &second).expect_status(200);
         assert_eq!(found.member("value").unwrap(), "2");
     }
@@ -176,7 +176,7 @@ fn a_client_that_keeps_only_the_newest_metadata_loses_nothing() {
     let cluster = Cluster::start(3);
     let mut metadata = Metadata::none();
     for round in 0..ROUNDS {
-        metadata = cluster[round % 3].put_waiting(&format!("k{round}"), "1", &metadata);
+        metadata = cluster[round % 3].write_after(&format!("k{round}"), "1", &metadata);
     }
     for replica in cluster.iter() {
         for round in 0..ROUNDS {
@@ -274,7 +274,7 @@ fn the_last_running_replica_accepts_writes() {
 impl Replica {
     /// Sends a PUT that waits for its dependencies, and returns the response's metadata.
     #[track_caller]
-    fn put_waiting(&self, key: &str, value: &str, metadata: &Metadata) -> Metadata {
+    fn write_after(&self, key: &str, value: &str, metadata: &Metadata) -> Metadata {
         let request = requests::put(key, value, metadata).waiting();
         let response = self.request(&request);
         assert!([200, 201].contains(&response.status), "{response:?}");

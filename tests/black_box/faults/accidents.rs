@@ -77,7 +77,7 @@ fn keys(prefix: &str, numbers: Range<usize>) -> Vec<String> {
 fn create(replica: &Replica, key: &str, body: &Value, metadata: &Metadata) -> Metadata {
     let request = Request::new("PUT", &format!("/kvs/{key}"))
         .header("Causal-Metadata", metadata.text())
-        .header("Prefer", "wait=15")
+        .waiting()
         .body(body.to_string());
     replica
         .request(&request)

@@ -45,7 +45,7 @@ fn a_replica_that_keeps_crashing_does_not_disturb_the_others() {
             let key = format!("k{round}-{i}");
             // Each write depends on one at the other replica, so it must wait to avoid a 503.
             metadata = cluster[i % 2]
-                .put_with_wait(&key, "1", &metadata)
+                .put_waiting(&key, "1", &metadata)
                 .expect_result(201, "created")
                 .metadata();
             if i == 20 {

@@ -224,13 +224,13 @@ fn tombstones_are_collected_once_all_replicas_have_them() {
     let mut metadata = Metadata::none();
     for i in 0..50 {
         metadata = cluster[i % 3]
-            .put_with_wait(&format!("k{i}"), "1", &metadata)
+            .put_waiting(&format!("k{i}"), "1", &metadata)
             .expect_status(201)
             .metadata();
     }
     for i in 0..50 {
         metadata = cluster[0]
-            .delete_with_wait(&format!("k{i}"), &metadata)
+            .delete_waiting(&format!("k{i}"), &metadata)
             .expect_status(200)
             .metadata();
     }

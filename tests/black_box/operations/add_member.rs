@@ -106,7 +106,7 @@ fn an_added_member_receives_and_replicates_writes() {
     add(&newcomer, "s0", &newcomer.name()).expect_result(200, ADDED);
     for n in 0..20 {
         let at = if n % 2 == 0 { &newcomer } else { &cluster[0] };
-        let put = at.put_with_wait(&format!("later{n}"), &n.to_string(), &metadata);
+        let put = at.put_waiting(&format!("later{n}"), &n.to_string(), &metadata);
         metadata = put.expect_result(201, "created").metadata();
     }
     let s0 = shard_members(&cluster, "s0");

@@ -151,7 +151,7 @@ fn shards_list_and_add_members_by_name() {
         let key = format!("k{n}");
         // About half of these requests are forwarded to the other shard.
         metadata = replicas[n % 4]
-            .put_with_wait(&key, "1", &metadata)
+            .put_waiting(&key, "1", &metadata)
             .expect_status(201)
             .metadata();
         metadata = replicas[(n + 1) % 4]

@@ -44,12 +44,12 @@ impl Scenario<'_> {
         let entries = numbers.map(|n| (format!("key{n}"), json!(n)));
         for (key, value) in entries.chain([("large".to_owned(), large)]) {
             let put = requests::put(&key, &value.to_string(), &self.metadata);
-            let response = self.cluster[node].request(&put.header("Prefer", "wait=15"));
+            let response = self.cluster[node].request(&put.waiting());
             let status = self.contents.insert(key, value).map_or(201, |_| 200);
             self.metadata = response.expect_status(status).metadata();
         }
         let (key, _) = self.contents.pop_first().unwrap();
-        let delete = requests::delete(&key, &self.metadata).header("Prefer", "wait=15");
+        let delete = requests::delete(&key, &self.metadata).waiting();
         self.metadata = self.cluster[node]
             .request(&delete)
             .expect_status(200)
@@ -85,7 +85,7 @@ impl Scenario<'_> {
                 vec![json!(404); 8],
             ),
         ] {
-            let body = node.request(&request.header("Prefer", "wait=15")).json();
+            let body = node.request(&request.waiting()).json();
             let results = body["results"].as_array().cloned().unwrap_or_default();
             let last = results.last().unwrap_or(&body);
             if last["error"] == "Nodes must be upgraded for this request" {

@@ -100,7 +100,7 @@ fn all_replicas_have_the_same_digest_once_writes_stop() {
         let put = cluster[round % 3].put(&key, &round.to_string(), &Metadata::none());
         keys.insert(key.clone());
         if round % 7 == 0 {
-            let deleted = cluster[(round + 1) % 3].delete_with_wait(&key, &put.metadata());
+            let deleted = cluster[(round + 1) % 3].delete_waiting(&key, &put.metadata());
             let deleted = deleted.expect_status(200).metadata();
             // The next write of this key must follow the delete, at whichever replica it is made.
             for replica in cluster.iter() {

@@ -123,7 +123,7 @@ fn run_client(
     let nodes = cluster.iter().len();
     let mut metadata = before.clone();
     for at in (client..usize::MAX).take_while(|_| !stop.load(Ordering::Relaxed)) {
-        let put = cluster[at % nodes].put_with_wait(&format!("{client}-{at}"), "1", &metadata);
+        let put = cluster[at % nodes].put_waiting(&format!("{client}-{at}"), "1", &metadata);
         metadata = put.expect_result(201, "created").metadata();
         total.fetch_add(1, Ordering::Relaxed);
         let read = cluster[(at + 1) % nodes].get_waiting(&format!("key{}", at % 60), &metadata);
@@ -165,7 +165,7 @@ fn metadata_from_before_a_reshard_is_valid_for_writes_and_deletes() {
     reshard(&cluster[1], 1).expect_status(200);
     let deleted = cluster[2].delete("key3", &metadata);
     metadata = deleted.expect_result(200, "deleted").metadata();
-    let put = cluster[3].put_with_wait("key4", "\"new\"", &metadata);
+    let put = cluster[3].put_waiting("key4", "\"new\"", &metadata);
     metadata = put.expect_result(200, "replaced").metadata();
     for replica in cluster.iter() {
         replica.get_waiting("key3", &metadata).expect_status(404);

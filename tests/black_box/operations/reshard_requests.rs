@@ -154,7 +154,7 @@ fn a_reshard_to_fewer_shards_is_refused_with_the_sizes_until_the_data_fits() {
 
     for number in 0..100 {
         cluster[0]
-            .delete_with_wait(&format!("key{number}"), &Metadata::none())
+            .delete_waiting(&format!("key{number}"), &Metadata::none())
             .expect_status(200);
     }
     eventually(TIMEOUT, "the data fits", || {
@@ -170,7 +170,7 @@ fn a_reshard_to_more_shards_refuses_no_overwrite() {
     let mut overwrite_at_each_node = || {
         for (replica, key) in cluster.iter().zip(&mut keys) {
             replica
-                .put_with_wait(&key, &value, &Metadata::none())
+                .put_waiting(&key, &value, &Metadata::none())
                 .expect_status(200);
         }
     };

@@ -137,9 +137,7 @@ impl Scenario {
         let client = client.with_token(token);
         let written = client.request(&put(key, &format!("{value:?}"), &Metadata::none()));
         let read = get(key, &written.expect_status(201).metadata());
-        client
-            .request(&read.header("Prefer", "wait=15"))
-            .expect_status(200);
+        client.request(&read.waiting()).expect_status(200);
         let export = Request::new("GET", "/internal/v1/export");
         client.request(&export).expect_status(200);
         Capture::take("client", &self.clients, &[key, value, token])

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::tunnel::Tunnel;
 use super::{docker, image};
+use crate::support::metrics::steady_links;
 use crate::support::waiting::{eventually, pause};
 use crate::support::{Connection, Metadata, Request, Response, requests, timeouts};
 
@@ -290,10 +291,7 @@ impl ContainerCluster {
     pub(super) fn await_links(&self) {
         for replica in self.all() {
             await_check("every link is steady", || {
-                let metrics = self.fetch(replica, "/metrics");
-                let samples = metrics.text().lines();
-                let links = samples.filter(|line| line.starts_with("causet_link_state{"));
-                let steady = links.filter(|link| link.ends_with(" 2")).count();
+                let steady = steady_links(self.fetch(replica, "/metrics").text());
                 let error = || format!("replica {replica} has {steady} steady links");
                 (steady == self.size - 1).then_some(()).ok_or_else(error)
             });

@@ -4,7 +4,8 @@ use std::env;
 use std::sync::OnceLock;
 
 use super::docker;
-use crate::support::{slots, tools};
+use crate::rigs::CONTAINERS;
+use crate::support::tools;
 
 const VARIABLE: &str = "CAUSET_CONTAINER_IMAGE";
 const DEFAULT: &str = "causet";
@@ -20,7 +21,7 @@ pub(crate) fn acquire() -> Option<&'static str> {
     let image = IMAGE.get_or_init(prepare).as_ref();
     let image = image.unwrap_or_else(|error| panic!("{error}")).as_deref();
     let image = tools::require("Docker and the base images of the Dockerfile", image)?;
-    slots::CONTAINERS.take_slot();
+    CONTAINERS.take_slot();
     Some(image)
 }
 

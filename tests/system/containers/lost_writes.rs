@@ -161,7 +161,7 @@ fn run_bystander(
                 "GET" => get(key, &metadata),
                 _ => delete(key, &metadata),
             };
-            let request = request.header("Prefer", "wait=15");
+            let request = request.waiting();
             let connection = &mut connections[(round + step) % addresses.len()];
             let response = connection.request(&request).unwrap();
             let body = response.json();

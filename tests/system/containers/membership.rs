@@ -7,10 +7,11 @@ use serde_json::json;
 use super::cluster::{A, B, C, ContainerCluster, await_check};
 use super::docker;
 use crate::support::Metadata;
+use crate::support::timeouts::NEVER_MS;
 use crate::support::waiting::sleep;
 
 /// With this variable, only its goodbye can take a replica out of the views during a test.
-const ENDLESS_SUSPICION: (&str, &str) = ("CAUSET_SUSPICION_MS", "3600000");
+const ENDLESS_SUSPICION: (&str, &str) = ("CAUSET_SUSPICION_MS", NEVER_MS);
 
 #[test]
 fn a_stopped_replica_replicates_its_writes_and_leaves_the_views_at_once() {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::{A, B, C, ContainerCluster, UNSATISFIED};
+use crate::support::timeouts::NEVER_MS;
 use crate::support::waiting::{always, now, sleep};
 use crate::support::{Metadata, timeouts};
 
@@ -48,8 +49,8 @@ fn a_reconnected_replica_refuses_new_metadata_until_the_link_has_settled() {
 fn a_reconnected_replica_returns_to_the_views_before_it_gets_data() {
     timeouts::detect_silence();
     let endless_settling = [
-        ("CAUSET_SETTLE_MS", "3600000"),
-        ("CAUSET_SETTLE_AT_MOST_MS", "3600000"),
+        ("CAUSET_SETTLE_MS", NEVER_MS),
+        ("CAUSET_SETTLE_AT_MOST_MS", NEVER_MS),
     ];
     let Some(cluster) = ContainerCluster::start_with(3, &endless_settling, "partition") else {
         return;

@@ -111,7 +111,7 @@ fn run_client(mut connection: Connection, keys: impl Iterator<Item = u32>, metho
             "PUT" => (requests::put(&key, r#""some""#, &metadata), 201),
             _ => (requests::delete(&key, &metadata), 200),
         };
-        let response = connection.request(&request.header("Prefer", "wait=15"));
+        let response = connection.request(&request.waiting());
         metadata = response.unwrap().expect_status(status).metadata();
     }
 }

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
+use super::CONTAINERS;
 use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::{Connection, Process, TIMEOUT, eventually, ports, slots, tools};
+use crate::support::{Connection, Process, TIMEOUT, eventually, ports, tools};
 
 /// A name for 127.0.0.1 that the browser does not treat as a secure origin, unlike that address.
 pub(crate) const INSECURE_HOST: &str = "console.test";
@@ -39,11 +40,11 @@ pub(crate) struct Browser {
 
 impl Browser {
     /// Returns `None` if chromedriver is missing, and the test must then be skipped. Call it before
-    /// anything else that takes a [slot](slots).
+    /// anything else that takes a [slot](crate::support::slots).
     pub(crate) fn start() -> Option<Self> {
         let mut command = tools::require_program("chromedriver", &["--version"])?;
         // Chromium aborts its requests when a network interface changes, as each container causes.
-        slots::CONTAINERS.take_all_slots();
+        CONTAINERS.take_all_slots();
         let (address, home) = (ports::loopback(ports::take()), temp_dir());
         command.arg(format!("--port={}", address.port()));
         command.env("HOME", path_in(&home, ""));

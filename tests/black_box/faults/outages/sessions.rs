@@ -57,7 +57,7 @@ impl<'a> Survivors<'a> {
             self.sessions += 1;
             self.connections.rotate_left(1);
             let put = put_session(self.sessions, value_bytes);
-            let response = self.connections[0].request(&put.header("Prefer", "wait=15"));
+            let response = self.connections[0].request(&put.waiting());
             response.unwrap().expect_result(201, "created");
         }
     }
@@ -177,9 +177,8 @@ fn two_of_three_zones_take_five_times_the_store_limit_and_the_third_catches_up()
 
     let mut survivors = Survivors::of(&mut cluster, 0..4);
     let (node, fresh) = (survivors.nodes[0], Metadata::none());
-    node.put_with_wait("replaced", "2", &fresh)
-        .expect_status(200);
-    node.delete_with_wait("deleted", &fresh).expect_status(200);
+    node.put_waiting("replaced", "2", &fresh).expect_status(200);
+    node.delete_waiting("deleted", &fresh).expect_status(200);
     node.create("created", "3");
     let memory = [1, 2, 3, 4, 5].map(|round| {
         let (store, memory) = write_one_limit(&mut survivors, limit);

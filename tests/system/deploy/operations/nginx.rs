@@ -194,7 +194,7 @@ fn every_method_fails_over_from_killed_nodes() {
             return;
         };
         let metadata = created.expect_status(201).metadata();
-        let patient = |request: Request| send(&request.header("Prefer", "wait=15")).unwrap();
+        let patient = |request: Request| send(&request.waiting()).unwrap();
         let found: Value = patient(requests::get(key, &metadata)).json();
         assert!(found["value"] == value);
         patient(requests::delete(key, &metadata)).expect_status(200);

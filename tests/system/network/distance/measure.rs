@@ -61,7 +61,7 @@ fn arrival_delay(near: &Replica, far: &Replica, number: u32) -> Duration {
     let (key, mut connection) = (format!("key-{number}"), far.connect());
     let metadata: Metadata = near.create(&key, "1");
     let start = now();
-    let read = requests::get(&key, &metadata).header("Prefer", "wait=15");
+    let read = requests::get(&key, &metadata).waiting();
     connection.request(&read).unwrap().expect_status(200);
     start.elapsed()
 }
