@@ -191,3 +191,42 @@ impl fmt::Display for CopyProgress {
         )
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    /// Removes from `report` the members that later releases have added since `released`.
+    fn remove_added(report: &mut Value, released: &Value) {
+        match report {
+            Value::Object(members) => {
+                members.retain(|name, _| released.get(name).is_some());
+                for (name, member) in members {
+                    remove_added(member, &released[name]);
+                }
+            }
+            Value::Array(items) => {
+                for (index, item) in items.iter_mut().enumerate() {
+                    remove_added(item, &released[index]);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn every_member_of_a_released_report_is_read_and_written_again() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/fixtures/protocol-8/inspect-response.json"
+        );
+        let text = std::fs::read_to_string(path).unwrap();
+        let report: NodeReport = serde_json::from_str(&text).unwrap();
+        let mut written: Value = serde_json::from_slice(&report.to_json()).unwrap();
+        let released: Value = serde_json::from_str(&text).unwrap();
+        remove_added(&mut written, &released);
+        assert_eq!(written, released);
+    }
+}

@@ -199,8 +199,9 @@ impl Outbox {
 
     /// Removes the oldest `pushes` from the window.
     ///
-    /// # Errors [`WireError::Inconsistent`] if `pushes` is 0, or more than are in flight; nothing
-    /// was changed.
+    /// # Errors
+    /// [`WireError::Inconsistent`] if `pushes` is 0, or more than are in flight; nothing was
+    /// changed.
     pub fn acknowledge(&mut self, pushes: usize) -> Result<(), WireError> {
         if !(1..=self.in_flight.len()).contains(&pushes) {
             return Err(WireError::Inconsistent("an acknowledgement without a push"));
