@@ -12,7 +12,7 @@ use super::python::addresses;
 use crate::support::contents::{Contents, assert_lists};
 use crate::support::process::{Signal, send_signal};
 use crate::support::python::{assert_passes, python};
-use crate::support::{Cluster, Metadata, Replica, Request, requests, slots, timeouts};
+use crate::support::{Cluster, Metadata, Replica, Request, requests, slots, timeouts, tools};
 
 /// The pause between two rounds of a writer.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
@@ -114,6 +114,9 @@ fn a_mirror_leaves_a_frozen_node() {
 
 #[test]
 fn a_mirror_leaves_an_isolated_node_and_is_current_only_after_the_partition() {
+    if tools::require_program("ss", &["--version"]).is_none() {
+        return;
+    }
     let Some(python) = python() else {
         return;
     };

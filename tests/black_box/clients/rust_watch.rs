@@ -7,7 +7,7 @@ use causet_client::{Error, Event, Mirror, Session, Update, Watch};
 use tokio::runtime::Builder;
 
 use crate::support::rust_library::patient;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, timeouts};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, timeouts, tools};
 
 /// The time limit of a whole test.
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -95,6 +95,9 @@ fn a_mirror_leaves_a_frozen_node() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_mirror_leaves_an_isolated_node_and_is_current_again_after_the_partition() {
+    if tools::require_program("ss", &["--version"]).is_none() {
+        return;
+    }
     timeouts::detect_silence();
     let (cluster, proxy) = Cluster::with_proxy(3);
     block_on(async {
