@@ -2,7 +2,8 @@
 //!
 //! `schemathesis.toml` selects the checks. `hooks.py` adds stricter ones, and keeps generated
 //! addresses away from the nodes. For a longer search, set `CAUSET_TEST_SCHEMATHESIS` to flags such
-//! as `--seed=7 --max-examples=200`. `src/http/openapi.rs` compares the description with the code.
+//! as `--seed=7 --max-examples=200`. `src/http/tests/openapi.rs` compares the description with the
+//! code.
 
 use std::env;
 use std::process::{Command, Stdio};

@@ -2,8 +2,7 @@
 //! tests. This command runs them one after another; append a name to `measure::` to select one:
 //!
 //! ```sh
-//! CAUSET_TEST_BINARY=$PWD/target/release/causet \
-//!     cargo test --test system distance::measure:: -- --ignored --nocapture
+//! cargo test --release --test system distance::measure:: -- --ignored --nocapture
 //! ```
 
 use std::io::{self, Write};
