@@ -19,10 +19,11 @@ use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
 
 use crate::Fate;
-use crate::endpoint::{Socket, Stream};
+use crate::endpoint::Socket;
 use crate::metered::Traffic;
 use crate::patience::Limits;
 use crate::request_failure::Failure;
+use crate::stream::Stream;
 
 /// A request with its whole body.
 pub type Request = hyper::Request<Full<Bytes>>;

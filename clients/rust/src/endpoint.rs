@@ -1,10 +1,9 @@
 //! Opens the byte stream to a node: TCP, and TLS for an `https://` address.
 
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::{fmt, io};
 
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,6 +13,7 @@ use crate::metered::{Metered, NodeProgress, Traffic};
 use crate::overrides::Network;
 use crate::patience::{Limits, Patience};
 use crate::request_failure::{Failure, FailureKind};
+use crate::stream::Stream;
 use crate::tls::TlsConnector;
 
 /// The means to connect to one node.
@@ -25,18 +25,6 @@ pub struct Endpoint {
     progress: Option<NodeProgress>,
     /// If present, it takes the place of the dialer and of TLS.
     network: Option<Arc<dyn Network>>,
-}
-
-/// A TCP stream, with or without TLS.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-// The buffers of a stream stay out, because they may hold an access token.
-impl fmt::Debug for dyn Stream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Stream")
-    }
 }
 
 /// An open stream that has carried no request yet.

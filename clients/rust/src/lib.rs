@@ -120,6 +120,7 @@ mod request_failure;
 mod response;
 mod route;
 mod session;
+mod stream;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod version;
@@ -154,8 +155,9 @@ pub use tls::TlsConnector;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::connection::{Connection, Request};
-    pub use crate::endpoint::{Endpoint, Socket, Stream};
+    pub use crate::endpoint::{Endpoint, Socket};
     pub use crate::overrides::{Connecting, Network, Overrides};
     pub use crate::patience::Limits;
     pub use crate::request_failure::{Failure, FailureKind};
+    pub use crate::stream::Stream;
 }

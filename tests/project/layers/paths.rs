@@ -23,7 +23,7 @@ pub(crate) struct Paths {
     pub(crate) written: Vec<WrittenPath>,
     /// The names of all modules that the file declares.
     pub(crate) modules: Vec<String>,
-    /// The modules that are declared as `#[cfg(test)] mod NAME;`.
+    /// The modules that are marked `#[cfg(test)]`. Their submodules may be in other files.
     pub(crate) test_modules: Vec<String>,
     // The place that the visitor has reached.
     inline_modules: ItemPath,
@@ -97,7 +97,7 @@ impl Visit<'_> for Paths {
     fn visit_item_mod(&mut self, module: &ItemMod) {
         let name = module.ident.to_string();
         self.modules.push(name.clone());
-        if module.content.is_none() && module.attrs.iter().any(is_cfg_test) {
+        if module.attrs.iter().any(is_cfg_test) {
             self.test_modules.push(name.clone());
         }
         self.inline_modules.push(name);
