@@ -9,9 +9,9 @@ use std::sync::{Condvar, Mutex};
 use std::{ptr, thread};
 
 /// The pool for tests that keep a core busy for seconds. Such a test must call `take_slot` first.
-pub(crate) static HEAVY: Pool = Pool::new(1);
+pub(crate) static HEAVY: Pool = Pool::new(2);
 /// The pool for all other tests. A test joins it when it takes its first port or starts a process.
-pub(crate) static LIGHT: Pool = Pool::new(6);
+pub(crate) static LIGHT: Pool = Pool::new(10);
 
 /// Every test also holds one slot of this pool, so a test that takes all of them runs alone.
 pub(crate) static MACHINE: Pool = Pool::new(1_000);

@@ -5,8 +5,10 @@
 //! therefore get long timeouts, unless their test first calls [`detect_silence`] or
 //! [`use_defaults`]. A killed or stopped node is noticed in any case, because its connections end.
 //!
-//! A node keeps its handoff copies for the call timeout, so a test that waits for their release
-//! must shorten `call-timeout-ms`.
+//! No test outlasts the long timeouts, so a test that depends on one fails every time. Two such
+//! dependencies are easy to miss. A node counts the last report of a killed peer until the link
+//! would have timed out, which delays the removal of expired values. It also keeps its handoff
+//! copies for the call timeout.
 //!
 //! The timeouts are environment variables, so a test's own flag or variable overrides them.
 
@@ -16,10 +18,10 @@ use std::cell::Cell;
 type Variables = &'static [(&'static str, &'static str)];
 
 const LONG: Variables = &[
-    ("CAUSET_LINK_BREAK_MS", "60000"),
-    ("CAUSET_CALL_TIMEOUT_MS", "60000"),
-    ("CAUSET_CLIENT_TIMEOUT_MS", "60000"),
-    ("CAUSET_STARTUP_GRACE_MS", "60000"),
+    ("CAUSET_LINK_BREAK_MS", NEVER_MS),
+    ("CAUSET_CALL_TIMEOUT_MS", NEVER_MS),
+    ("CAUSET_CLIENT_TIMEOUT_MS", NEVER_MS),
+    ("CAUSET_STARTUP_GRACE_MS", NEVER_MS),
     // A node exits with an error if its whole stop takes 8 s.
     ("CAUSET_FLUSH_MS", "5000"),
 ];
@@ -27,7 +29,7 @@ const LONG: Variables = &[
 const DETECTING_SILENCE: Variables = &[
     ("CAUSET_LINK_BREAK_MS", "2000"),
     ("CAUSET_CALL_TIMEOUT_MS", "4000"),
-    ("CAUSET_CLIENT_TIMEOUT_MS", "60000"),
+    ("CAUSET_CLIENT_TIMEOUT_MS", NEVER_MS),
 ];
 
 /// Settings that shorten two waits after a link has broken: until the peer leaves the view, and

@@ -15,7 +15,8 @@ use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::shards::shard_of_node;
 use crate::support::waiting::now;
 use crate::support::{
-    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, tools, until,
+    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, timeouts,
+    tools, until,
 };
 
 const HOUR_SECONDS: f64 = 3_600.0;
@@ -197,6 +198,7 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
 
 #[test]
 fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
+    timeouts::detect_silence();
     let dir = temp_dir();
     let settings = [("shard-count", "3"), ("tombstones-max", "10")];
     let mut cluster = start((0..6).map(|node| on_volume(&dir, node).settings(&settings)));
@@ -240,7 +242,7 @@ fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
 #[test]
 fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_deleted() {
     use crate::support::contents::assert_absent;
-    use crate::support::timeouts::{self, QUICK_RECOVERY};
+    use crate::support::timeouts::QUICK_RECOVERY;
 
     if tools::require_program("ss", &["--version"]).is_none() {
         return;

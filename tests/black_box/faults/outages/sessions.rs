@@ -12,7 +12,9 @@ use crate::support::outages::{
     await_problem, await_well, forget_decisions, put_session, start, stored, until_slowly,
 };
 use crate::support::waiting::now;
-use crate::support::{Cluster, Connection, Metadata, Replica, ReplicaBuilder, TIMEOUT, always};
+use crate::support::{
+    Cluster, Connection, Metadata, Replica, ReplicaBuilder, TIMEOUT, always, timeouts,
+};
 
 const STORE_MAX_BYTES: u64 = 48_000;
 /// The bytes that a session counts against the store limit once its value is removed.
@@ -25,6 +27,7 @@ const TWO_ZONES: [&str; 4] = ["east", "east", "west", "west"];
 const PAST_FORGET_DELAY: Duration = Duration::from_secs(6);
 
 fn limited_node(store_max_bytes: u64) -> ReplicaBuilder {
+    timeouts::detect_silence();
     let limit = store_max_bytes.to_string();
     Replica::builder().settings(&[("store-max-bytes", &limit), ("body-max-bytes", "10000")])
 }

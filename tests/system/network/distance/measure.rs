@@ -27,7 +27,7 @@ const RUN: Duration = Duration::from_secs(120);
 #[test]
 #[ignore = "a measurement"]
 fn replication() {
-    slots::HEAVY.take_slot();
+    slots::MACHINE.take_all_slots();
     let clean = [50, 300, 600].map(Path::round_trip_ms);
     for path in clean
         .into_iter()
@@ -70,7 +70,7 @@ fn arrival_delay(near: &Replica, far: &Replica, number: u32) -> Duration {
 #[test]
 #[ignore = "a measurement"]
 fn bootstrap() {
-    slots::HEAVY.take_slot();
+    slots::MACHINE.take_all_slots();
     let unlimited = Path::round_trip_ms(120);
     for path in [unlimited, unlimited.megabits_per_second(100)] {
         println!("bootstrap of {BOOTSTRAP_BYTES} bytes, {path}");
@@ -113,7 +113,7 @@ fn plain_transfer(wan: &Wan) -> Duration {
 #[test]
 #[ignore = "a measurement"]
 fn regions() {
-    slots::HEAVY.take_slot();
+    slots::MACHINE.take_all_slots();
     let Some(regions) = Regions::start() else {
         return;
     };
@@ -163,7 +163,7 @@ fn idle_96() {
 /// Prints the CPU use of an idle cluster. Every five seconds, each node reports its view and takes
 /// one PUT; the figure includes that work.
 fn idle(nodes: usize, shards: usize) {
-    slots::HEAVY.take_slot();
+    slots::MACHINE.take_all_slots();
     let start = now();
     let cluster = start_many(nodes, shards);
     let formed = start.elapsed();
