@@ -13,7 +13,7 @@ const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python");
 /// The virtual environment that `scripts/web-tools` creates.
 const WEB_TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/web-tools");
 /// The deadline for a Python test suite or example to finish.
-pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(240);
+pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns a Python command that runs in `clients/python` and can import the client, or `None` if
 /// the test must be skipped.

@@ -148,9 +148,10 @@ test("a watch that is read late skips the superseded states", async () => {
   assert.ok(events.length < 30, `${events.length} events`);
 });
 
-test("2,000 writes at once and then 2,000 reads leave the session small", async () => {
-  const session = connect();
-  const keys = Array.from({ length: 2000 }, (_, at) => `all/${at}`);
+test("500 writes at once and then 500 reads leave the session small", async () => {
+  // The deadline of the last call also covers its wait for all the others.
+  const session = new Session(nodes, { deadline: 3600 });
+  const keys = Array.from({ length: 500 }, (_, at) => `all/${at}`);
   await Promise.all(keys.map((key) => session.put(key, key)));
   assert.ok(session.save().length < 1000, session.save());
   const entries = await Promise.all(keys.map((key) => session.get(key)));

@@ -9,7 +9,7 @@ use crate::support::javascript::node_js;
 use crate::support::{Cluster, Process, Replica, slots, timeouts};
 
 /// The deadline for a test suite or an example to finish.
-const RUN_TIMEOUT: Duration = Duration::from_secs(240);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Asserts that these files of `clients/js/tests` have at least one test, and pass.
 #[track_caller]

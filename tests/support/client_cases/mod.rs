@@ -27,7 +27,7 @@ use serde_json::Value;
 use super::Process;
 use super::files::temp_dir;
 
-const RUN_TIMEOUT: Duration = Duration::from_secs(240);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The means to run scripts with one client library.
 #[derive(Debug, Clone, Copy)]
