@@ -7,8 +7,8 @@
 //!
 //! No test outlasts the long timeouts, so a test that depends on one fails every time. Two such
 //! dependencies are easy to miss. A node counts the last report of a killed peer until the link
-//! would have timed out, which delays the removal of expired values. It also keeps its handoff
-//! copies for the call timeout.
+//! would have timed out, which delays the removal of expired values. A node that has served a
+//! repair also keeps its handoff copies for the call timeout.
 //!
 //! The timeouts are environment variables, so a test's own flag or variable overrides them.
 

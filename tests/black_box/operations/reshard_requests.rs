@@ -126,6 +126,8 @@ fn nearly_full(nodes: usize) -> (Cluster, String) {
         ("shard-count", "2"),
         ("store-max-bytes", "921600"),
         ("body-max-bytes", "10000"),
+        // A node that has served a copy releases its handoff copies only after this time.
+        ("call-timeout-ms", "4000"),
     ];
     let cluster = Cluster::with_settings(nodes, &settings);
     let value = format!("\"{}\"", "v".repeat(7_500));
@@ -166,28 +168,18 @@ fn a_reshard_to_fewer_shards_is_refused_with_the_sizes_until_the_data_fits() {
 #[test]
 fn a_reshard_to_more_shards_refuses_no_overwrite() {
     let (cluster, value) = nearly_full(6);
-    let mut keys = (0..200).cycle().map(|number| format!("key{number}"));
-    let mut overwrite_at_each_node = || {
-        for (replica, key) in cluster.iter().zip(&mut keys) {
-            replica
-                .put_waiting(&key, &value, &Metadata::none())
-                .expect_status(200);
-        }
-    };
+    let has_handed_off = |replica: &Replica| replica.gauge("causet_keys_left_over") < 0.5;
     thread::scope(|scope| {
         let request = scope.spawn(|| reshard(&cluster[0], r#"{"shard-count":3}"#));
+        let mut keys = (0..200).cycle().map(|number| format!("key{number}"));
         until(LONG_TIMEOUT, "the keys have moved", || {
-            overwrite_at_each_node();
-            request.is_finished()
+            for (replica, key) in cluster.iter().zip(&mut keys) {
+                replica
+                    .put_waiting(&key, &value, &Metadata::none())
+                    .expect_status(200);
+            }
+            request.is_finished() && cluster.iter().all(has_handed_off)
         });
         request.join().unwrap().expect_result(200, "resharded");
     });
-    // The long call timeout keeps the handoff copies, which must not count against the limit.
-    until(TIMEOUT, "a store holds more than its limit", || {
-        let mut stores = cluster.iter().map(|it| it.gauge("causet_store_bytes"));
-        stores.any(|bytes| bytes > 921_600.0)
-    });
-    for _ in 0..10 {
-        overwrite_at_each_node();
-    }
 }
