@@ -89,7 +89,7 @@ impl Incoming {
     }
 }
 
-/// What a scripted server does about one request.
+/// The reaction of a scripted server to one request.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) bytes: Vec<u8>,

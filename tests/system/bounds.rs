@@ -14,7 +14,7 @@ const START_BOUND: Duration = Duration::from_secs(3);
 const DETECTION_BOUND: Duration = Duration::from_secs(5);
 /// The time limit for replicas to converge after a partition heals.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
-/// What a test allows beyond a fixed wait of the product, to start a process and to poll it.
+/// The time that a test allows beyond a fixed wait, to start a process and to poll it.
 const SLACK: Duration = Duration::from_secs(1);
 
 /// Polls until `check` succeeds, and returns the time since `start`. Panics if that time exceeds
