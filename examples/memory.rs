@@ -11,15 +11,15 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::buffer::BufferLimits;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::{Content, Value};
 use causet::core::id::Key;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::ClusterState;
-use causet::core::replication::replica::{Replica, ReplicaConfig};
+use causet::core::metadata::Metadata;
+use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::Store;
+use causet::core::write::{Content, Value};
 use clap::Parser;
 use peak_alloc::PeakAlloc;
 

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
-use crate::core::replication::persistence::SyncPolicy;
+use crate::core::replica::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 
 /// The entry of `allowed-origins` that allows every origin.

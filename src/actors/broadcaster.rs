@@ -15,9 +15,9 @@ use std::sync::Arc;
 use actix::{Actor, ActorContext, Context, Handler};
 
 use crate::core::id::Address;
+use crate::core::link::cadence::{Cadence, CadenceRules};
+use crate::core::link::session::Announcement;
 use crate::core::membership::liveness::LivenessReport;
-use crate::core::replication::cadence::{Cadence, CadenceRules};
-use crate::core::replication::session::Announcement;
 use crate::core::wire::Heartbeat;
 use crate::core::wire::link::{ClusterTable, EncodedHeartbeat};
 use crate::messages::causality::RepairFetched;

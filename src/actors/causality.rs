@@ -39,18 +39,16 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use self::waiting::Waiters;
 use crate::core::Millis;
-use crate::core::causality::parking::ParkingLot;
+use crate::core::gate::parking::ParkingLot;
+use crate::core::gate::pauses::PauseDetector;
+use crate::core::gate::turns::Turns;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::view::MembershipSnapshot;
-use crate::core::replication::pauses::PauseDetector;
-use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
-use crate::core::replication::replica::{
-    CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of,
-};
-use crate::core::replication::turns::Turns;
+use crate::core::replica::persistence::{PersistSchedule, SyncPolicy};
+use crate::core::replica::{CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
 use crate::core::wire::{Level, ServingStatus};
 use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
 use crate::messages::lifecycle::{DiskStateChanged, Halt};

@@ -36,10 +36,10 @@ use self::reporting::Reporter;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, Member};
+use crate::core::link::outbox::OutboxLimits;
+use crate::core::link::session::{Announcement, LinkSession};
+use crate::core::link::{Link, LinkRules};
 use crate::core::membership::liveness::Contact;
-use crate::core::replication::link::{Link, LinkRules};
-use crate::core::replication::outbox::OutboxLimits;
-use crate::core::replication::session::{Announcement, LinkSession};
 use crate::core::wire::link::VersionRange;
 use crate::messages::causality::{
     AcknowledgementRequested, DeliverBatch, PushAcknowledged, RepairFetched,

@@ -9,19 +9,27 @@
 //!
 //! - [`id`]: addresses, keys, timestamps, writers and write IDs.
 //! - [`sharding`]: the mapping from keys to slots, shards and nodes.
-//! - [`causality`]: vector clocks, writes and client metadata.
+//! - [`clock`]: vector clocks, watermarks and wall time.
+//! - [`write`](mod@write): versions, values, cells and patches.
+//! - [`metadata`]: the writes that a client has observed.
 //! - [`membership`]: the cluster's members, and which of them are up.
 //! - [`store`]: the current version of each key.
 //! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
 //! - [`snapshot`], [`batch`]: reads and writes of many keys, across shards.
-//! - [`replication`]: pushes, repairs, watermarks and checkpoints.
+//! - [`link`]: one connection to a peer.
+//! - [`replica`]: the writes that this node has and owes: pushes, repairs and watermarks.
+//! - [`gate`]: a client's request, from its admission to its write ID.
 
 pub mod batch;
-pub mod causality;
+pub mod clock;
+pub mod gate;
 pub mod id;
+mod json_pairs;
+pub mod link;
 pub mod membership;
-pub mod replication;
+pub mod metadata;
+pub mod replica;
 pub mod sharding;
 pub mod snapshot;
 pub mod store;
@@ -29,6 +37,7 @@ pub mod store;
 pub(crate) mod testing;
 pub mod watch;
 pub mod wire;
+pub mod write;
 
 /// Milliseconds on a monotonic clock that starts at zero when the node starts.
 pub type Millis = u64;

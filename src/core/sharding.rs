@@ -7,7 +7,7 @@
 //! - [`routing`] chooses the owners to which a request is forwarded.
 //!
 //! A key's slot never changes. Resharding changes only the shard of some slots and the owners of
-//! some shards. Copying the data is the job of [`replication`](super::replication).
+//! some shards. Copying the data is the job of the [`replica`](super::replica).
 
 pub mod map;
 pub mod placement;

@@ -13,14 +13,14 @@ mod owner;
 use std::collections::BTreeSet;
 
 pub use self::owner::{AdmittedQuery, PartContents};
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Dependencies;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
+use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::slot_of;
 use crate::core::store::{Entry, JournalPosition, KeyOrder, Resume, Selection};
 use crate::core::wire::forward::{ListPage, LossReport, Part, PartKind, PartQuery, PartRequest};
+use crate::core::write::Dependencies;
 
 /// A read that needs more rounds fails.
 pub const ROUNDS_MAX: u32 = 16;
@@ -268,12 +268,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::core::causality::watermark::Watermark;
-    use crate::core::causality::write::{Content, Value, Version, Write};
+    use crate::core::clock::watermark::Watermark;
     use crate::core::id::ShardId;
     use crate::core::id::writer::{WriteId, Writer};
     use crate::core::store::{ListQuery, RepairPage, Store};
     use crate::core::testing::writer;
+    use crate::core::write::{Content, Value, Version, Write};
 
     fn range(shard: u32) -> ShardRange {
         ShardRange::new(ShardId(shard), 2).unwrap()

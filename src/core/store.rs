@@ -56,13 +56,13 @@ pub use self::sorted_keys::SortedKeys;
 pub use self::summary::StoreSummary;
 use self::table::{KeyHash, Record, SharedParts, VersionTable};
 pub use self::tombstones::{Collection, DeleteRetention};
-use crate::core::causality::clock::Clock;
-use crate::core::causality::write::{Content, Version, Write};
+use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::sharding::placement::SLOTS;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::write::{Content, Version, Write};
 
 /// The number of writes whose keys [`Store::apply_all`] loads into the CPU's cache together.
 const PRELOAD_COUNT: usize = 32;
@@ -417,13 +417,13 @@ mod tests {
     mod table;
 
     use super::*;
-    use crate::core::causality::range_state::RangeState;
-    use crate::core::causality::vector_clock::VectorClock;
-    use crate::core::causality::watermark::Watermark;
-    use crate::core::causality::write::{Content, Value};
+    use crate::core::clock::range_state::RangeState;
+    use crate::core::clock::vector_clock::VectorClock;
+    use crate::core::clock::watermark::Watermark;
     use crate::core::id::writer::{ShardRange, WriteId};
     use crate::core::sharding::placement::{Slot, slot_of};
     use crate::core::testing::{member, write_after, write_id};
+    use crate::core::write::{Content, Value};
 
     /// Returns a write to key `k{key}` that member `n` made at `ms`.
     fn write(key: u64, n: u16, ms: u64, content: Content) -> Write {

@@ -4,19 +4,19 @@
 
 use std::sync::Arc;
 
-use crate::core::causality::buffer::BufferLimits;
-use crate::core::causality::patch::{Patch, PatchError};
-use crate::core::causality::wall_time::{TimeSupport, WallTime};
-use crate::core::causality::write::{Content, Dependencies, Value, Version, Write};
+use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus};
-use crate::core::replication::replica::{Replica, ReplicaConfig};
+use crate::core::replica::buffer::BufferLimits;
+use crate::core::replica::{Replica, ReplicaConfig};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::{Detail, OpenTotals, PatchQuery, Store};
 use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
+use crate::core::write::patch::{Patch, PatchError};
+use crate::core::write::{Content, Dependencies, Value, Version, Write};
 
 /// A replica configuration with very short timeouts. It can buffer four writes that wait for their
 /// dependencies.

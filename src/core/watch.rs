@@ -44,12 +44,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::core::causality::watermark::Watermark;
-    use crate::core::causality::write::{Content, Value, Version, Write};
+    use crate::core::clock::watermark::Watermark;
     use crate::core::id::Key;
     use crate::core::id::timestamp::Timestamp;
     use crate::core::store::Store;
     use crate::core::testing::{member, write_id, writer};
+    use crate::core::write::{Content, Value, Version, Write};
 
     const LIMITS: FeedLimits = FeedLimits {
         feeds: 20,

@@ -29,17 +29,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::clock::Clock;
-use crate::core::causality::range_state::RangeState;
-use crate::core::causality::vector_clock::{StableId, VectorClock};
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::Write;
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::RangeState;
+use crate::core::clock::vector_clock::{StableId, VectorClock};
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::slots::SlotSet;
 pub use crate::core::store::{RepairPage, RepairPart};
+use crate::core::write::Write;
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
 pub use self::level::{Level, PATCH_VERSION};
@@ -361,7 +361,7 @@ pub enum RepairRefusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::replication::replica::Replica;
+    use crate::core::replica::Replica;
     use crate::core::sharding::map::ShardMap;
     use crate::core::testing::{CONFIG, member, wall, write_after, writer};
 

@@ -346,14 +346,14 @@ mod tests {
     use super::super::segment::{segment_numbers, segment_path};
     use super::super::{DataDirectory, Disk, PersistBatch, PersistOutcome};
     use super::*;
-    use crate::core::causality::clock::Clock;
-    use crate::core::causality::range_state::RangeState;
-    use crate::core::causality::watermark::Watermark;
+    use crate::core::clock::Clock;
+    use crate::core::clock::range_state::RangeState;
+    use crate::core::clock::watermark::Watermark;
     use crate::core::id::Key;
     use crate::core::id::timestamp::Timestamp;
     use crate::core::id::writer::Generation;
     use crate::core::membership::cluster::ClusterState;
-    use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
+    use crate::core::replica::{MergeMarks, ReplicaCheckpoint};
     use crate::core::sharding::map::ShardMap;
     use crate::core::sharding::slots::SlotSet;
     use crate::core::store::{Store, StoreChanges};

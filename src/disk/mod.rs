@@ -26,8 +26,8 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 
 use crate::core::id::writer::Generation;
-use crate::core::replication::persistence::DiskRoom;
-use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::replica::ReplicaCheckpoint;
+use crate::core::replica::persistence::DiskRoom;
 use crate::core::store::{LogUsage, Store, StoreChanges};
 
 pub use self::directory::open;

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 
 use super::replay_pool::ReplayPool;
 use super::{PersistBatch, format1};
-use crate::core::causality::clock::Clock;
-use crate::core::causality::vector_clock::{StableClock, StableId};
-use crate::core::causality::watermark::Watermark;
+use crate::core::clock::Clock;
+use crate::core::clock::vector_clock::{StableClock, StableId};
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
-use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
+use crate::core::replica::{MergeMarks, ReplicaCheckpoint};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{MalformedChanges, Store};
 use crate::core::wire::{Level, ProgressReport};

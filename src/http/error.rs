@@ -7,10 +7,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::response;
-use crate::core::causality::metadata::deps_to_json;
-use crate::core::causality::patch::PatchError;
+use crate::core::metadata::deps_to_json;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
+use crate::core::write::patch::PatchError;
 use crate::service::ServiceError;
 
 /// The reason why a request gets an error response. A variant's `String` becomes the `"detail"`

@@ -13,7 +13,7 @@ use super::access::Caller;
 use super::json;
 use super::response::CAUSAL_METADATA;
 use super::state::SharedState;
-use crate::core::causality::metadata::Metadata;
+use crate::core::metadata::Metadata;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::{NodeHandle, RequestContext, Router, ServiceError, availability};
 

@@ -10,9 +10,9 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderVal
 use serde::Serialize;
 
 pub(super) use self::chunks::{CHUNK_BYTES, SharedBody};
-use crate::core::causality::clock::Clock;
-use crate::core::causality::losses::lost_to_json;
-use crate::core::causality::metadata::{Metadata, clock_to_json};
+use crate::core::clock::Clock;
+use crate::core::clock::losses::lost_to_json;
+use crate::core::metadata::{Metadata, clock_to_json};
 use crate::core::wire::forward::LossReport;
 
 /// The header that can carry causal metadata, in requests and in responses.

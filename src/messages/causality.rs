@@ -11,14 +11,13 @@ pub use self::clients::{
     FeedStart, Operation,
 };
 use super::mailbox::Reply;
-use crate::core::causality::range_state::RangeState;
-use crate::core::causality::waiver::Waiver;
-use crate::core::causality::write::Dependencies;
+use crate::core::clock::range_state::RangeState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::id::{Address, Key};
-use crate::core::replication::persistence::DiskRoom;
-use crate::core::replication::replica::{CatchUpStatus, MemberProgress};
+use crate::core::metadata::waiver::Waiver;
+use crate::core::replica::persistence::DiskRoom;
+use crate::core::replica::{CatchUpStatus, MemberProgress};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{StoreSnapshot, StoreSummary};
@@ -26,6 +25,7 @@ use crate::core::wire::{
     Digest, Heartbeat, Level, ProgressReport, PushResponse, RepairRequest, RepairResponse,
     ServingStatus, WriteBatch,
 };
+use crate::core::write::Dependencies;
 
 /// `PeerLink` → `Causality`: delivers a batch of writes that a peer has sent to this node.
 ///

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::mailbox::Reply;
-use crate::core::causality::buffer::PushedWrite;
-use crate::core::causality::write::Write;
 use crate::core::id::Address;
+use crate::core::link::session::Announcement;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
-use crate::core::replication::session::Announcement;
 use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, RepairRequest, WriteRequest};
+use crate::core::write::PushedWrite;
+use crate::core::write::Write;
 use crate::transport::handshake::OfferedLink;
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes

@@ -9,19 +9,19 @@ use std::sync::Arc;
 use super::causality::{ClientOutcome, ClientReply, ClientWrite, DigestReport};
 use super::mailbox::Reply;
 use crate::core::Millis;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::patch::{Patch, PatchPlan};
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Dependencies, Write};
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
-use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::metadata::Metadata;
+use crate::core::replica::ReplicaCheckpoint;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::store::{DeleteRetention, OpenTotals, PageQuery, StoreSnapshot};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
+use crate::core::write::patch::{Patch, PatchPlan};
+use crate::core::write::{Dependencies, Write};
 
 /// Applies writes that peers have pushed. A write is ignored if its key already has a version with
 /// the same or a larger write ID.

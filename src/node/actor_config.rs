@@ -5,12 +5,12 @@ use std::time::Duration;
 use crate::actors::causality::CausalityConfig;
 use crate::actors::peer_link::PeerLinkConfig;
 use crate::config::{Limits, ReplicationSettings, Settings};
-use crate::core::causality::buffer::BufferLimits;
+use crate::core::link::LinkRules;
+use crate::core::link::cadence::CadenceRules;
+use crate::core::link::outbox::OutboxLimits;
 use crate::core::membership::view::MembershipConfig;
-use crate::core::replication::cadence::CadenceRules;
-use crate::core::replication::link::LinkRules;
-use crate::core::replication::outbox::OutboxLimits;
-use crate::core::replication::replica::ReplicaConfig;
+use crate::core::replica::ReplicaConfig;
+use crate::core::replica::buffer::BufferLimits;
 use crate::core::watch::FeedLimits;
 use crate::core::wire::Level;
 

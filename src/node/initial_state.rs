@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::config::Settings;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
-use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::replica::ReplicaCheckpoint;
 use crate::core::sharding::map::MapOrigin;
 use crate::core::store::Store;
 use crate::disk::{Disk, RecoveredState};

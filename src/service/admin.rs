@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::causality::clock::Clock;
-use crate::core::causality::watermark::Watermark;
+use crate::core::clock::Clock;
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, ShardId, Zone};
 use crate::core::membership::liveness::Contact;
-use crate::core::replication::replica::MemberProgress;
+use crate::core::replica::MemberProgress;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::StoreSummary;
 use crate::core::wire::{Level, ServingStatus};

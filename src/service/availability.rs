@@ -6,7 +6,7 @@
 use super::error::ServiceError;
 use super::router::Router;
 pub use super::waiver::{Served, waiver};
-use crate::core::causality::waiver::Waiver;
+use crate::core::metadata::waiver::Waiver;
 use crate::core::wire::forward::{KvsOutcome, KvsRequest, KvsResponse};
 
 /// Like [`Router::kvs`], without the waived dependencies.

@@ -12,9 +12,9 @@ use super::scatter;
 use super::snapshot::RequestContext;
 use super::waiver::Served;
 use crate::core::batch::next_runs;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::waiver::Waiver;
 use crate::core::id::writer::ShardRange;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
 use crate::core::wire::forward::{
     ClientWrite, ForwardResponse, ForwardedOperation, LossReport, RunResponse, Wait, WriteConcern,
     WriteEffect, WriteRun,

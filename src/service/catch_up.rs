@@ -4,7 +4,7 @@
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::id::Address;
-use crate::core::replication::replica::CatchUpStatus;
+use crate::core::replica::CatchUpStatus;
 
 /// Returns the members that this node is still waiting for, sorted, or `None` once it has caught up.
 ///

@@ -1,10 +1,10 @@
 //! The errors of the service layer.
 
-use crate::core::causality::write::Dependencies;
 use crate::core::id::{Address, ShardId};
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::Rejection;
 use crate::core::wire::forward::{InvalidRequest, OwnerError};
+use crate::core::write::Dependencies;
 use crate::messages::causality::ClientRefusal;
 use crate::messages::mailbox::MailboxError;
 use crate::status::capacity::Shortfall;

@@ -5,16 +5,16 @@
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use super::write_run;
-use crate::core::causality::metadata::token_at;
-use crate::core::causality::write::Version;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::metadata::token_at;
 use crate::core::snapshot::SnapshotRead;
 use crate::core::store::{KeyOrder, Selection};
 use crate::core::wire::forward::{
     FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsOutcome,
     KvsRequest, KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
 };
+use crate::core::write::Version;
 use crate::messages::causality::{
     ClientOutcome, ClientResponse, ClientWrite, FeedStart, Operation,
 };

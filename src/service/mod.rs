@@ -99,9 +99,8 @@ mod tests {
 
     use super::{HandleEdges, HandleParts, NodeHandle, Router};
     use crate::config::Limits;
-    use crate::core::causality::metadata::Metadata;
-    use crate::core::causality::write::{Dependencies, Value};
     use crate::core::id::{Address, Key, ShardId};
+    use crate::core::metadata::Metadata;
     use crate::core::sharding::map::{MapOrigin, ShardMap};
     use crate::core::sharding::routing::Topology;
     use crate::core::testing::member;
@@ -112,6 +111,7 @@ mod tests {
         LossReport, OwnerError, Wait,
     };
     use crate::core::wire::{self, ServingStatus};
+    use crate::core::write::{Dependencies, Value};
     use crate::messages::causality::RaiseLevel;
     use crate::messages::causality::{
         AwaitCondition, AwaitCopies, ClientOutcome, ClientRequest, ClusterCondition, NodeStatus,

@@ -13,7 +13,7 @@ use super::waiver::Served;
 use super::watch::{FeedSource, Watch, WatchRequest};
 use super::{admin, capacity, export, local, probe, scatter};
 use crate::core::id::{Key, ShardId};
-use crate::core::replication::survey::Survey;
+use crate::core::replica::survey::Survey;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::wire::ServingStatus;

@@ -2,9 +2,9 @@
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::causality::clock::Clock;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::waiver::Waiver;
+use crate::core::clock::Clock;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
 
 /// A response, and the dependencies without which it was served.
 #[derive(Debug)]

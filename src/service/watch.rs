@@ -16,8 +16,8 @@ use super::feed_reader::{FeedReader, OpenFeed};
 use super::forward::{Deadline, Forwarder, into_error};
 use super::handle::NodeHandle;
 use super::scatter;
-use crate::core::causality::metadata::Metadata;
 use crate::core::id::Address;
+use crate::core::metadata::Metadata;
 use crate::core::watch::{
     Cursor, FeedId, FeedUpdate, ResetReason, WatchMerge, WatchQuery, WatchUpdate,
 };

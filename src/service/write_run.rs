@@ -10,12 +10,12 @@ use tokio::sync::oneshot;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::batch::waves;
-use crate::core::causality::metadata::{Metadata, token_at};
-use crate::core::causality::patch::Patch;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::metadata::{Metadata, token_at};
 use crate::core::wire::forward::{
     ClientWrite, LossReport, RunResponse, VersionTag, WriteEffect, WriteRun,
 };
+use crate::core::write::patch::Patch;
 use crate::messages::causality::{ClientOutcome, ClientResponse};
 
 /// Executes the run up to the first wave in which a write is refused.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::cluster::Cluster;
 use super::ledger::RecordedWrite;
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::range_state::RangeState;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;

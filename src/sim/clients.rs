@@ -14,12 +14,12 @@ use super::ledger::abbreviated;
 use super::plan::{Action, CLIENTS, MetadataSource, PlannedRequest};
 use super::violation::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
-use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::write::{Dependencies, Value};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
+use crate::core::metadata::{Metadata, read_token};
 use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait};
+use crate::core::write::{Dependencies, Value};
 use crate::service::ServiceError;
 
 /// Returns the time to live for the PUT with this ID, or `None` if its value never expires. One in

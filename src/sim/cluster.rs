@@ -12,7 +12,7 @@ use super::clock::SkewedClock;
 use super::disk::Machine;
 use super::network::{Network, Route};
 use super::plan::{self, ClusterConfig, DiskState};
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::range_state::RangeState;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Key};
 use crate::core::sharding::map::ShardMap;
@@ -309,9 +309,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::core::causality::metadata::{Metadata, read_token};
-    use crate::core::causality::write::Value;
     use crate::core::id::Key;
+    use crate::core::metadata::{Metadata, read_token};
+    use crate::core::write::Value;
     use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
     /// Sends two simultaneous requests that each create the same key only if it is absent. Random

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
 use super::plan::DiskState;
-use crate::core::causality::clock::Clock;
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::RangeState;
 use crate::core::id::writer::Generation;
-use crate::core::replication::persistence::DiskRoom;
-use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::replica::ReplicaCheckpoint;
+use crate::core::replica::persistence::DiskRoom;
 use crate::core::sharding::placement::SLOTS;
 use crate::core::store::Store;
 use crate::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};

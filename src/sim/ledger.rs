@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
 use crate::actors::causality::write_tap::WriteTap;
-use crate::core::causality::cell::CellContent;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::patch::Patch;
-use crate::core::causality::write::{Content, Value, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::write::cell::CellContent;
+use crate::core::write::patch::Patch;
+use crate::core::write::{Content, Value, Write};
 
 /// A write that some node has made.
 #[derive(Debug, Clone)]

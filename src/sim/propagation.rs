@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use super::cluster::Cluster;
 use super::violation::Violation;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
+use crate::core::metadata::Metadata;
+use crate::core::write::Value;
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
 /// The time limit for a write to reach all replicas (contract §3), beyond the one-way delay between

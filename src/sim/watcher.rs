@@ -22,9 +22,9 @@ use super::network::Network;
 use super::patches::{Sighting, is_patch_key};
 use super::plan::{PlannedWatcher, WatchPeriod};
 use super::violation::Violation;
-use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
 use crate::core::watch::{Cursor, KeyChange, KeyState, WatchEvent, WatchQuery, WatchUpdate};
+use crate::core::write::Value;
 use crate::node::Node;
 use crate::service::WatchRequest;
 

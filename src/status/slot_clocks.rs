@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::clock::Clock;
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::RangeState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::sharding::slots::SlotSet;

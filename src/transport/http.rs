@@ -31,7 +31,7 @@ use super::progress::Progress;
 use super::stream::Stream;
 use super::{Call, CallError, CallTimeout, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport, tls};
 use crate::core::id::Address;
-use crate::core::replication::link::BULK_RESPONSE_BYTES;
+use crate::core::link::BULK_RESPONSE_BYTES;
 use crate::core::wire::envelope::Rejection;
 use crate::security::peer_key::{KeyId, PeerKey, Purpose};
 use crate::security::reload::Reloaded;

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::buffer::PushedWrite;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::watermark::Watermark;
-use causet::core::causality::write::{Content, Value, Version, Write};
+use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key};
 use causet::core::membership::cluster::NodeIdentity;
+use causet::core::metadata::Metadata;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::{KvsOperation, KvsRequest, Wait};
 use causet::core::wire::link::LinkRequest;
 use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
+use causet::core::write::PushedWrite;
+use causet::core::write::{Content, Value, Version, Write};
 use causet::messages::peers::{FetchRepair, PushWrite};
 
 pub(crate) fn address(node: u8) -> Address {

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use causet::core::id::timestamp::Timestamp;
+use causet::core::link::session::Announcement;
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
-use causet::core::replication::session::Announcement;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::Heartbeat;
 use causet::core::wire::Level;

@@ -17,10 +17,10 @@ use causet::actors::peer_link::{
     PeerLink, PeerLinkConfig, PeerLinkEdges, PeerLinkParts, RequestExecutor,
 };
 use causet::core::id::Address;
+use causet::core::link::LinkRules;
+use causet::core::link::outbox::OutboxLimits;
 use causet::core::membership::cluster::NodeIdentity;
 use causet::core::membership::liveness::Contact;
-use causet::core::replication::link::LinkRules;
-use causet::core::replication::outbox::OutboxLimits;
 use causet::core::wire::envelope::{EnvelopeIdentity, Rejection};
 use causet::core::wire::link::{
     Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest, VersionRange,

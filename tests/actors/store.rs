@@ -14,9 +14,8 @@ use std::sync::Arc;
 
 use actix::Actor;
 use causet::actors::store::{Store, StoreParts};
-use causet::core::causality::write::{Dependencies, Write};
 use causet::core::id::writer::ShardRange;
-use causet::core::replication::replica::Admission;
+use causet::core::replica::Admission;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
@@ -25,6 +24,7 @@ use causet::core::store::{
 };
 use causet::core::watch::FeedLimits;
 use causet::core::wire::forward::PartQuery;
+use causet::core::write::{Dependencies, Write};
 use causet::disk::Disk;
 use causet::messages::causality::{
     ClientOutcome, ClientReply, ClientResponse, DigestComputed, Persisted, StoreLimitCrossed,

@@ -6,11 +6,11 @@ use std::fs;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use causet::core::causality::write::Write;
 use causet::core::membership::cluster::ClusterState;
 use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket, Rejection};
 use causet::core::wire::link::{ClusterTable, Frame, FrameDecoder, Hello};
 use causet::core::wire::{self, Heartbeat, large_write};
+use causet::core::write::Write;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

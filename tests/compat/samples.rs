@@ -10,21 +10,21 @@ pub(crate) mod link;
 
 use std::sync::Arc;
 
-use causet::core::causality::clock::Clock;
-use causet::core::causality::losses::HistoryBounds;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::range_state::{Coverage, RangeState};
-use causet::core::causality::vector_clock::VectorClock;
-use causet::core::causality::watermark::Watermark;
-use causet::core::causality::write::{Content, Dependencies, Value, Version, Write};
+use causet::core::clock::Clock;
+use causet::core::clock::losses::HistoryBounds;
+use causet::core::clock::range_state::{Coverage, RangeState};
+use causet::core::clock::vector_clock::VectorClock;
+use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key, ShardId};
 use causet::core::membership::cluster::NodeIdentity;
+use causet::core::metadata::Metadata;
 use causet::core::sharding::map::{MapOrigin, ShardMap};
 use causet::core::sharding::slots::SlotSet;
 use causet::core::watch::{ResetReason, SentWrites, Witnesses};
 use causet::core::wire::envelope::EnvelopeIdentity;
+use causet::core::write::{Content, Dependencies, Value, Version, Write};
 
 use crate::variants::{every_variant, every_variant_before};
 

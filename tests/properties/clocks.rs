@@ -1,7 +1,7 @@
 //! Vector clocks form a lattice. `merge` is the join, `meet` is the meet, and `dominates` is the
 //! partial order.
 
-use causet::core::causality::clock::Clock;
+use causet::core::clock::Clock;
 use causet::core::wire;
 use proptest::prelude::*;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use causet::core::causality::range_state::Coverage;
-use causet::core::causality::vector_clock::VectorClock;
+use causet::core::clock::range_state::Coverage;
+use causet::core::clock::vector_clock::VectorClock;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{WriteId, Writer};
 use causet::core::sharding::slots::SlotSet;

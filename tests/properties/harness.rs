@@ -17,15 +17,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::patch::Patch;
-use causet::core::causality::wall_time::WallTime;
-use causet::core::causality::write::{Content, Version};
+use causet::core::clock::wall_time::WallTime;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Member, WriteId};
 use causet::core::membership::cluster::ClusterState;
-use causet::core::replication::replica::{
+use causet::core::metadata::Metadata;
+use causet::core::replica::{
     Admission, AdmitError, Delivery, Maintenance, RepairOutcome, RepairPlan, Replica,
     ReplicaCheckpoint, RequestScope,
 };
@@ -35,6 +33,8 @@ use causet::core::wire::{
     Digest, DigestScope, Heartbeat, RepairPage, RepairRequest, RepairResponse, ServingStatus,
     WriteBatch,
 };
+use causet::core::write::patch::Patch;
+use causet::core::write::{Content, Version};
 
 /// The budget of tombstones is small, so that a few deletes exhaust it while a member is away.
 const STORE_LIMITS: StoreLimits = StoreLimits {

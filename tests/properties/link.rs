@@ -4,7 +4,7 @@
 
 use causet::core::Millis;
 use causet::core::id::writer::Generation;
-use causet::core::replication::link::{Link, LinkRules, LinkState};
+use causet::core::link::{Link, LinkRules, LinkState};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

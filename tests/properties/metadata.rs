@@ -1,10 +1,10 @@
 //! Client metadata, timestamps and writes: their merge rules and their encodings.
 
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::watermark::Watermark;
-use causet::core::causality::write::{Value, Write};
+use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
+use causet::core::metadata::Metadata;
 use causet::core::wire;
+use causet::core::write::{Value, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::buffer::PushedWrite;
-use causet::core::causality::write::Write;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
-use causet::core::replication::outbox::{Outbox, OutboxLimits};
+use causet::core::link::outbox::{Outbox, OutboxLimits};
 use causet::core::wire::link::Frame;
+use causet::core::write::PushedWrite;
+use causet::core::write::Write;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

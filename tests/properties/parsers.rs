@@ -4,15 +4,14 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 
-use causet::core::causality::buffer::BufferLimits;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::range_state::RangeState;
-use causet::core::causality::write::{Content, Value, Version, Write};
+use causet::core::clock::range_state::RangeState;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, ShardRange, WriteId};
 use causet::core::id::{Address, Key, ShardId};
 use causet::core::membership::cluster::ClusterState;
-use causet::core::replication::replica::{Replica, ReplicaConfig};
+use causet::core::metadata::Metadata;
+use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{PageLimits, PageQuery, Store};
@@ -22,6 +21,7 @@ use causet::core::wire::{
     self, ForwardRequest, ForwardResponse, Heartbeat, PushResponse, RepairQuery, RepairRequest,
     RepairResponse, ServingStatus, WriteBatch,
 };
+use causet::core::write::{Content, Value, Version, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;

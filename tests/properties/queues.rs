@@ -2,10 +2,11 @@
 //! dependencies arrive. The causal buffer does the same for writes from peers.
 
 use causet::core::Millis;
-use causet::core::causality::buffer::{BufferLimits, CausalBuffer, PushedWrite};
-use causet::core::causality::parking::{AwaitedWrite, ParkingLot};
-use causet::core::causality::write::Write;
+use causet::core::gate::parking::{AwaitedWrite, ParkingLot};
 use causet::core::id::timestamp::Timestamp;
+use causet::core::replica::buffer::{BufferLimits, CausalBuffer};
+use causet::core::write::PushedWrite;
+use causet::core::write::Write;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

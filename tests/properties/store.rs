@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use causet::core::causality::range_state::RangeState;
-use causet::core::causality::vector_clock::VectorClock;
-use causet::core::causality::write::{Content, Value, Version, Write};
+use causet::core::clock::range_state::RangeState;
+use causet::core::clock::vector_clock::VectorClock;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{PageLimits, PageQuery, Store};
+use causet::core::write::{Content, Value, Version, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::clock::Clock;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::{Content, Dependencies, Value, Version, Write};
+use causet::core::clock::Clock;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Key, ShardId};
+use causet::core::metadata::Metadata;
+use causet::core::write::{Content, Dependencies, Value, Version, Write};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 

@@ -1,7 +1,7 @@
 //! A watermark behaves and is stored like a plain map, whichever representation it has.
 
-use causet::core::causality::clock::TimestampMap;
-use causet::core::causality::watermark::Watermark;
+use causet::core::clock::TimestampMap;
+use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Member;
 use causet::core::wire;

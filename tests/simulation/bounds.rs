@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
 use causet::core::id::Address;
+use causet::core::metadata::Metadata;
 use causet::messages::causality::ClientRefusal;
 use causet::service::admin;
 use causet::sim::network::{NetworkConditions, Route};

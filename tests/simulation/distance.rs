@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use causet::sim::network::Route;
 use tokio::time::{Instant, sleep};
 

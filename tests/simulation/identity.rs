@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use causet::config::Settings;
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::forward::KvsMethod;
 use causet::core::wire::link::FORWARD_MAX_BYTES;

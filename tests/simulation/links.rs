@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, run, until};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
 use causet::core::id::Key;
 use causet::core::id::writer::Member;
+use causet::core::metadata::Metadata;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::KvsMethod;
 use causet::service::admin;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use causet::messages::causality::ClientRefusal;
 
 use crate::cluster::{Cluster, run, until};

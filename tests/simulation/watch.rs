@@ -4,11 +4,11 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::Value;
 use causet::core::id::Key;
+use causet::core::metadata::Metadata;
 use causet::core::watch::{Cursor, KeyChange, KeyState, WatchEvent, WatchQuery};
 use causet::core::wire::forward::KvsMethod;
+use causet::core::write::Value;
 use causet::messages::causality::{ClientOutcome, ClientWrite, Operation};
 use causet::service::WatchRequest;
 use causet::sim::network::NetworkConditions;

@@ -3,7 +3,7 @@
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::replication::replica::CatchUpStatus;
+use crate::core::replica::CatchUpStatus;
 use crate::messages::causality::ReadCatchUp;
 use crate::messages::mailbox::Mail;
 

@@ -4,16 +4,16 @@
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::causality::buffer::PushedWrite;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::wall_time::{TimeSupport, WallTime};
-use crate::core::causality::write::Content;
+use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
-use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
+use crate::core::metadata::Metadata;
+use crate::core::replica::{Admission, AdmitError, RequestScope};
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::wire::forward::{PartQuery, Wait};
+use crate::core::write::Content;
+use crate::core::write::PushedWrite;
 use crate::messages::causality::{
     ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, NodeStatus, Operation,
     ReadStatus, StoreLimitCrossed,

@@ -10,7 +10,7 @@ use prometheus::IntGaugeVec;
 use super::Causality;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::replication::replica::Maintenance;
+use crate::core::replica::Maintenance;
 use crate::messages::causality::TombstoneLimitCrossed;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{CollectGarbage, ComputeDigest, ReleaseSlots};

@@ -6,10 +6,10 @@ use actix::{AsyncContext, Context};
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::causality::parking::AwaitedWrite;
-use crate::core::causality::wall_time::WallTime;
-use crate::core::causality::write::Dependencies;
+use crate::core::clock::wall_time::WallTime;
+use crate::core::gate::parking::AwaitedWrite;
 use crate::core::wire::forward::Wait;
+use crate::core::write::Dependencies;
 use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 

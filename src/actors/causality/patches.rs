@@ -3,12 +3,12 @@
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::causality::patch::PatchPlan;
-use crate::core::causality::wall_time::WallTime;
-use crate::core::causality::write::Content;
+use crate::core::clock::wall_time::WallTime;
 use crate::core::id::Key;
-use crate::core::replication::replica::RequestScope;
+use crate::core::replica::RequestScope;
 use crate::core::wire::Level;
+use crate::core::write::Content;
+use crate::core::write::patch::PatchPlan;
 use crate::messages::causality::ClientRefusal;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{CheckPatch, PatchChecked, PendingPatch};

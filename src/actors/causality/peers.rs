@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::causality::write::Write;
 use crate::core::id::writer::Member;
 use crate::core::wire::{PushRefusal, PushResponse, ServingStatus, WriteBatch};
+use crate::core::write::Write;
 use crate::messages::causality::{DeliverBatch, PeerReported};
 use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::peers::{LinkChanged, PushesDelayed};

@@ -7,10 +7,10 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::causality::write::{Content, Write};
-use crate::core::replication::persistence::{
+use crate::core::replica::persistence::{
     DISK_HUNG_AFTER_MS, PersistSchedule, SyncPolicy, ValueSource,
 };
+use crate::core::write::{Content, Write};
 use crate::messages::causality::{AcknowledgementRequested, ClientWrite, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
 use crate::messages::mailbox::Mail;

@@ -4,12 +4,12 @@
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::causality::write::Write;
 use crate::core::id::writer::Member;
 use crate::core::membership::liveness::Contact;
-use crate::core::replication::replica::{RepairOutcome, RepairPlan};
+use crate::core::replica::{RepairOutcome, RepairPlan};
 use crate::core::store::StoreSummary;
 use crate::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse};
+use crate::core::write::Write;
 use crate::messages::causality::{
     DigestReport, ExportSnapshot, ReadDigest, ReadRepair, RepairFetched,
 };

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use super::Causality;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::wall_time::{TimeSupport, WallTime};
+use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
+use crate::core::metadata::Metadata;
 use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 

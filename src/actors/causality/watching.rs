@@ -1,7 +1,7 @@
 //! Admits the feeds of watches, and tells them of the replica's progress. `Store` holds the feeds.
 
 use super::Causality;
-use crate::core::causality::wall_time::WallTime;
+use crate::core::clock::wall_time::WallTime;
 use crate::core::watch::FeedProgress;
 use crate::core::wire::ServingStatus;
 use crate::messages::causality::{ClientOutcome, ClientRefusal, ClientReply, FeedStart};

@@ -6,9 +6,9 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::patch::Patch;
-use crate::core::causality::write::Write;
+use crate::core::metadata::Metadata;
+use crate::core::write::Write;
+use crate::core::write::patch::Patch;
 
 type Observer = Box<dyn Fn(&Write, &Metadata, Option<&Arc<Patch>>)>;
 

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::PeerLink;
-use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, WriteId};
 use crate::core::wire::{self, RepairResponse, WireError, WriteRequest, large_write};
+use crate::core::write::Write;
 use crate::messages::causality::RepairFetched;
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::{FetchRepair, ReadLargeWrite};

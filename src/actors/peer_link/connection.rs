@@ -17,11 +17,11 @@ use tokio::time::{Sleep, sleep};
 
 use super::carrier::Carrier;
 use super::forwarding::PendingForwards;
-use crate::core::causality::write::Write;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::replication::link::Link;
-use crate::core::replication::session::{LinkSession, Reception};
+use crate::core::link::Link;
+use crate::core::link::session::{LinkSession, Reception};
 use crate::core::wire::{PushRefusal, PushResponse, WireError};
+use crate::core::write::Write;
 use crate::messages::mailbox::Reply;
 
 /// The most bytes that a link reads before the other actors get their turn.

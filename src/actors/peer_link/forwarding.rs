@@ -15,7 +15,7 @@ use futures::{FutureExt, StreamExt};
 
 use super::PeerLink;
 use crate::core::id::Address;
-use crate::core::replication::session::LinkSession;
+use crate::core::link::session::LinkSession;
 use crate::core::wire::ForwardResponse;
 use crate::core::wire::link::{ForwardFrame, LinkRequest, RequestId};
 use crate::messages::mailbox::{Mail, Reply};

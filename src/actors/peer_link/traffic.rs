@@ -5,9 +5,9 @@ use std::task;
 
 use super::PeerLink;
 use super::connection::{Connection, Ending};
-use crate::core::replication::inbox::Released;
-use crate::core::replication::link::LinkState;
-use crate::core::replication::session::{LinkEffect, Reception};
+use crate::core::link::LinkState;
+use crate::core::link::inbox::Released;
+use crate::core::link::session::{LinkEffect, Reception};
 use crate::core::wire::link::Acknowledgement;
 use crate::core::wire::{PushRefusal, PushResponse};
 use crate::messages::causality::{AcknowledgementRequested, DeliverBatch, PushAcknowledged};

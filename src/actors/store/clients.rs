@@ -5,12 +5,12 @@ use std::sync::Arc;
 use actix::{Context, Handler};
 
 use super::Store;
-use crate::core::causality::metadata::token_at;
-use crate::core::causality::patch::PatchPlan;
-use crate::core::causality::write::{Version, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::metadata::token_at;
 use crate::core::store::{ApplyOutcome, Detail, PatchQuery};
+use crate::core::write::patch::PatchPlan;
+use crate::core::write::{Version, Write};
 use crate::messages::causality::{ClientOutcome, ClientReply};
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::Dependencies;
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
+use crate::core::metadata::Metadata;
 use crate::core::store::{Entry, PartReader, ReadError, Store};
 use crate::core::wire::forward::{PartKind, PartQuery};
+use crate::core::write::Dependencies;
 
 /// A query whose cut the replica has admitted, with the replica's state at that moment.
 #[derive(Debug, Clone)]

@@ -16,12 +16,12 @@ use self::base::Base;
 pub use self::plan::{OpenTotals, PatchQuery};
 pub use self::read::Detail;
 use super::StoreSummary;
-use crate::core::causality::cell::{Cell, CellChange, CellContent, CellName, ValueType};
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Content, Dependencies, Version, Write};
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::cell::{Cell, CellChange, CellContent, CellName, ValueType};
+use crate::core::write::{Content, Dependencies, Version, Write};
 
 /// The memory of a key's cells, apart from the key's text, the cells and the clocks.
 const KEY_WEIGHT: usize = 576;

@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use self::compaction::Compaction;
 use super::Store;
-use crate::core::causality::cell::CellName;
-use crate::core::causality::clock::Clock;
-use crate::core::causality::write::{BorrowedVersion, Version, Write};
+use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::sharding::placement::{Slot, slot_of_str};
 use crate::core::sharding::slots::SlotSet;
+use crate::core::write::cell::CellName;
+use crate::core::write::{BorrowedVersion, Version, Write};
 
 /// One change to the store, as it is read from the log. In the log, each change is preceded by its
 /// length. This encoding is part of the data directory's format.

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use super::Store;
 use super::table::{KeyHash, Record};
-use crate::core::causality::write::{Content, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::write::{Content, fingerprint};
 
 /// The maximum number of expired values that one call removes. The limit keeps the call from
 /// blocking other actors on the same thread for long.

@@ -17,12 +17,12 @@ use serde::{Deserialize, Serialize};
 use super::Store;
 use super::part::{PageBudget, PartReader, Versions};
 use crate::core::Millis;
-use crate::core::causality::cell::Cell;
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Dependencies, Version, Write};
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::writer::Writer;
 use crate::core::sharding::placement::slot_of;
+use crate::core::write::cell::Cell;
+use crate::core::write::{Dependencies, Version, Write};
 
 /// Beyond this weight the oldest writes go, and a read from before them gets current versions.
 const JOURNAL_MAX_BYTES: usize = 16 << 20;

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cells::KeyCells;
 use super::{SlotData, StoreSummary};
-use crate::core::causality::cell::{Cell, CellContent, CellName};
-use crate::core::causality::write::{Content, Version, weight};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::{Content, Version, weight};
 
 /// The keys of tombstones in the order of garbage collection: by the tombstone's timestamp, or by
 /// its expiry deadline if that is later.

@@ -17,16 +17,16 @@ use serde::{Deserialize, Serialize};
 use super::Store;
 use super::recent_deletes::CopiedDeletes;
 use super::table::Record;
-use crate::core::causality::cell::{CellChange, CellName, WRITE_ID_BYTES};
-use crate::core::causality::clock::Clock;
-use crate::core::causality::range_state::RangeState;
-use crate::core::causality::vector_clock::VectorClock;
-use crate::core::causality::write::{Content, Write};
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::RangeState;
+use crate::core::clock::vector_clock::VectorClock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::write::cell::{CellChange, CellName, WRITE_ID_BYTES};
+use crate::core::write::{Content, Write};
 
 /// The cells in a page: each one's key, name and first ID.
 type ListedCells<'a> = BTreeSet<(&'a Key, (&'a CellName, WriteId))>;

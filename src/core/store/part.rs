@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 
 use super::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 use super::{Detail, Store};
-use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Content, Value, Version};
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::metadata::{Metadata, read_token};
 use crate::core::sharding::placement::slot_of;
+use crate::core::write::{Content, Value, Version};
 
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;

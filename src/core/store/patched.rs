@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use super::cells::{Detail, KeyCells, PatchQuery};
 use super::{ApplyOutcome, Store};
-use crate::core::causality::cell::{Cell, CellChange, CellName};
-use crate::core::causality::patch::{PatchError, PatchPlan};
-use crate::core::causality::write::{Version, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::slot_of;
+use crate::core::write::cell::{Cell, CellChange, CellName};
+use crate::core::write::patch::{PatchError, PatchPlan};
+use crate::core::write::{Version, Write};
 
 impl Store {
     /// Returns the state of a key at `now`: its version, merged with its cells if it has any. The

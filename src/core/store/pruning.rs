@@ -1,7 +1,7 @@
 //! Drops the dependencies of versions once they are stable, which frees their memory.
 //!
 //! A response never lists a stable dependency:
-//! [`Metadata::prune`](crate::core::causality::metadata::Metadata::prune) replaces it with a `base`,
+//! [`Metadata::prune`](crate::core::metadata::Metadata::prune) replaces it with a `base`,
 //! the highest timestamp of the stable watermark. The store does the same ahead of time. A pruned
 //! version has an empty clock, and the `base` of the latest watermark that the store was given.
 //!
@@ -17,10 +17,10 @@ use super::stored_deps::StoredDeps;
 use super::table::VersionTable;
 use super::{Store, StoreSummary};
 use crate::core::Millis;
-use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::Write;
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::write::Write;
 
 /// One call ends with the group in which it has examined this many versions. The limit keeps the
 /// call from blocking other actors on the same thread for long.

@@ -4,10 +4,10 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use super::{Detail, SlotData, Store};
-use crate::core::causality::write::{Dependencies, Value};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::write::{Dependencies, Value};
 
 /// The contents of some slots at one moment. A snapshot shares its data with the store. The store
 /// copies a shared slot before modifying it.

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use crate::core::causality::write::Dependencies;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
+use crate::core::write::Dependencies;
 
 /// Enough for a client that has seen recent writes of three replicas.
 const INLINE_ENTRIES: usize = 3;

@@ -1,7 +1,7 @@
 //! The counts and hashes that describe a store.
 
-use crate::core::causality::write::{Content, Version, fingerprint, weight};
 use crate::core::id::Key;
+use crate::core::write::{Content, Version, fingerprint, weight};
 
 /// Counts and hashes of the contents of a store, or of some of its slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -17,12 +17,12 @@ use hashbrown::HashTable;
 
 use super::chunked::ChunkedVec;
 use super::stored_deps::StoredDeps;
-use crate::core::causality::value::OptionalValue;
-use crate::core::causality::write::{Content, Dependencies, Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::sharding::placement::{Slot, key_hash, slot_of_hash};
+use crate::core::write::value::OptionalValue;
+use crate::core::write::{Content, Dependencies, Value, Version};
 
 /// The hash of a key, which determines its slot and its bucket within the slot.
 #[derive(Debug, Clone, Copy, Default)]

@@ -11,10 +11,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::{Content, Dependencies, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Generation;
+use crate::core::metadata::Metadata;
+use crate::core::write::{Content, Dependencies, Version};
 
 /// The first byte of an encoded cursor. Change it whenever the encoding of [`Cursor`] changes.
 const FORMAT: u8 = 1;

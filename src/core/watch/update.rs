@@ -7,11 +7,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::cursor::{SentWrites, Witnesses};
-use crate::core::causality::binary_metadata::MetadataFields;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::binary::MetadataFields;
+use crate::core::write::Value;
 
 /// Identifies a feed at its node. Later runs of the node do not reuse it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

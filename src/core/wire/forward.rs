@@ -20,16 +20,16 @@ pub use self::kvs::{
 };
 pub use self::wait::{SHORT_WAIT_MAX_MS, Wait};
 use super::PATCH_VERSION;
-use crate::core::causality::binary_metadata::MetadataFields;
-use crate::core::causality::losses::LostWrites;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::{Dependencies, Value};
+use crate::core::clock::losses::LostWrites;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
+use crate::core::metadata::Metadata;
+use crate::core::metadata::binary::MetadataFields;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::ListQuery;
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
+use crate::core::write::{Dependencies, Value};
 
 /// A client's request on its way to an owner of its shard. The receiver never forwards it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::WireError;
-use crate::core::causality::write::{BorrowedVersion, Value, Write};
 use crate::core::id::Key;
+use crate::core::write::{BorrowedVersion, Value, Write};
 
 /// Returns the parts whose concatenation is [`encode_in`](super::encode_in) of `write`.
 ///
@@ -74,10 +74,10 @@ impl io::Write for Parts<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::causality::write::Content;
     use crate::core::id::timestamp::Timestamp;
     use crate::core::testing::{write_after, write_id};
     use crate::core::wire;
+    use crate::core::write::Content;
 
     fn write_of(content: Content) -> Write {
         let mut write = write_after(1, 5, &[write_id(2, 3)]);

@@ -35,7 +35,7 @@ pub const CONTINUATION: u8 = 2;
 /// The maximum length of a frame. It leaves room for the cluster state of thousands of members.
 pub const FRAME_MAX_BYTES: usize = 1 << 20;
 
-/// The maximum [weight](crate::core::causality::write::Write::weight) of the writes in one frame. A
+/// The maximum [weight](crate::core::write::Write::weight) of the writes in one frame. A
 /// heavier write is announced and then fetched by a call, so that no heartbeat waits behind it.
 pub const PUSH_MAX_BYTES: usize = 256 << 10;
 

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::patch;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
+use crate::core::metadata::Metadata;
 use crate::core::wire::forward::{
     InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue, Wait,
 };
+use crate::core::write::Value;
 use crate::http::error::{ApiError, rejection};
 use crate::http::precondition::Precondition;
 use crate::http::request::{ClientBody, METADATA_MEMBER, Request};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use crate::core::causality::patch::{Patch, object_fields};
-use crate::core::causality::write::Value;
+use crate::core::write::Value;
+use crate::core::write::patch::{Patch, object_fields};
 use crate::http::json;
 
 /// The most fields or members in one patch.

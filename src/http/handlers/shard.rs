@@ -6,9 +6,9 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::view::NodeBody;
-use crate::core::causality::json_integer::JsonInteger;
 use crate::core::id::ShardId;
-use crate::core::replication::replica::MemberProgress;
+use crate::core::metadata::json_integer::JsonInteger;
+use crate::core::replica::MemberProgress;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::{audit, json, response, target};

@@ -63,9 +63,9 @@ fn render_change(change: KeyChange, cursor: &str) -> impl Iterator<Item = Bytes>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::causality::metadata::Metadata;
-    use crate::core::causality::write::Value;
     use crate::core::id::Key;
+    use crate::core::metadata::Metadata;
+    use crate::core::write::Value;
 
     fn put(key: &str, value: &str) -> Vec<Bytes> {
         let change = KeyChange {

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::patch::PatchError;
-use crate::core::causality::write::{Dependencies, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
+use crate::core::metadata::Metadata;
+use crate::core::replica::{Admission, AdmitError, RequestScope};
 use crate::core::snapshot::PartContents;
 use crate::core::store::ReadError;
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 pub use crate::core::wire::forward::ClientWrite;
 use crate::core::wire::forward::{PartQuery, Wait};
+use crate::core::write::patch::PatchError;
+use crate::core::write::{Dependencies, Version};
 use crate::messages::mailbox::Reply;
 
 /// Service → `Causality`: a client's request. Either `Causality` or `Store` sends the one response.

@@ -6,12 +6,11 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 use super::NodeHandle;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::waiver::Waiver;
-use crate::core::causality::write::{Dependencies, Write};
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
-use crate::core::replication::replica::{CatchUpStatus, MemberProgress};
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
+use crate::core::replica::{CatchUpStatus, MemberProgress};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::StoreSnapshot;
 use crate::core::watch::{FeedPoll, PollResponse};
@@ -20,6 +19,7 @@ use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{
     ForwardResponse, Level, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
 };
+use crate::core::write::{Dependencies, Write};
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
     DigestReport, ExportSnapshot, NodeStatus, Operation, RaiseLevel, ReadCatchUp, ReadDigest,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::{Clients, PendingRequest, has_ttl, written_id};
 use crate::checker::OperationId;
-use crate::core::causality::waiver::Waiver;
+use crate::core::metadata::waiver::Waiver;
 use crate::core::wire::forward::KvsResponse;
 
 impl Clients {

@@ -7,9 +7,9 @@ use super::super::ledger::abbreviated;
 use super::super::plan::{self, PlannedRequest};
 use super::{Clients, SessionState, key_name};
 use crate::checker::{self, Action, Operation, Outcome};
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::waiver::Waiver;
 use crate::core::id::Key;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery, Selection};
 

@@ -15,7 +15,7 @@ use super::Network;
 use super::flow::Flow;
 use super::segment::Segment;
 use crate::core::id::Address;
-use crate::core::replication::link::BULK_RESPONSE_BYTES;
+use crate::core::link::BULK_RESPONSE_BYTES;
 use crate::node::Node;
 use crate::service::{PeerError, peer};
 use crate::transport::{Call, CallError, CallTimeout};

@@ -8,14 +8,14 @@ use super::history::{Answer, AnswerId, History, Outcome, Request, RequestId, Vie
 use super::parts::{Effect, patch_key, request_for};
 use super::times::TimeBounds;
 use super::writes::{request_of, tag_of};
-use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::patch::PatchError;
-use crate::core::causality::waiver::Waiver;
 use crate::core::id::Key;
+use crate::core::metadata::waiver::Waiver;
+use crate::core::metadata::{Metadata, read_token};
 use crate::core::snapshot::Snapshot;
 use crate::core::store::Selection;
 use crate::core::wire::forward::{ClientWrite, Wait, WriteEffect};
 use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse};
+use crate::core::write::patch::PatchError;
 use crate::service::{BatchResponse, ServiceError};
 use crate::sim::clients::value_in;
 use crate::sim::ledger::RecordedWrite;

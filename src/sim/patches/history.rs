@@ -5,8 +5,8 @@ use std::ops::{Range, RangeInclusive};
 
 use super::parts::Parts;
 use super::times::TimeBounds;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
+use crate::core::write::Value;
 use crate::sim::plan::PlannedWrite;
 use crate::sim::violation::Violation;
 

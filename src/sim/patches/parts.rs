@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::core::causality::patch::Patch;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::wire::forward::ClientWrite;
+use crate::core::write::Value;
+use crate::core::write::patch::Patch;
 use crate::sim::plan::{Edit, PATCH_PREFIX, PlannedWrite, ValueType};
 use crate::sim::violation::Violation;
 

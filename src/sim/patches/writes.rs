@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::{History, Outcome, Request, RequestId};
 use super::parts::{Effect, is_patch_key, request_for};
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
+use crate::core::write::Value;
 use crate::sim::ledger::RecordedWrite;
 use crate::sim::plan::Edit;
 use crate::sim::reach::Separation;

@@ -9,10 +9,10 @@ use super::super::disk::SLOW_SAVE_US;
 use super::super::network::{NetworkConditions, Route};
 use super::super::samples::{metric_family, parse_samples};
 use super::{Cluster, Run};
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::range_state::RangeState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::replication::replica::MemberProgress;
+use crate::core::replica::MemberProgress;
 use crate::messages::causality::DigestReport;
 use crate::node::Node;
 

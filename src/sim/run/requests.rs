@@ -10,9 +10,9 @@ use super::super::clock::elapsed_ms;
 use super::super::network::Network;
 use super::super::plan::{Action, PlannedRequest};
 use super::{Claim, Run};
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::waiver::Waiver;
 use crate::core::id::Address;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
 use crate::core::store::Selection;
 use crate::service::{RequestContext, Router, ServiceError, availability};
 

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::super::watcher::Watcher;
 use super::Run;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
+use crate::core::metadata::Metadata;
+use crate::core::write::Value;
 use crate::messages::causality::{ClientOutcome, ClientResponse, Operation};
 
 /// A copy must equal the store after this many `synced` events at rest. The first may have waited

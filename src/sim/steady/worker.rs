@@ -12,10 +12,10 @@ use super::super::cluster::Cluster;
 use super::super::network::Network;
 use super::super::violation::Violation;
 use super::SteadyPlan;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
+use crate::core::metadata::Metadata;
 use crate::core::wire::forward::Wait;
+use crate::core::write::Value;
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
 /// The number of keys that all clients overwrite and never delete.

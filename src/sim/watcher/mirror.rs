@@ -9,12 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::metadata::{Metadata, read_token};
 use crate::core::watch::{KeyChange, KeyState, WatchQuery};
+use crate::core::write::Value;
 use crate::sim::patches::is_patch_key;
 use crate::sim::violation::Violation;
 

@@ -1,7 +1,7 @@
 //! Each piece of evidence that "well" needs, and the healthy states that resemble its absence.
 
 use super::*;
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::range_state::RangeState;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::testing::write_id;
 use crate::status::slot_clocks::SlotClocks;

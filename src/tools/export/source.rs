@@ -4,7 +4,7 @@ use super::error::{ExportError, Refusal};
 use super::patience::Patience;
 use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
-use crate::core::replication::survey::{NodeReport, Survey};
+use crate::core::replica::survey::{NodeReport, Survey};
 use crate::core::sharding::slots::SlotSet;
 use crate::prose::and_list;
 use crate::status::report::ClusterStatus;

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use super::error::ExportError;
 use super::patience::Patience;
 use crate::core::id::Address;
-use crate::core::replication::survey::{Members, Survey};
+use crate::core::replica::survey::{Members, Survey};
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::prose::and_list;
 use crate::status::report::ClusterStatus;

@@ -6,8 +6,8 @@ use serde::de::IgnoredAny;
 
 use super::members::Members;
 use super::records::Record;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
+use crate::core::write::Value;
 use crate::encoding::{EncodingError, check_utf8};
 use crate::tools::export_format::Marker;
 

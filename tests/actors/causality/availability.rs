@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::clock::Clock;
-use causet::core::causality::waiver::Waiver;
-use causet::core::causality::write::Dependencies;
+use causet::core::clock::Clock;
 use causet::core::id::writer::WriteId;
+use causet::core::metadata::waiver::Waiver;
+use causet::core::write::Dependencies;
 use causet::messages::causality::ReadWaiver;
 
 use super::fixtures::{id, write};

@@ -1,7 +1,7 @@
 //! The status behind `GET /ready?caught-up`.
 
 use causet::core::membership::liveness::Contact;
-use causet::core::replication::replica::CatchUpStatus;
+use causet::core::replica::CatchUpStatus;
 use causet::messages::causality::ReadCatchUp;
 
 use super::fixtures::{id, member, write};

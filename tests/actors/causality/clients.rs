@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::Content;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
+use causet::core::metadata::Metadata;
+use causet::core::write::Content;
 use causet::messages::causality::{
     ClientOutcome, ClientRefusal, ClientWrite, Operation, StoreLimitCrossed,
 };

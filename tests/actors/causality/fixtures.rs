@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::clock::Clock;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::{Content, Dependencies, Value, Version, Write};
+use causet::core::clock::Clock;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key};
 use causet::core::membership::cluster::ClusterState;
+use causet::core::metadata::Metadata;
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::{KeyOrder, ListQuery, Selection};
 use causet::core::wire::forward::PartQuery;
+use causet::core::write::{Content, Dependencies, Value, Version, Write};
 use causet::messages::causality::{
     ClientOutcome, ClientRefusal, ClientResponse, ClientWrite, Operation,
 };

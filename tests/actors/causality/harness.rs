@@ -8,22 +8,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Handler};
 use causet::actors::causality::{Causality, CausalityConfig, CausalityEdges, CausalityParts};
-use causet::core::causality::buffer::BufferLimits;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::range_state::{Coverage, RangeState};
-use causet::core::causality::watermark::Watermark;
-use causet::core::causality::write::Write;
+use causet::core::clock::range_state::{Coverage, RangeState};
+use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Member, WriteId};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::view::MembershipSnapshot;
-use causet::core::replication::persistence::SyncPolicy;
-use causet::core::replication::replica::{ReplicaCheckpoint, ReplicaConfig};
+use causet::core::metadata::Metadata;
+use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::persistence::SyncPolicy;
+use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
     self, Heartbeat, Level, ProgressReport, PushResponse, ServingStatus, WriteBatch,
 };
+use causet::core::write::Write;
 use causet::messages::causality::{
     ClientRefusal, ClientReply, ClientRequest, ClientResponse, DeliverBatch, Operation,
     PeerReported, PersistTick, ReadStatus,

@@ -1,7 +1,7 @@
 //! Tests how a node merges writes that arrive after it has stopped waiting for them, and how it
 //! compares digests with its peers (protocol §4 and §8).
 
-use causet::core::causality::clock::Clock;
+use causet::core::clock::Clock;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{Digest, RepairQuery};
 use causet::messages::causality::{DigestComputed, ReadDigest};

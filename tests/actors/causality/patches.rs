@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::patch::{Patch, PatchError, PatchPlan, RunningTotal};
-use causet::core::causality::write::Content;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::wire::Level;
+use causet::core::write::Content;
+use causet::core::write::patch::{Patch, PatchError, PatchPlan, RunningTotal};
 use causet::messages::causality::{
     ClientOutcome, ClientRefusal, ClientWrite, Operation, RaiseLevel, StoreLimitCrossed,
 };

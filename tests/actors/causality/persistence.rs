@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use causet::core::id::writer::WriteId;
-use causet::core::replication::persistence::{DiskRoom, SyncPolicy};
+use causet::core::replica::persistence::{DiskRoom, SyncPolicy};
 use causet::core::wire::{Level, ProgressReport, PushRefusal, PushResponse, ServingStatus};
 use causet::messages::causality::{
     AcknowledgementRequested, AwaitCondition, ClientRefusal, ClusterCondition, PersistTick,

@@ -1,7 +1,7 @@
 //! Repairs that the actor requests or answers, including bootstraps, which fill an empty node
 //! (protocol §4).
 
-use causet::core::causality::clock::Clock;
+use causet::core::clock::Clock;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::core::membership::cluster::NodeIdentity;

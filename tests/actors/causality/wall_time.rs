@@ -1,9 +1,9 @@
 //! Jumps of the wall clock, and clocks that disagree (protocol §15).
 
 use causet::actors::causality::CausalityConfig;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::wall_time::PENDING_MAX_MS;
+use causet::core::clock::wall_time::PENDING_MAX_MS;
 use causet::core::id::timestamp::Timestamp;
+use causet::core::metadata::Metadata;
 use causet::messages::causality::{ClientRefusal, Drain, ExportSnapshot};
 
 use super::fixtures::{HOUR_MS, get, id, member, only, put, refusal};

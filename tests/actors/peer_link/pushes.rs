@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::write::{Content, Value, Write};
 use causet::core::wire::link::{Acknowledgement, Frame, PUSH_MAX_BYTES};
 use causet::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WriteBatch, WriteRequest};
+use causet::core::write::{Content, Value, Write};
 use causet::messages::peers::{ExpeditePushes, ReadLargeWrite};
 use causet::transport::Call;
 

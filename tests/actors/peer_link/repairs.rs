@@ -1,6 +1,6 @@
 //! Repair requests: `Causality` gets exactly one result for each of them.
 
-use causet::core::causality::clock::Clock;
+use causet::core::clock::Clock;
 use causet::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse};
 use causet::messages::causality::RepairFetched;
 use causet::messages::lifecycle::Halt;

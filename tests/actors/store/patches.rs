@@ -1,9 +1,9 @@
 //! Checking and applying patches.
 
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::patch::{Patch, PatchError, PatchPlan};
-use causet::core::causality::write::{Content, Value};
+use causet::core::metadata::Metadata;
 use causet::core::store::OpenTotals;
+use causet::core::write::patch::{Patch, PatchError, PatchPlan};
+use causet::core::write::{Content, Value};
 use causet::messages::causality::{ClientOutcome, ClientReply, ClientResponse};
 use causet::messages::store::{ApplyLocalWrite, CheckPatch, PatchChecked, PendingPatch};
 use tokio::sync::oneshot;

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::core::membership::cluster::ClusterState;
-use causet::core::replication::persistence::DiskRoom;
-use causet::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
+use causet::core::replica::persistence::DiskRoom;
+use causet::core::replica::{MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;

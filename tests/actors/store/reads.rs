@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::write::Dependencies;
 use causet::core::id::ShardId;
 use causet::core::id::writer::ShardRange;
 use causet::core::sharding::placement::slot_of;
@@ -11,6 +10,7 @@ use causet::core::snapshot::{AdmittedQuery, PartContents};
 use causet::core::store::{ListQuery, Resume, Selection, Store as VersionStore, StoreSummary};
 use causet::core::wire::DigestScope;
 use causet::core::wire::forward::{PartKind, PartQuery};
+use causet::core::write::Dependencies;
 use causet::messages::causality::{ClientOutcome, ClientRefusal, ClientReply, DigestReport};
 use causet::messages::store::{ComputeDigest, ReadPart, ReadSnapshot, ReadSummary};
 

@@ -1,9 +1,9 @@
 //! Tests how the store reads pages of writes for a peer's repair, and how it applies the pages that
 //! a peer sends.
 
-use causet::core::causality::clock::Clock;
-use causet::core::causality::range_state::RangeState;
-use causet::core::causality::vector_clock::VectorClock;
+use causet::core::clock::Clock;
+use causet::core::clock::range_state::RangeState;
+use causet::core::clock::vector_clock::VectorClock;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::PageQuery;
 use causet::core::wire::{RepairPage, RepairPart, RepairResponse};

@@ -1,9 +1,9 @@
 //! Local and pushed writes, the checks of conditional writes, and the size limit.
 
-use causet::core::causality::metadata::{Metadata, read_token};
-use causet::core::causality::write::Write;
+use causet::core::metadata::{Metadata, read_token};
 use causet::core::store::Store as VersionStore;
 use causet::core::wire::PushResponse;
+use causet::core::write::Write;
 use causet::messages::causality::{ClientOutcome, ClientReply, ClientResponse, ClientWrite};
 use causet::messages::lifecycle::Halt;
 use causet::messages::store::{AcknowledgePush, CheckCondition};

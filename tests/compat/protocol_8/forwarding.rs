@@ -1,11 +1,11 @@
 //! The call `forward`.
 
-use causet::core::causality::write::Value;
 use causet::core::id::ShardId;
 use causet::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsMethod, KvsOperation, KvsOutcome, KvsRequest,
     KvsResponse, OwnerError, StoredValue,
 };
+use causet::core::write::Value;
 
 use super::{FIXTURES, batches, patches};
 use crate::samples::{address, forwarding, key, metadata};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::cell::{Cell, CellChange, CellContent, CellName};
-use causet::core::causality::patch::{Patch, PatchError};
-use causet::core::causality::write::{Content, Version, Write};
+use causet::core::write::cell::{Cell, CellChange, CellContent, CellName};
+use causet::core::write::patch::{Patch, PatchError};
+use causet::core::write::{Content, Version, Write};
 
 use crate::samples::{self, at, key, value, write_id};
 

@@ -1,12 +1,11 @@
 //! The shape of each message in postcard format.
 
-use causet::core::causality::losses::HistoryBounds;
-use causet::core::causality::vector_clock::VectorClock;
-use causet::core::causality::watermark::Watermark;
-use causet::core::causality::write::Write;
+use causet::core::clock::losses::HistoryBounds;
+use causet::core::clock::vector_clock::VectorClock;
+use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
-use causet::core::replication::survey::NodeReport;
+use causet::core::replica::survey::NodeReport;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::watch::{FeedPoll, PollResponse};
 use causet::core::wire::link::{Frame, Hello};
@@ -14,6 +13,7 @@ use causet::core::wire::{
     Digest, ForwardRequest, ForwardResponse, RepairRequest, RepairResponse, ServingStatus,
     WriteRequest,
 };
+use causet::core::write::Write;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

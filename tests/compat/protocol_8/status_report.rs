@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::forward::ClientWrite;
 use causet::messages::causality::Operation;

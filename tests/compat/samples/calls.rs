@@ -1,7 +1,6 @@
 //! The requests and responses of all calls except `forward`.
 
-use causet::core::causality::write::Write;
-use causet::core::replication::survey::{AppliedWrites, Members, NodeReport, Survey};
+use causet::core::replica::survey::{AppliedWrites, Members, NodeReport, Survey};
 use causet::core::store::CopiedDeletes;
 use causet::core::watch::{
     FeedBatch, FeedCheckpoint, FeedId, FeedPoll, FeedUpdate, KeyChange, KeyState, PollResponse,
@@ -12,6 +11,7 @@ use causet::core::wire::{
     RepairPage, RepairPart, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
     RequestedRange, WriteRequest,
 };
+use causet::core::write::Write;
 
 use crate::samples::{self, address, at, envelope_identity};
 use crate::variants::every_variant;

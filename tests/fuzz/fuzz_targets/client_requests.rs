@@ -15,7 +15,7 @@ use actix_web::http::{Method, StatusCode, Uri};
 use actix_web::test::{TestRequest, call_service, init_service, read_body};
 use actix_web::{App, dev::Service, dev::ServiceResponse};
 use bytes::Bytes;
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use causet::http::{self, SharedState};
 use causet_fuzz::harness::{ScriptedPeers, end, run, settings, start};
 use libfuzzer_sys::fuzz_target;

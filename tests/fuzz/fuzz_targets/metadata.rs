@@ -5,7 +5,7 @@
 
 #![no_main]
 
-use causet::core::causality::metadata::Metadata;
+use causet::core::metadata::Metadata;
 use libfuzzer_sys::fuzz_target;
 
 /// Parses metadata; returns `None` if `text` is invalid. Checks that the result stays the same when

@@ -7,8 +7,8 @@
 
 use std::fmt::Debug;
 
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::Write;
+use causet::core::metadata::Metadata;
+use causet::core::write::Write;
 use causet::core::id::writer::Generation;
 use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket, Rejection};
 use causet::core::wire::{

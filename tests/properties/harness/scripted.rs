@@ -8,18 +8,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::wall_time::{TimeSupport, WallTime};
-use causet::core::causality::write::{Content, Value};
+use causet::core::clock::wall_time::{TimeSupport, WallTime};
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, WriteId};
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
-use causet::core::replication::replica::{Maintenance, Replica, ReplicaCheckpoint};
+use causet::core::metadata::Metadata;
+use causet::core::replica::{Maintenance, Replica, ReplicaCheckpoint};
 use causet::core::store::PageLimits;
 use causet::core::wire::{
     ProgressReport, RepairPage, RepairQuery, RepairRequest, RepairResponse, decode, encode,
 };
+use causet::core::write::{Content, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

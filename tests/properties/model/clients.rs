@@ -4,11 +4,11 @@ use rand::RngExt;
 
 use crate::model::host::Message;
 use crate::model::world::World;
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::{Content, Value, Write};
 use causet::core::id::Key;
 use causet::core::id::writer::WriteId;
+use causet::core::metadata::Metadata;
 use causet::core::sharding::placement::slot_of;
+use causet::core::write::{Content, Value, Write};
 
 const KEYS: u32 = 12;
 /// After two separate clusters are joined, clients stay in their own cluster for this long. The

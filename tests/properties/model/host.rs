@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::causality::buffer::BufferLimits;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::LinkStatus;
-use causet::core::replication::replica::{Replica, ReplicaConfig};
+use causet::core::replica::buffer::BufferLimits;
+use causet::core::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::PageLimits;
 use causet::core::wire::{Heartbeat, RepairRequest, RepairResponse, WriteBatch};

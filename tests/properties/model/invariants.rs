@@ -1,12 +1,12 @@
 //! The invariants, checked against the model's own record of all writes.
 
-use causet::core::causality::losses::LostWrites;
-use causet::core::causality::range_state::RangeState;
-use causet::core::causality::write::Version;
+use causet::core::clock::losses::LostWrites;
+use causet::core::clock::range_state::RangeState;
 use causet::core::id::Key;
 use causet::core::id::writer::WriteId;
-use causet::core::replication::replica::RequestScope;
+use causet::core::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
+use causet::core::write::Version;
 
 use crate::model::clients::{Client, RecordedWrite, keys};
 use crate::model::host::Host;

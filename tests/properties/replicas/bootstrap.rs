@@ -2,7 +2,7 @@
 
 use causet::core::Millis;
 use causet::core::membership::liveness::Contact;
-use causet::core::replication::replica::{Replica, ReplicaConfig};
+use causet::core::replica::{Replica, ReplicaConfig};
 
 use crate::harness::Node;
 use crate::testing::{CONFIG, connect, heartbeat, member, replica_with};

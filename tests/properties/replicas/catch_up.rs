@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use causet::core::Millis;
 use causet::core::membership::liveness::{Contact, LinkStatus};
-use causet::core::replication::replica::{CatchUp, CatchUpStatus};
+use causet::core::replica::{CatchUp, CatchUpStatus};
 use causet::core::wire::ServingStatus;
 
 use crate::harness::Node;

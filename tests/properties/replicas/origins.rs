@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use causet::core::causality::metadata::Metadata;
 use causet::core::id::timestamp::Timestamp;
-use causet::core::replication::replica::RequestScope;
+use causet::core::metadata::Metadata;
+use causet::core::replica::RequestScope;
 
 use crate::harness::Node;
 use crate::testing::{member, wall};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::causality::metadata::Metadata;
 use causet::core::id::writer::Generation;
-use causet::core::replication::replica::{CatchUp, CatchUpStatus, RequestScope};
+use causet::core::metadata::Metadata;
+use causet::core::replica::{CatchUp, CatchUpStatus, RequestScope};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
 use causet::core::sharding::placement::slot_of;
 use causet::core::store::{DeleteRetention, PageLimits};

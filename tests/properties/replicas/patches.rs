@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::causality::patch::Patch;
 use causet::core::id::ShardId;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{ShardRange, WriteId};
@@ -13,6 +12,7 @@ use causet::core::membership::liveness::LinkStatus;
 use causet::core::sharding::placement::slot_of;
 use causet::core::store::Store;
 use causet::core::wire::{Level, RepairResponse};
+use causet::core::write::patch::Patch;
 
 use crate::harness::Node;
 use crate::harness::scripted::{LARGE_PAGES, forget_decision, key};

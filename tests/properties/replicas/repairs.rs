@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::causality::metadata::Metadata;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
 use causet::core::membership::cluster::ClusterState;
-use causet::core::replication::replica::RequestScope;
+use causet::core::metadata::Metadata;
+use causet::core::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::PageLimits;

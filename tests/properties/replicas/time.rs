@@ -1,10 +1,10 @@
 //! Tests of the rules that depend on wall time.
 
-use causet::core::causality::metadata::Metadata;
-use causet::core::causality::wall_time::{TimeSupport, WallTime};
+use causet::core::clock::wall_time::{TimeSupport, WallTime};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
-use causet::core::replication::replica::ReplicaConfig;
+use causet::core::metadata::Metadata;
+use causet::core::replica::ReplicaConfig;
 
 use crate::harness::Node;
 use crate::testing::{CONFIG, heartbeat, replica, replica_with, wall};

@@ -5,7 +5,7 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
 use causet::core::membership::cluster::ClusterState;
 use causet::core::membership::liveness::Contact;
-use causet::core::replication::replica::{AdmitError, Replica, ReplicaCheckpoint, RequestScope};
+use causet::core::replica::{AdmitError, Replica, ReplicaCheckpoint, RequestScope};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::PageLimits;
 use causet::core::watch::{Cursor, FeedProgress, ResetReason, SentWrites};

@@ -1,8 +1,8 @@
 //! Snapshot reads of keys with cells.
 
 use super::*;
-use crate::core::causality::patch::Patch;
 use crate::core::testing::{increment, patch_write};
+use crate::core::write::patch::Patch;
 
 impl Owner {
     fn patch(&mut self, name: &str, patch: &Patch, ms: u64, deps: Dependencies) -> WriteId {

@@ -2,11 +2,11 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::core::causality::cell::{Cell, CellName, ValueType, hash_with_id};
-use crate::core::causality::patch::{array_strings, object_fields};
-use crate::core::causality::write::{Value, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::cell::{Cell, CellName, ValueType, hash_with_id};
+use crate::core::write::patch::{array_strings, object_fields};
+use crate::core::write::{Value, Version};
 
 /// A larger integer is no counter. Any sum of 64-bit increments is far smaller, so an exported
 /// counter can be patched again after its import.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::KeyCells;
-use crate::core::causality::cell::{Cell, CellContent, CellName};
-use crate::core::causality::patch::{KEY_BYTES_MAX, Patch, PatchError, PatchPlan, RunningTotal};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
+use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError, PatchPlan, RunningTotal};
 
 /// Selects the totals that a replica may continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

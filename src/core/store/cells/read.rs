@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::KeyCells;
-use crate::core::causality::cell::{Cell, CellContent, ValueType};
-use crate::core::causality::patch::{array_strings, object_fields};
-use crate::core::causality::write::{Content, Merged, Value, Version, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::cell::{Cell, CellContent, ValueType};
+use crate::core::write::patch::{array_strings, object_fields};
+use crate::core::write::{Content, Merged, Value, Version, fingerprint};
 
 /// How much of a key with cells a reader needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,10 +9,10 @@
 //! so the plan starts only if it frees room overall and never needs more than there is.
 
 use super::encoded_size;
-use crate::core::causality::write::Write;
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::Store;
+use crate::core::write::Write;
 
 /// The assumed size of a log record that holds no changes. Each record earns a budget for this many
 /// bytes, so compaction also progresses on an idle node.

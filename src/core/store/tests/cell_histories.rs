@@ -4,8 +4,8 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::core::causality::patch::{Patch, PatchPlan};
 use crate::core::testing::{fields, increment, members, patch_write, text_at};
+use crate::core::write::patch::{Patch, PatchPlan};
 
 const KEYS: u64 = 3;
 

@@ -1,8 +1,8 @@
 //! The rules for the cells of one key, `k1`.
 
 use super::*;
-use crate::core::causality::patch::{KEY_BYTES_MAX, Patch, PatchError};
 use crate::core::testing::{fields, increment, members, patch_write, text_at};
+use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
 
 fn key() -> Key {
     Key::new("k1").unwrap()

@@ -1,7 +1,7 @@
 use super::*;
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Dependencies;
-use crate::core::replication::replica::Admission;
+use crate::core::metadata::Metadata;
+use crate::core::replica::Admission;
+use crate::core::write::Dependencies;
 
 /// Returns a watermark with these times for members 1 and 2.
 fn stable(ms: [u64; 2]) -> Watermark {

@@ -1,9 +1,9 @@
 //! The first listing, and the changes that follow it.
 
 use super::*;
-use crate::core::causality::clock::Clock;
-use crate::core::causality::metadata::read_token;
-use crate::core::causality::range_state::RangeState;
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::RangeState;
+use crate::core::metadata::read_token;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{RepairPage, RepairPart};

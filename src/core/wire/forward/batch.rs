@@ -5,14 +5,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ListPage, LossReport, MetadataFields, Wait, WriteConcern};
-use crate::core::causality::clock::Clock;
-use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::patch::{Patch, PatchError};
-use crate::core::causality::write::{Dependencies, Value};
+use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::metadata::{Metadata, read_token};
 use crate::core::store::{Entry, JournalPosition, Resume, Selection};
+use crate::core::write::patch::{Patch, PatchError};
+use crate::core::write::{Dependencies, Value};
 
 /// The first protocol version that has [`PartRequest`] and [`WriteRun`].
 pub const BATCH_VERSION: u8 = 8;

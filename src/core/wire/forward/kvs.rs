@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{LossReport, MetadataFields, Wait};
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::patch::{Patch, PatchError};
-use crate::core::causality::write::{Value, Write};
 use crate::core::id::{Key, ShardId};
+use crate::core::metadata::Metadata;
+use crate::core::write::patch::{Patch, PatchError};
+use crate::core::write::{Value, Write};
 
 /// A client's parsed request for one key. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

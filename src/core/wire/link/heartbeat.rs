@@ -12,10 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::losses::HistoryBounds;
-use crate::core::causality::range_state::{Coverage, RangeState};
-use crate::core::causality::vector_clock::VectorClock;
-use crate::core::causality::watermark::{MemberList, Watermark};
+use crate::core::clock::losses::HistoryBounds;
+use crate::core::clock::range_state::{Coverage, RangeState};
+use crate::core::clock::vector_clock::VectorClock;
+use crate::core::clock::watermark::{MemberList, Watermark};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::placement::SLOTS;

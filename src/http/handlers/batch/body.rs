@@ -8,10 +8,10 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 
 use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
-use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::Value;
 use crate::core::id::Key;
+use crate::core::metadata::Metadata;
 use crate::core::wire::forward::{ClientWrite, InvalidRequest};
+use crate::core::write::Value;
 use crate::http::error::ApiError;
 use crate::http::handlers::keys::parse_ttl_ms;
 use crate::http::handlers::patch;

@@ -10,10 +10,10 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde_json::Value;
 
 use super::{DOCUMENT, fields, names, operation, public_routes, resolve};
-use crate::core::causality::write::Dependencies;
 use crate::core::id::ShardId;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
+use crate::core::write::Dependencies;
 use crate::http::error::{ApiError, Refusal};
 use crate::service::{ServiceError, Shortfall};
 

@@ -1,9 +1,9 @@
 //! Plays the peers' part in the actor's repairs.
 
-use causet::core::causality::clock::Clock;
-use causet::core::causality::write::Write;
+use causet::core::clock::Clock;
 use causet::core::id::writer::WriteId;
 use causet::core::wire::{RepairPage, RepairPart, RepairResponse};
+use causet::core::write::Write;
 use causet::messages::causality::RepairFetched;
 use causet::messages::peers::FetchRepair;
 

@@ -1,0 +1,212 @@
+//! The forwarded requests in progress on one connection, in both directions (protocol §9).
+//!
+//! Invariants:
+//! - A request gets at most one response.
+//! - A write's response is never withheld, so a write is never repeated as a call.
+//! - A node responds to each request that it has begun before it says goodbye. A request without a
+//!   response at the goodbye has therefore had no effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::core::wire::WireError;
+use crate::core::wire::forward::ForwardResponse;
+use crate::core::wire::link::{
+    FORWARD_MAX_BYTES, FORWARD_WINDOW, FORWARDING_VERSION, ForwardFrame, LinkRequest, RequestId,
+};
+
+/// The requests that await a response on one connection.
+#[derive(Debug)]
+pub struct Forwards {
+    is_supported: bool,
+    next_id: RequestId,
+    /// This node's requests.
+    sent: BTreeSet<RequestId>,
+    /// The peer's requests, each with a flag that is true for a write.
+    received: BTreeMap<RequestId, bool>,
+}
+
+impl Forwards {
+    /// Returns the state of a new connection in the protocol `version`.
+    pub fn new(version: u8) -> Self {
+        Self {
+            is_supported: version >= FORWARDING_VERSION,
+            next_id: 0,
+            sent: BTreeSet::new(),
+            received: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the number of this node's requests that await a response.
+    pub fn awaited(&self) -> usize {
+        self.sent.len()
+    }
+
+    /// Returns the ID for `request`, or `None` if it must travel as a call.
+    pub fn begin(&mut self, request: &LinkRequest) -> Option<RequestId> {
+        let has_room = self.is_supported && self.sent.len() < FORWARD_WINDOW;
+        (has_room && request.fits_in_frame()).then(|| {
+            self.next_id += 1;
+            self.sent.insert(self.next_id);
+            self.next_id
+        })
+    }
+
+    /// Records a frame from the peer.
+    ///
+    /// # Errors
+    /// [`WireError::Inconsistent`] if the frame violates the protocol; nothing was changed.
+    pub fn receive(&mut self, frame: &ForwardFrame) -> Result<(), WireError> {
+        let violation = match frame {
+            _ if !self.is_supported => "a frame of a later version",
+            ForwardFrame::Response(id, _) if self.sent.remove(id) => return Ok(()),
+            ForwardFrame::Response(..) => "a response without a request",
+            ForwardFrame::Request(_, it) if !it.request.never_waits() => "a request that may wait",
+            ForwardFrame::Request(id, _) if self.received.contains_key(id) => "a repeated request",
+            ForwardFrame::Request(..) if self.received.len() == FORWARD_WINDOW => {
+                "too many requests"
+            }
+            ForwardFrame::Request(id, it) => {
+                self.received.insert(*id, it.request.operation.is_write());
+                return Ok(());
+            }
+        };
+        Err(WireError::Inconsistent(violation))
+    }
+
+    /// Returns the frame that answers the peer's request `id`, unless it has been answered. A read
+    /// is sent back as a call if its response is large, or if the link is `congested`.
+    pub fn respond(
+        &mut self,
+        id: RequestId,
+        response: ForwardResponse,
+        congested: bool,
+    ) -> Option<ForwardFrame> {
+        let is_write = self.received.remove(&id)?;
+        let fits = !congested && response.weight() <= FORWARD_MAX_BYTES;
+        let response = (is_write || fits).then(|| Box::new(response));
+        Some(ForwardFrame::Response(id, response))
+    }
+
+    /// Returns the responses that must precede this node's goodbye.
+    pub fn abandon_received(&mut self) -> impl Iterator<Item = ForwardFrame> + use<> {
+        let ids = std::mem::take(&mut self.received).into_keys();
+        ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::Abandoned))))
+    }
+
+    /// Returns the responses that the peer's goodbye implies.
+    pub fn refuse_sent(&mut self) -> impl Iterator<Item = ForwardFrame> + use<> {
+        let ids = std::mem::take(&mut self.sent).into_iter();
+        ids.map(|id| ForwardFrame::Response(id, Some(Box::new(ForwardResponse::NotServing))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::id::Key;
+    use crate::core::metadata::Metadata;
+    use crate::core::sharding::map::ShardMap;
+    use crate::core::wire::forward::{
+        KvsOperation, KvsOutcome, KvsRequest, KvsResponse, LossReport, StoredValue, Wait,
+    };
+    use crate::core::write::Value;
+
+    fn value(bytes: usize) -> Value {
+        Value::new(&format!("\"{}\"", "v".repeat(bytes))).unwrap()
+    }
+
+    /// Returns a PUT of a value of this size, or a GET.
+    fn request(value_bytes: Option<usize>) -> LinkRequest {
+        let (key, ttl_ms) = (Key::new("k").unwrap(), None);
+        let operation = match value_bytes.map(value) {
+            Some(value) => KvsOperation::Put { key, value, ttl_ms },
+            None => KvsOperation::Get { key },
+        };
+        let mut request = KvsRequest::new(operation, Metadata::default());
+        request.wait = Some(Wait::NEVER);
+        let map = ShardMap::unsharded().id();
+        LinkRequest { map, request }
+    }
+
+    fn found(bytes: usize) -> ForwardResponse {
+        let (value, ttl_ms) = (value(bytes), None);
+        ForwardResponse::Kvs(KvsResponse {
+            outcome: KvsOutcome::Found(StoredValue { value, ttl_ms }),
+            metadata: Metadata::default(),
+            shard: None,
+            replicas: None,
+            lost: LossReport::default(),
+        })
+    }
+
+    fn frame(id: RequestId, request: LinkRequest) -> ForwardFrame {
+        ForwardFrame::Request(id, Box::new(request))
+    }
+
+    #[test]
+    fn a_request_that_is_large_or_may_wait_or_has_a_condition_needs_a_call() {
+        let changes: [fn(&mut LinkRequest); 5] = [
+            |it| *it = request(Some(FORWARD_MAX_BYTES)),
+            |it| it.request.wait = None,
+            |it| it.request.wait = Some(Wait::Short(5)),
+            |it| it.request.write_concern.replicas = 2,
+            |it| it.request.expected_token = Some(1),
+        ];
+        let mut forwards = Forwards::new(8);
+        for change in changes {
+            let mut request = request(Some(100));
+            assert!(forwards.begin(&request).is_some());
+            change(&mut request);
+            assert_eq!(forwards.begin(&request), None);
+        }
+    }
+
+    #[test]
+    fn version_7_has_no_requests_in_either_direction() {
+        let mut forwards = Forwards::new(7);
+        assert_eq!(forwards.begin(&request(None)), None);
+        assert!(forwards.receive(&frame(1, request(None))).is_err());
+    }
+
+    #[test]
+    fn both_ends_keep_to_the_window() {
+        let (mut sender, mut owner) = (Forwards::new(8), Forwards::new(8));
+        while let Some(id) = sender.begin(&request(None)) {
+            owner.receive(&frame(id, request(None))).unwrap();
+        }
+        assert_eq!(sender.awaited(), FORWARD_WINDOW);
+        assert!(owner.receive(&frame(0, request(None))).is_err());
+        let response = owner.respond(7, found(1), false).unwrap();
+        sender.receive(&response).unwrap();
+        let id = sender.begin(&request(None)).unwrap();
+        assert_eq!(owner.receive(&frame(id, request(None))), Ok(()));
+    }
+
+    #[test]
+    fn a_repeated_request_or_response_and_a_request_that_may_wait_are_violations() {
+        let (mut forwards, mut waiting) = (Forwards::new(8), request(None));
+        let id = forwards.begin(&waiting).unwrap();
+        for frame in [frame(id, request(None)), ForwardFrame::Response(id, None)] {
+            assert_eq!(forwards.receive(&frame), Ok(()));
+            assert!(forwards.receive(&frame).is_err());
+        }
+        waiting.request.wait = Some(Wait::Stated(1));
+        assert!(forwards.receive(&frame(id + 1, waiting)).is_err());
+    }
+
+    #[test]
+    fn only_a_read_is_sent_back_for_its_size_or_for_congestion() {
+        for (put, bytes, congested, is_sent) in [
+            (None, 100, false, true),
+            (None, 100, true, false),
+            (None, FORWARD_MAX_BYTES, false, false),
+            (Some(1), FORWARD_MAX_BYTES, true, true),
+        ] {
+            let mut owner = Forwards::new(8);
+            owner.receive(&frame(1, request(put))).unwrap();
+            let expected = ForwardFrame::Response(1, is_sent.then(|| Box::new(found(bytes))));
+            assert_eq!(owner.respond(1, found(bytes), congested), Some(expected));
+            assert_eq!(owner.respond(1, found(bytes), congested), None);
+        }
+    }
+}

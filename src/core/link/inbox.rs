@@ -1,0 +1,285 @@
+//! The pushes that have arrived on one connection and have not been acknowledged.
+//!
+//! The inbox releases pushes in the order of their arrival. A large write arrives only as an
+//! announcement, so the pushes behind it wait until a call has fetched it. If that call fails, the
+//! write counts as refused, and a repair fetches it later.
+//!
+//! Responses are collected into cumulative acknowledgements. These leave with the next heartbeat,
+//! unless the sender has asked for them.
+
+use std::collections::VecDeque;
+
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::wire::link::{Acknowledgement, PUSH_WINDOW};
+use crate::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WireError, WriteBatch};
+use crate::core::write::Write;
+
+/// A large write is fetched once it is among this many pushes at the front of the inbox. Parallel
+/// calls hide the round trip; the limit bounds the memory that their responses take.
+const FETCH_AHEAD: usize = 8;
+
+/// A push that the inbox releases.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Released {
+    /// The caller must deliver the batch, and pass the response to [`Inbox::respond`].
+    Batch(WriteBatch),
+    /// The writes are not available. The caller must pass the refusal to [`Inbox::respond`], after
+    /// the responses to all earlier pushes.
+    Refused(Writer, PushRefusal),
+}
+
+#[derive(Debug)]
+enum Entry {
+    /// The push, and its share of `Inbox::bytes`.
+    Complete(Released, usize),
+    Announced(ArrivingWrites),
+    Fetching(ArrivingWrites),
+}
+
+/// A bounded queue of a peer's pushes.
+#[derive(Debug)]
+pub struct Inbox {
+    waiting: VecDeque<Entry>,
+    /// The weight of the pushed batches in `waiting`.
+    bytes: usize,
+    bytes_max: usize,
+    /// The number of pushes that have arrived and whose acknowledgement has not been sent.
+    unacknowledged: usize,
+    /// The number of these pushes for which the sender has asked for an acknowledgement.
+    requested: usize,
+    acknowledgements: VecDeque<Acknowledgement>,
+}
+
+impl Inbox {
+    /// Returns an empty inbox. It refuses batches once `bytes_max` wait behind a large write.
+    pub fn new(bytes_max: usize) -> Self {
+        Self {
+            waiting: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+            unacknowledged: 0,
+            requested: 0,
+            acknowledgements: VecDeque::new(),
+        }
+    }
+
+    /// Adds a pushed batch.
+    ///
+    /// # Errors
+    /// [`WireError::Inconsistent`] if the sender has exceeded the window; nothing was added.
+    pub fn add_batch(&mut self, batch: WriteBatch) -> Result<(), WireError> {
+        if self.bytes >= self.bytes_max {
+            return self.add_refused(batch.writer, PushRefusal::Overloaded);
+        }
+        let bytes = batch.writes.iter().map(Write::weight).sum();
+        self.add(Entry::Complete(Released::Batch(batch), bytes))?;
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    /// Adds the announcement of a large write.
+    ///
+    /// # Errors
+    /// As for [`Inbox::add_batch`].
+    pub fn add_announced(&mut self, announced: ArrivingWrites) -> Result<(), WireError> {
+        self.add(Entry::Announced(announced))
+    }
+
+    /// Adds a push that this node refuses.
+    ///
+    /// # Errors
+    /// As for [`Inbox::add_batch`].
+    pub fn add_refused(&mut self, writer: Writer, refusal: PushRefusal) -> Result<(), WireError> {
+        self.add(Entry::Complete(Released::Refused(writer, refusal), 0))
+    }
+
+    fn add(&mut self, entry: Entry) -> Result<(), WireError> {
+        if self.unacknowledged >= PUSH_WINDOW {
+            return Err(WireError::Inconsistent(
+                "more pushes than the window allows",
+            ));
+        }
+        self.unacknowledged += 1;
+        self.waiting.push_back(entry);
+        Ok(())
+    }
+
+    /// Returns a large write that the caller must now fetch, and pass to [`Inbox::finish_fetch`].
+    pub fn next_fetch(&mut self) -> Option<WriteId> {
+        self.waiting.iter_mut().take(FETCH_AHEAD).find_map(|entry| {
+            let Entry::Announced(announced) = *entry else {
+                return None;
+            };
+            *entry = Entry::Fetching(announced);
+            Some(announced.first)
+        })
+    }
+
+    /// Records the end of the call for the write `id`. `write` is `None` if the call failed.
+    pub fn finish_fetch(&mut self, id: WriteId, write: Option<Write>) {
+        let write = write.filter(|write| write.id() == id);
+        let fetching = self.waiting.iter_mut().find_map(|entry| match *entry {
+            Entry::Fetching(announced) if announced.first == id => Some((entry, announced)),
+            _ => None,
+        });
+        if let Some((entry, announced)) = fetching {
+            let refused = Released::Refused(id.writer, PushRefusal::NotFetched);
+            let released = write.map_or(refused, |write| {
+                Released::Batch(WriteBatch {
+                    writer: id.writer,
+                    previous_timestamp: announced.previous_timestamp,
+                    writes: vec![write],
+                })
+            });
+            *entry = Entry::Complete(released, 0);
+        }
+    }
+
+    /// Removes and returns the oldest push, unless it is a write that has not been fetched yet.
+    pub fn release(&mut self) -> Option<Released> {
+        match self.waiting.pop_front()? {
+            Entry::Complete(released, bytes) => {
+                self.bytes -= bytes;
+                Some(released)
+            }
+            incomplete => {
+                self.waiting.push_front(incomplete);
+                None
+            }
+        }
+    }
+
+    /// Returns the large write that holds up the inbox, if any.
+    pub fn blocked_by(&self) -> Option<ArrivingWrites> {
+        match self.waiting.front()? {
+            Entry::Announced(announced) | Entry::Fetching(announced) => Some(*announced),
+            Entry::Complete(..) => None,
+        }
+    }
+
+    /// Records the response to the oldest released push that has none yet.
+    pub fn respond(&mut self, writer: Writer, response: PushResponse) {
+        let joins = |last: &&mut Acknowledgement| {
+            last.writer == writer && last.response.label() == response.label()
+        };
+        match self.acknowledgements.back_mut().filter(joins) {
+            Some(last) => (last.pushes, last.response) = (last.pushes + 1, response),
+            None => self.acknowledgements.push_back(Acknowledgement {
+                pushes: 1,
+                writer,
+                response,
+            }),
+        }
+    }
+
+    /// Makes all pushes that have arrived so far due for their acknowledgement.
+    pub fn request_acknowledgement(&mut self) {
+        self.requested = self.unacknowledged;
+    }
+
+    /// Removes and returns the next acknowledgement that is due.
+    pub fn next_acknowledgement(&mut self) -> Option<Acknowledgement> {
+        if self.requested == 0 {
+            return None;
+        }
+        let acknowledgement = self.acknowledgements.pop_front()?;
+        self.unacknowledged -= acknowledgement.pushes;
+        self.requested = self.requested.saturating_sub(acknowledgement.pushes);
+        Some(acknowledgement)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::id::timestamp::Timestamp;
+    use crate::core::testing::{batch, write_after, write_id, writer};
+
+    fn small(ms: u64) -> WriteBatch {
+        batch(ms - 1, vec![write_after(2, ms, &[])])
+    }
+
+    fn announced(ms: u64) -> ArrivingWrites {
+        ArrivingWrites {
+            first: write_id(2, ms),
+            previous_timestamp: Timestamp::from_ms(ms - 1),
+        }
+    }
+
+    fn released(inbox: &mut Inbox) -> Vec<Released> {
+        std::iter::from_fn(|| inbox.release()).collect()
+    }
+
+    fn admitted(ms: u64) -> PushResponse {
+        PushResponse::Admitted(Timestamp::from_ms(ms))
+    }
+
+    #[test]
+    fn pushes_wait_behind_a_large_write_and_keep_their_order() {
+        let mut inbox = Inbox::new(1 << 20);
+        inbox.add_announced(announced(1)).unwrap();
+        inbox.add_announced(announced(2)).unwrap();
+        inbox.add_batch(small(3)).unwrap();
+        let fetches: Vec<_> = std::iter::from_fn(|| inbox.next_fetch()).collect();
+        assert_eq!(fetches, [write_id(2, 1), write_id(2, 2)]);
+        inbox.finish_fetch(write_id(2, 2), Some(write_after(2, 2, &[])));
+        assert_eq!(released(&mut inbox), []);
+        assert_eq!(inbox.blocked_by(), Some(announced(1)));
+        inbox.finish_fetch(write_id(2, 1), Some(write_after(2, 1, &[])));
+        assert_eq!(
+            released(&mut inbox),
+            [1, 2, 3].map(small).map(Released::Batch)
+        );
+        assert_eq!(inbox.blocked_by(), None);
+    }
+
+    #[test]
+    fn a_failed_or_wrong_fetch_counts_as_a_refusal() {
+        for fetched in [None, Some(write_after(2, 9, &[]))] {
+            let mut inbox = Inbox::new(1 << 20);
+            inbox.add_announced(announced(1)).unwrap();
+            let id = inbox.next_fetch().unwrap();
+            inbox.finish_fetch(id, fetched);
+            let refused = Released::Refused(writer(2), PushRefusal::NotFetched);
+            assert_eq!(released(&mut inbox), [refused]);
+        }
+    }
+
+    #[test]
+    fn the_inbox_limits_fetches_bytes_and_pushes() {
+        let mut inbox = Inbox::new(1);
+        for ms in 1..=PUSH_WINDOW as u64 {
+            inbox.add_announced(announced(ms)).unwrap();
+        }
+        assert_eq!(
+            std::iter::from_fn(|| inbox.next_fetch()).count(),
+            FETCH_AHEAD
+        );
+        assert!(inbox.add_batch(small(9_000)).is_err());
+
+        let mut inbox = Inbox::new(1);
+        inbox.add_batch(small(1)).unwrap();
+        inbox.add_batch(small(2)).unwrap();
+        let refused = Released::Refused(writer(2), PushRefusal::Overloaded);
+        assert_eq!(released(&mut inbox), [Released::Batch(small(1)), refused]);
+    }
+
+    #[test]
+    fn responses_of_one_kind_are_acknowledged_together_and_only_on_request() {
+        let mut inbox = Inbox::new(1 << 20);
+        let refused = PushResponse::Refused(PushRefusal::Overloaded);
+        (1..=4).for_each(|ms| inbox.add_batch(small(ms)).unwrap());
+        for response in [admitted(1), admitted(2), refused] {
+            inbox.respond(writer(2), response);
+        }
+        let due = |inbox: &mut Inbox| {
+            let due = std::iter::from_fn(|| inbox.next_acknowledgement());
+            due.map(|it| (it.pushes, it.response)).collect::<Vec<_>>()
+        };
+        assert_eq!(due(&mut inbox), []);
+        inbox.request_acknowledgement();
+        assert_eq!(due(&mut inbox), [(2, admitted(2)), (1, refused)]);
+        inbox.respond(writer(2), admitted(2));
+        assert_eq!(due(&mut inbox), [(1, admitted(2))], "the request stands");
+    }
+}

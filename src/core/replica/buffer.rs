@@ -1,0 +1,168 @@
+//! The causal buffer: holds writes from peers until the replica has applied the writes before them.
+//!
+//! A write waits for two things. First, it waits for the previous write of the same writer, because
+//! the vector clock cannot represent a gap. Second, it waits for its dependencies in the same
+//! shard.
+//!
+//! The second wait is not needed for safety, because the replica checks every request's metadata.
+//! Without it, a client could read a write whose dependency the replica lacks. That client's next
+//! request would then get 503.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Writer;
+use crate::core::write::PushedWrite;
+
+/// The capacity of a [`CausalBuffer`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BufferLimits {
+    /// The maximum number of buffered writes.
+    pub writes: usize,
+    /// The maximum total [weight](crate::core::write::Write::weight) of the buffered writes, in bytes.
+    pub bytes: usize,
+}
+
+/// Pushed writes that cannot be applied yet, in one FIFO queue per writer.
+#[derive(Debug)]
+pub struct CausalBuffer {
+    queues: BTreeMap<Writer, VecDeque<PushedWrite>>,
+    writes: usize,
+    bytes: usize,
+    limits: BufferLimits,
+}
+
+impl CausalBuffer {
+    /// Creates an empty buffer.
+    pub fn new(limits: BufferLimits) -> Self {
+        Self {
+            queues: BTreeMap::new(),
+            writes: 0,
+            bytes: 0,
+            limits,
+        }
+    }
+
+    /// Queues a write and returns true. If the buffer is full, drops the write and returns false.
+    /// The replica then fetches the write later, in a repair.
+    pub fn add(&mut self, pushed: PushedWrite) -> bool {
+        let weight = pushed.write.weight();
+        let fits = self.writes < self.limits.writes && self.bytes + weight <= self.limits.bytes;
+        if fits {
+            self.writes += 1;
+            self.bytes += weight;
+            let writer = pushed.write.id().writer;
+            self.queues.entry(writer).or_default().push_back(pushed);
+        }
+        fits
+    }
+
+    /// Passes the first write of each writer's queue to `try_apply`, and removes the write if the
+    /// call returns true. Repeats until `try_apply` accepts no more writes, because applying one
+    /// write may unblock another queue.
+    pub fn release(&mut self, mut try_apply: impl FnMut(&PushedWrite) -> bool) {
+        let mut before = usize::MAX;
+        while self.writes < before && self.writes > 0 {
+            before = self.writes;
+            for queue in self.queues.values_mut() {
+                while queue.front().is_some_and(&mut try_apply) {
+                    self.writes -= 1;
+                    self.bytes -= weight_of(queue.pop_front());
+                }
+            }
+        }
+        self.queues.retain(|_, queue| !queue.is_empty());
+    }
+
+    /// Drops the writes at or below `closed_timestamp` from the front of each queue. This node no
+    /// longer accepts such old writes when a peer pushes them. Returns the number of dropped
+    /// writes.
+    pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
+        let before = self.writes;
+        for queue in self.queues.values_mut() {
+            let is_late = |pushed: &PushedWrite| pushed.write.id().timestamp <= closed_timestamp;
+            while queue.front().is_some_and(is_late) {
+                self.writes -= 1;
+                self.bytes -= weight_of(queue.pop_front());
+            }
+        }
+        self.queues.retain(|_, queue| !queue.is_empty());
+        before - self.writes
+    }
+
+    /// Returns the oldest buffered write of `writer`, if there is one.
+    pub fn first_of(&self, writer: Writer) -> Option<&PushedWrite> {
+        self.queues.get(&writer)?.front()
+    }
+
+    /// Returns the writers that have buffered writes.
+    pub fn writers(&self) -> impl Iterator<Item = Writer> {
+        self.queues.keys().copied()
+    }
+
+    /// Returns the buffered writes of `writer` in the order of their arrival.
+    pub fn queue(&self, writer: Writer) -> impl Iterator<Item = &PushedWrite> {
+        self.queues.get(&writer).into_iter().flatten()
+    }
+
+    /// Returns the number of buffered writes.
+    pub fn writes(&self) -> usize {
+        self.writes
+    }
+
+    /// Returns the total [weight](crate::core::write::Write::weight) of the buffered writes, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+fn weight_of(pushed: Option<PushedWrite>) -> usize {
+    pushed.map_or(0, |pushed| pushed.write.weight())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::write_after;
+
+    fn pushed(n: u16, ms: u64, after: u64) -> PushedWrite {
+        PushedWrite {
+            write: write_after(n, ms, &[]),
+            previous_timestamp: Timestamp::from_ms(after),
+        }
+    }
+
+    fn buffer(writes: usize) -> CausalBuffer {
+        CausalBuffer::new(BufferLimits {
+            writes,
+            bytes: 1 << 20,
+        })
+    }
+
+    #[test]
+    fn writes_are_released_in_writer_order_once_their_dependencies_are_applied() {
+        let mut buffer = buffer(9);
+        for write in [pushed(1, 2, 1), pushed(1, 3, 2), pushed(2, 4, 0)] {
+            assert!(buffer.add(write));
+        }
+        let mut applied = Vec::new();
+        buffer.release(|pushed| {
+            // The first writer's writes depend on the second writer's.
+            let timestamp = pushed.write.id().timestamp.ms();
+            let is_ready = timestamp == 4 || applied.contains(&4);
+            applied.extend(is_ready.then_some(timestamp));
+            is_ready
+        });
+        assert_eq!(applied, [4, 2, 3]);
+        assert_eq!((buffer.writes(), buffer.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn a_write_is_dropped_if_the_buffer_is_full_or_its_timestamp_is_closed() {
+        let mut buffer = buffer(2);
+        assert!(buffer.add(pushed(1, 2, 1)) && buffer.add(pushed(1, 5, 2)));
+        assert!(!buffer.add(pushed(1, 6, 5)));
+        assert_eq!(buffer.discard_upto(Timestamp::from_ms(4)), 1);
+        assert_eq!(buffer.writes(), 1);
+    }
+}

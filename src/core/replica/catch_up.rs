@@ -1,0 +1,199 @@
+//! Decides when a node has caught up since its start, for `GET /ready?caught-up` (protocol §11).
+//!
+//! A node that resumes from its data directory serves at once, without the writes that it missed.
+//! It has *caught up* with a peer once the peer has acknowledged its generation, their link is
+//! steady, and it has the writes that the peer had at that acknowledgement. The target is one fixed
+//! report, so a node under constant load reaches it too.
+//!
+//! The node has caught up once that holds for every member, apart from those that have been silent
+//! for [`PATIENCE_MS`]. Silence does not excuse a member that is the only known source of data
+//! which the node lacks. The result is final. Otherwise a partition would make a load balancer drop
+//! nodes that can still serve.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::Replica;
+use crate::core::Millis;
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::liveness::Contact;
+use crate::core::replica::stability::{PeerReports, includes_all};
+use crate::core::wire::{ProgressReport, ServingStatus};
+
+/// How long the node waits for a silent member, for a link that keeps settling, and for a peer's
+/// next checkpoint. A new pod's network and name lookups can take seconds to work, so a refused
+/// connection does not prove that a member is down.
+const PATIENCE_MS: Millis = 10_000;
+
+/// Whether a node has caught up since its start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CatchUpStatus {
+    /// The node is waiting for these members. The set is empty if it waits only for its bootstrap.
+    Awaiting(BTreeSet<Member>),
+    /// The node has caught up. The status never changes again.
+    CaughtUp,
+}
+
+/// Follows a [`Replica`] from its start until it has caught up.
+#[derive(Debug)]
+pub struct CatchUp {
+    started_at: Millis,
+    peers: BTreeMap<Member, PeerProgress>,
+    status: CatchUpStatus,
+}
+
+#[derive(Debug, Default)]
+struct PeerProgress {
+    /// When the peer was last able to supply writes; `None` if it never was.
+    heard_at: Option<Millis>,
+    /// `None` until the peer's current generation has acknowledged this node's.
+    goal: Option<Goal>,
+    is_caught_up: bool,
+}
+
+/// The writes that the node must get from one generation of a peer.
+#[derive(Debug)]
+struct Goal {
+    generation: Generation,
+    /// When the node noticed the peer's acknowledgement.
+    acknowledged_at: Millis,
+    /// The peer's wall time at that moment.
+    wall_ms: u64,
+    /// The first report that includes the writes which the peer had then; `None` until it arrives.
+    report: Option<Arc<ProgressReport>>,
+}
+
+impl CatchUp {
+    /// Returns the state of a node that starts at `now`.
+    pub fn new(now: Millis) -> Self {
+        Self {
+            started_at: now,
+            peers: BTreeMap::new(),
+            status: CatchUpStatus::Awaiting(BTreeSet::new()),
+        }
+    }
+
+    /// Returns the result of the last [`update`](Self::update).
+    pub fn status(&self) -> &CatchUpStatus {
+        &self.status
+    }
+
+    /// Compares `replica` with its peers' reports. Call it once per heartbeat interval.
+    pub fn update(&mut self, replica: &Replica, now: Millis) {
+        if self.status == CatchUpStatus::CaughtUp {
+            return;
+        }
+        self.peers.retain(|it, _| replica.cluster.is_member(*it));
+        for member in replica.other_members() {
+            let peer = self.peers.entry(member).or_default();
+            peer.update(replica, member, now);
+        }
+        let (mut awaited, is_complete) = (self.awaited(replica, now), replica.has_complete_copy());
+        if !is_complete {
+            awaited.extend(&replica.bootstrap.awaited);
+        }
+        self.status = if awaited.is_empty() && is_complete && replica.is_bootstrapped() {
+            self.peers.clear();
+            CatchUpStatus::CaughtUp
+        } else {
+            CatchUpStatus::Awaiting(awaited)
+        };
+    }
+
+    fn awaited(&self, replica: &Replica, now: Millis) -> BTreeSet<Member> {
+        let is_alone = !self.peers.values().any(|peer| peer.is_caught_up);
+        let matches_an_owner = replica
+            .other_owners()
+            .any(|it| self.peers.get(&it).is_some_and(|peer| peer.is_caught_up));
+        let is_awaited = |member: Member, peer: &PeerProgress| {
+            // A node with the wrong version or secret must stop a rolling update, which would
+            // otherwise split the cluster. The nodes that still have each other are not held up.
+            let is_shut_out = is_alone && replica.link(member).contact.is_mismatch();
+            let silence_ms = now - peer.heard_at.unwrap_or(self.started_at);
+            let is_only_source = !matches_an_owner && replica.lacks_writes_of(member);
+            !peer.is_caught_up && (silence_ms < PATIENCE_MS || is_shut_out || is_only_source)
+        };
+        let awaited = self
+            .peers
+            .iter()
+            .filter(|(it, peer)| is_awaited(**it, peer));
+        awaited.map(|(member, _)| *member).collect()
+    }
+}
+
+impl Replica {
+    /// True if the last report of `peer` has writes that this replica lacks in its active slots. A
+    /// peer that an operator has removed does not count.
+    fn lacks_writes_of(&self, peer: Member) -> bool {
+        let reports = self.stability.peer(peer, &self.cluster);
+        let Some(reports) = reports.filter(|it| it.latest.report.status != ServingStatus::Removed)
+        else {
+            return false;
+        };
+        let own: Vec<_> = self.range_states.within(&self.owned_slots()).collect();
+        !includes_all(own.iter(), &reports.latest.report.range_states)
+    }
+}
+
+impl PeerProgress {
+    fn update(&mut self, replica: &Replica, member: Member, now: Millis) {
+        let reports = replica.stability.peer(member, &replica.cluster);
+        let status = reports.map(|it| it.latest.report.status);
+        let is_leaving = matches!(
+            status,
+            Some(ServingStatus::Removed | ServingStatus::Stopping)
+        );
+        let contact = replica.link(member).contact;
+        if self.is_caught_up || is_leaving || !contact.is_heard() {
+            return;
+        }
+        self.heard_at = Some(now);
+        let knows_this_run =
+            |it: &&PeerReports| it.latest.cluster.generation(replica.own) == replica.generation;
+        let Some(reports) = reports.filter(knows_this_run) else {
+            return;
+        };
+        // A peer that has restarted may have lost the writes that it reported.
+        (self.goal).take_if(|goal| goal.generation != reports.latest.from.generation);
+        let goal = self.goal.get_or_insert_with(|| Goal::new(reports, now));
+        goal.choose_report(replica, reports, now);
+        let is_usable = contact == Contact::Steady || goal.is_overdue(now);
+        self.is_caught_up = is_usable && goal.is_reached(replica);
+    }
+}
+
+impl Goal {
+    fn new(reports: &PeerReports, now: Millis) -> Self {
+        Self {
+            generation: reports.latest.from.generation,
+            acknowledged_at: now,
+            wall_ms: reports.latest.report.wall_ms,
+            report: None,
+        }
+    }
+
+    fn is_overdue(&self, now: Millis) -> bool {
+        now - self.acknowledged_at >= PATIENCE_MS
+    }
+
+    /// Takes the peer's latest report as the target, if there is none yet and the report is recent.
+    ///
+    /// A peer reports its last checkpoint, which may be older than its acknowledgement. The closed
+    /// timestamp dates the checkpoint, because it trails the wall time by at least the margin. It
+    /// stands still while a member is down, and the passing of time must then do as evidence.
+    fn choose_report(&mut self, replica: &Replica, reports: &PeerReports, now: Millis) {
+        let report = &reports.latest.report;
+        let made_after_ms = report.closed_timestamp.ms() + replica.config.margin_ms;
+        let is_recent = made_after_ms >= self.wall_ms || self.is_overdue(now);
+        // A clock whose stable part is unknown could never be compared.
+        let is_readable = !(report.range_states.iter()).any(|it| replica.needs_resolving(it));
+        if is_recent && is_readable {
+            self.report.get_or_insert_with(|| report.clone());
+        }
+    }
+
+    fn is_reached(&self, replica: &Replica) -> bool {
+        let report = self.report.as_ref();
+        report.is_some_and(|it| includes_all(replica.range_states.iter(), &it.range_states))
+    }
+}

@@ -1,0 +1,199 @@
+//! Finds the stable part of a peer's vector clock. The stable part holds the entries of writers
+//! that have ended. Messages carry only its ID.
+//!
+//! The owners of a shard normally have the same stable part, so a replica already knows the ID. Two
+//! owners may move an entry into their stable parts at different moments. Each can then derive the
+//! other's part from its own clock. A replica fetches the part from the peer, page by page, only if
+//! it lacks some entries. That happens at a bootstrap or a merge.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{RepairOutcome, Replica};
+use crate::core::Millis;
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::RangeState;
+use crate::core::clock::vector_clock::{StableClock, StableId, VectorClock};
+use crate::core::id::writer::Member;
+use crate::core::replica::stability::PeerReports;
+use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
+
+/// The cache drops the stable part of a vector clock after this long without use. The replica
+/// fetches the part again if it needs it later.
+const UNUSED_MAX_MS: Millis = 10_000;
+
+/// A cache of the stable parts of this replica's and its peers' vector clocks. A stable part holds
+/// the entries of writers that have ended.
+#[derive(Debug, Default)]
+pub(super) struct StableClocks {
+    /// The stable parts by ID, each with the time of its last use.
+    known: BTreeMap<StableId, (StableClock, Millis)>,
+    fetch: Option<Fetch>,
+}
+
+/// The progress of fetching the stable part of a peer's vector clock, one page at a time.
+#[derive(Debug)]
+struct Fetch {
+    from: Member,
+    id: StableId,
+    entries: Clock,
+    /// False while the peer has not answered the last request. If it is still false when the next
+    /// request is due, this replica abandons the fetch and can ask another peer.
+    may_continue: bool,
+}
+
+impl StableClocks {
+    fn get(&self, id: StableId) -> Option<StableClock> {
+        self.known.get(&id).map(|(stable, _)| stable.clone())
+    }
+
+    fn register(&mut self, stable: &StableClock, now: Millis) {
+        self.known.insert(stable.id(), (stable.clone(), now));
+    }
+
+    /// Drops the parts that had long been unused at the time `as_of`.
+    pub(super) fn prune(&mut self, as_of: Millis) {
+        (self.known).retain(|_, (_, used_at)| as_of < *used_at + UNUSED_MAX_MS);
+    }
+
+    /// True if a request for clock entries is due.
+    pub(super) fn is_fetching(&self) -> bool {
+        self.fetch.as_ref().is_some_and(|fetch| fetch.may_continue)
+    }
+}
+
+impl Replica {
+    /// Caches the stable parts of this replica's vector clocks, so that peers can fetch them.
+    /// Messages carry only the ID of a stable part.
+    pub(super) fn register_own_clocks(&mut self, now: Millis) {
+        let persisted = self
+            .persisted_report
+            .iter()
+            .flat_map(|report| &report.range_states);
+        let held = self.range_states.iter().chain(self.handoff_copies.iter());
+        for range_state in held.chain(persisted) {
+            let stable = range_state.coverage.clock.stable();
+            self.stable_clocks.register(stable, now);
+        }
+    }
+
+    /// Replaces the ID of the stable part in a peer's `clock` with the part's entries. Takes them
+    /// from the cache, or derives them from this replica's clocks. Returns false if this replica
+    /// must fetch them from the peer.
+    pub(super) fn resolve(&mut self, clock: &mut VectorClock, now: Millis) -> bool {
+        if clock.stable().is_resolved() {
+            return true;
+        }
+        let derive = |own: &RangeState| own.coverage.clock.derive_stable_of(clock);
+        let known = self.stable_clocks.get(clock.stable().id());
+        let found = known.or_else(|| self.held_states().find_map(derive));
+        if let Some(stable) = &found {
+            self.stable_clocks.register(stable, now);
+        }
+        clock.resolve(|_| found)
+    }
+
+    /// Fills in the stable part of each vector clock in a heartbeat, which carries only the part's
+    /// ID. Skips clocks for slots that this replica does not hold. Returns true if it found every
+    /// part that it needs.
+    pub(super) fn resolve_heartbeat(
+        &mut self,
+        heartbeat: &mut Arc<Heartbeat>,
+        now: Millis,
+    ) -> bool {
+        let mut is_resolved = true;
+        for at in 0..heartbeat.report.range_states.len() {
+            if self.needs_resolving(&heartbeat.report.range_states[at]) {
+                let report = Arc::make_mut(&mut Arc::make_mut(heartbeat).report);
+                is_resolved &= self.resolve(&mut report.range_states[at].coverage.clock, now);
+            }
+        }
+        is_resolved
+    }
+
+    pub(super) fn needs_resolving(&self, theirs: &RangeState) -> bool {
+        let is_resolved = theirs.coverage.clock.stable().is_resolved();
+        !is_resolved
+            && self
+                .held_states()
+                .any(|own| own.slots.intersects(&theirs.slots))
+    }
+
+    /// Finds a vector clock in the peer's last heartbeat whose stable part this replica must still
+    /// fetch. Returns the range state that contains that clock.
+    pub(super) fn unknown_clock<'a>(&self, peer: &'a PeerReports) -> Option<&'a RangeState> {
+        peer.latest.report.range_states.iter().find(|theirs| {
+            let id = theirs.coverage.clock.stable().id();
+            self.needs_resolving(theirs) && !self.stable_clocks.known.contains_key(&id)
+        })
+    }
+
+    /// Returns a peer's range states, with the stable part of each vector clock filled in. Skips a
+    /// range state if its stable part is missing and not in the cache.
+    pub(super) fn resolved<'a>(
+        &'a self,
+        theirs: &'a [RangeState],
+    ) -> impl Iterator<Item = Cow<'a, RangeState>> {
+        theirs.iter().filter_map(|theirs| {
+            if theirs.coverage.clock.stable().is_resolved() {
+                return Some(Cow::Borrowed(theirs));
+            }
+            let mut theirs = theirs.clone();
+            let clock = &mut theirs.coverage.clock;
+            let is_resolved = clock.resolve(|id| self.stable_clocks.get(id));
+            is_resolved.then_some(Cow::Owned(theirs))
+        })
+    }
+
+    pub(super) fn begin_clock_fetch(&mut self, from: Member, id: StableId) {
+        self.stable_clocks.fetch = Some(Fetch {
+            from,
+            id,
+            entries: Clock::default(),
+            may_continue: true,
+        });
+    }
+
+    /// Continues to fetch the stable part of a peer's vector clock. Returns the peer and the
+    /// request for the next page. Returns `None` if no fetch is in progress or the last request got
+    /// no answer.
+    pub(super) fn next_clock_query(&mut self) -> Option<(Member, RepairQuery)> {
+        let fetch = self.stable_clocks.fetch.take();
+        let fetch = fetch.filter(|fetch| fetch.may_continue)?;
+        let fetch = self.stable_clocks.fetch.insert(fetch);
+        fetch.may_continue = false;
+        let (id, skip) = (fetch.id, fetch.entries.len());
+        Some((fetch.from, RepairQuery::StableClock { id, skip }))
+    }
+
+    /// Returns one page of entries from the stable part with this `id`, for a peer that is fetching
+    /// it. The page starts after the first `skip` entries.
+    pub(super) fn clock_page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
+        let Some(stable) = self.stable_clocks.get(id) else {
+            return RepairResponse::Refused(RepairRefusal::UnknownClock);
+        };
+        self.stable_clocks.register(&stable, now);
+        let entries = stable.entries().iter().skip(skip);
+        RepairResponse::Clock(entries.take(self.config.clock_page_entries).collect())
+    }
+
+    pub(super) fn receive_clock_page(&mut self, page: &Clock, now: Millis) -> RepairOutcome {
+        let Some(mut fetch) = self.stable_clocks.fetch.take() else {
+            return RepairOutcome::Discarded;
+        };
+        let before = fetch.entries.len();
+        fetch.entries.merge(page);
+        if fetch.entries.len() < fetch.id.len && fetch.entries.len() > before {
+            fetch.may_continue = true;
+            self.stable_clocks.fetch = Some(fetch);
+            return RepairOutcome::ClockFetch;
+        }
+        let stable = StableClock::new(fetch.entries);
+        if stable.id() != fetch.id {
+            return RepairOutcome::Discarded;
+        }
+        self.stable_clocks.register(&stable, now);
+        RepairOutcome::ClockFetch
+    }
+}

@@ -1,0 +1,364 @@
+//! Writes, and the versions that they store under a key.
+//!
+//! A version is immutable and carries its write ID and dependencies. Of two versions of a key, the
+//! one with the larger write ID is current (last writer wins, protocol §3).
+//!
+//! The write of a PUT has a [`value`]. The write of a [`patch`] has a [`cell`] for each part of the
+//! value that it changes.
+
+pub mod cell;
+pub mod patch;
+pub mod value;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::core::clock::Clock;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::write::cell::CellChange;
+pub use crate::core::write::value::Value;
+
+/// The content of a version: a value, a marker that the key is absent, or changes to its cells.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Content {
+    /// A value without a deadline, written by a PUT.
+    Value(Value),
+    /// The result of a DELETE: the key is absent.
+    Tombstone,
+    /// A value with an expiry deadline. The key reads as absent at and after the deadline.
+    Expiring(Value, Timestamp),
+    /// The tombstone that replaces an expired value. It keeps the deadline.
+    Expired(Timestamp),
+    /// Changes to the key's cells, which leave its version in place. In a push they are those of
+    /// one patch. In a repair or the log they may be those of many, and the version has the largest
+    /// write ID and all dependencies.
+    Patch(Arc<[CellChange]>),
+    /// The result of reading a key that has cells. It is never stored or sent.
+    #[serde(skip)]
+    Merged(Arc<Merged>),
+}
+
+/// A key's version and cells, as read at one time. The enclosing [`Version`] has the key's largest
+/// write ID, and depends on all its other writes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Merged {
+    /// The value, or `None` if the key is absent. It is `null` in place of an object or a set that
+    /// the reader does not need.
+    pub value: Option<Value>,
+    /// The key's deadline, if it exists and has one.
+    pub deadline: Option<Timestamp>,
+    /// The first deadline of any part of the value, if the parts have different ones.
+    pub changes_at: Option<Timestamp>,
+    /// The latest deadline of a part that has expired; zero if there is none.
+    pub expired_upto: Timestamp,
+    /// A hash of the key and of the writes that make up its value.
+    pub fingerprint: u64,
+    /// The writes to the key, without their dependencies.
+    pub writes: Dependencies,
+}
+
+impl Content {
+    /// Returns the stored value, even if its deadline has passed. A patch has none.
+    pub fn value(&self) -> Option<&Value> {
+        match self {
+            Self::Value(value) | Self::Expiring(value, _) => Some(value),
+            Self::Merged(merged) => merged.value.as_ref(),
+            Self::Tombstone | Self::Expired(_) | Self::Patch(_) => None,
+        }
+    }
+
+    /// Returns the changes of a patch, and `None` for any other content.
+    pub fn cell_changes(&self) -> Option<&Arc<[CellChange]>> {
+        match self {
+            Self::Patch(changes) => Some(changes),
+            _ => None,
+        }
+    }
+
+    /// Returns the size of the value or the cells, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Patch(changes) => changes.iter().map(CellChange::bytes).sum(),
+            _ => self.value().map_or(0, Value::size),
+        }
+    }
+
+    /// True if the write only deletes: a tombstone, or a patch with nothing but tombstones.
+    pub fn only_removes(&self) -> bool {
+        match self {
+            Self::Patch(changes) => {
+                let mut cells = changes.iter().filter_map(CellChange::cell);
+                cells.all(|cell| cell.is_tombstone())
+            }
+            _ => self.value().is_none(),
+        }
+    }
+}
+
+/// A set of writes that a client has observed or that a write depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub struct Dependencies {
+    /// The set implicitly includes every observed write up to this timestamp. Every replica that
+    /// owns such a write's key already has the write, so `clock` need not list it.
+    pub base: Timestamp,
+    /// The timestamp of the last observed write of each writer. Old writes that `base` already
+    /// includes are left out.
+    pub clock: Clock,
+}
+
+impl Dependencies {
+    /// Adds all dependencies of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        self.base = self.base.max(other.base);
+        self.clock.merge(&other.clock);
+    }
+
+    /// True if this set includes all of `other` that may concern the keys of `range`.
+    pub fn includes_in(&self, other: &Self, range: ShardRange) -> bool {
+        let overlaps = |it: ShardRange| {
+            it == range || !it.is_sibling_of(range) && SlotSet::of_range(it).intersects_range(range)
+        };
+        let mut beyond = (other.clock.iter()).filter(|(writer, to)| *to > self.clock.get(writer));
+        other.base <= self.base && !beyond.any(|(writer, _)| overlaps(writer.range))
+    }
+
+    /// Returns the largest timestamp in `base` and `clock`.
+    pub fn latest(&self) -> Timestamp {
+        let timestamps = self.clock.iter().map(|(_, timestamp)| timestamp);
+        timestamps.fold(self.base, Timestamp::max)
+    }
+}
+
+/// The state of a key after one write.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// The ID of the write. Of two versions of a key, the one with the larger ID wins. The ID's
+    /// timestamp is larger than the timestamp of every dependency.
+    pub id: WriteId,
+    /// The writes that the client had observed, in all shards, when it made this write.
+    pub deps: Arc<Dependencies>,
+    /// The value or tombstone that was written.
+    pub content: Content,
+}
+
+impl Version {
+    /// Returns when the key was deleted, or when its value expires. Returns `None` for a value that
+    /// never expires.
+    pub fn absent_from(&self) -> Option<Timestamp> {
+        match &self.content {
+            Content::Value(_) | Content::Patch(_) => None,
+            Content::Tombstone => Some(self.id.timestamp),
+            Content::Expiring(_, end) | Content::Expired(end) => Some(*end),
+            Content::Merged(merged) if merged.value.is_some() => merged.deadline,
+            Content::Merged(merged) => Some(merged.expired_upto.max(self.id.timestamp)),
+        }
+    }
+
+    /// Returns the latest deadline that a reader at `now` finds passed, or zero.
+    pub fn expired_upto(&self, now: Timestamp) -> Timestamp {
+        match &self.content {
+            Content::Expiring(_, deadline) if *deadline <= now => *deadline,
+            Content::Expired(deadline) => *deadline,
+            Content::Merged(merged) => merged.expired_upto,
+            _ => Timestamp::ZERO,
+        }
+    }
+
+    /// Returns the time of the last write or expiry that a reader at `now` sees.
+    pub fn changed_at(&self, now: Timestamp) -> Timestamp {
+        self.id.timestamp.max(self.expired_upto(now))
+    }
+
+    /// Returns the hash by which `if-unchanged` identifies the state that a reader at `now` sees.
+    pub fn read_token(&self, key: &Key, now: Timestamp) -> u64 {
+        token_of(match &self.content {
+            Content::Merged(merged) => merged.fingerprint,
+            _ => fingerprint(key, self.value_at(now).map(|_| self.id)),
+        })
+    }
+
+    /// Returns the value, or `None` if this version is a tombstone or has expired at `now`.
+    pub fn value_at(&self, now: Timestamp) -> Option<&Value> {
+        let is_present = self
+            .absent_from()
+            .is_none_or(|absent_from| now < absent_from);
+        self.content.value().filter(|_| is_present)
+    }
+}
+
+/// A decoded [`Version`] whose text still lies in the encoded bytes, and has not been checked.
+#[derive(Debug, Deserialize)]
+pub(crate) struct BorrowedVersion<'a> {
+    id: WriteId,
+    deps: Dependencies,
+    #[serde(borrow)]
+    content: BorrowedContent<'a>,
+}
+
+/// Has the same encoding as [`Content`].
+#[derive(Debug, Deserialize)]
+enum BorrowedContent<'a> {
+    Value(&'a str),
+    Tombstone,
+    Expiring(&'a str, Timestamp),
+    Expired(Timestamp),
+    Patch(Arc<[CellChange]>),
+}
+
+impl BorrowedVersion<'_> {
+    /// Returns the version, with the value that `to_value` makes of its text.
+    pub(crate) fn try_into_version<E>(
+        self,
+        to_value: impl FnOnce(&str) -> Result<Value, E>,
+    ) -> Result<Version, E> {
+        let content = match self.content {
+            BorrowedContent::Value(text) => Content::Value(to_value(text)?),
+            BorrowedContent::Tombstone => Content::Tombstone,
+            BorrowedContent::Expiring(text, end) => Content::Expiring(to_value(text)?, end),
+            BorrowedContent::Expired(end) => Content::Expired(end),
+            BorrowedContent::Patch(changes) => Content::Patch(changes),
+        };
+        let (id, deps) = (self.id, self.deps.into());
+        Ok(Version { id, deps, content })
+    }
+
+    /// Returns the version without a check of its text, which this node has persisted itself.
+    pub(crate) fn into_trusted(self) -> Version {
+        let trust = |text: &str| Ok::<_, Infallible>(Value::from_trusted(text));
+        let Ok(version) = self.try_into_version(trust);
+        version
+    }
+}
+
+/// A key and its new version. Replicas exchange data in this form. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Write {
+    /// The key that was written.
+    pub key: Key,
+    /// The version that the write created.
+    pub version: Arc<Version>,
+}
+
+impl Write {
+    /// The part of [`Write::weight`] for each entry in the clock of the dependencies.
+    pub const DEPENDENCY_WEIGHT: usize = 56;
+
+    /// Returns the write ID.
+    pub fn id(&self) -> WriteId {
+        self.version.id
+    }
+
+    /// False if the write holds cells of other writes, which only a repair may send.
+    pub fn is_single(&self) -> bool {
+        let is_own = |it: &CellChange| it.cell().is_some_and(|cell| cell.id == self.id());
+        (self.version.content.cell_changes()).is_none_or(|changes| changes.iter().all(is_own))
+    }
+
+    /// True if the write changes cells and leaves the key's version in place.
+    pub fn is_patch(&self) -> bool {
+        matches!(self.version.content, Content::Patch(_))
+    }
+
+    /// Estimates the size of the write in memory and on the wire, in bytes: the key, the value, 56
+    /// bytes for each dependency, and a fixed overhead.
+    pub fn weight(&self) -> usize {
+        weight(&self.key, &self.version)
+    }
+}
+
+/// Returns the [`Write::weight`] of a key and its version.
+pub fn weight(key: &Key, version: &Version) -> usize {
+    const FIXED: usize = 192;
+    let value = version.content.bytes();
+    FIXED + key.as_bytes().len() + value + Write::DEPENDENCY_WEIGHT * version.deps.clock.len()
+}
+
+/// Shortens a fingerprint to 53 bits, which a JSON double holds exactly. The result is never 0.
+pub(super) fn token_of(fingerprint: u64) -> u64 {
+    (fingerprint >> 11).max(1)
+}
+
+/// Hashes a key together with the ID of the key's current write, if there is one. The hash is the
+/// same on every replica and does not depend on how the program was compiled.
+pub fn fingerprint(key: &Key, id: Option<WriteId>) -> u64 {
+    // Hashing one buffer is several times faster than feeding the parts to a streaming hasher.
+    let key = key.as_bytes();
+    let length = key.len() + if id.is_some() { 17 } else { 1 };
+    let (mut on_stack, mut on_heap) = ([0; 128], Vec::new());
+    let input = on_stack.get_mut(..length).unwrap_or_else(|| {
+        on_heap.resize(length, 0);
+        &mut on_heap
+    });
+    let (start, end) = input.split_at_mut(key.len());
+    start.copy_from_slice(key);
+    end[0] = 0xff;
+    if let Some(id) = id {
+        end[1..9].copy_from_slice(&id.timestamp.as_u64().to_le_bytes());
+        end[9..].copy_from_slice(&id.writer.generation.as_u64().to_le_bytes());
+    }
+    xxh3_64(input)
+}
+
+/// A write that a peer has sent. It carries the timestamp of the same writer's previous write, so
+/// that the receiver can detect a missing write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PushedWrite {
+    /// The write to apply.
+    pub write: Write,
+    /// The timestamp of the writer's previous write, or zero if this is its first.
+    pub previous_timestamp: Timestamp,
+}
+
+impl PushedWrite {
+    /// Returns the ID of the writer's previous write, if there is one.
+    pub fn previous(&self) -> Option<WriteId> {
+        let writer = self.write.id().writer;
+        (self.previous_timestamp > Timestamp::ZERO).then_some(WriteId {
+            timestamp: self.previous_timestamp,
+            writer,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fingerprint_is_the_published_hash_for_keys_of_every_length() {
+        let id = crate::core::testing::write_id(1, 5);
+        for length in 1..=Key::MAX_CHARS {
+            let key = Key::new(&"k".repeat(length)).unwrap();
+            let mut hash = xxhash_rust::xxh3::Xxh3::new();
+            hash.update(key.as_bytes());
+            hash.update(&[0xff]);
+            assert_eq!(fingerprint(&key, None), hash.digest());
+            hash.update(&id.timestamp.as_u64().to_le_bytes());
+            hash.update(&id.writer.generation.as_u64().to_le_bytes());
+            assert_eq!(fingerprint(&key, Some(id)), hash.digest());
+        }
+    }
+
+    #[test]
+    fn a_value_is_absent_from_its_deadline_on_and_a_tombstone_always() {
+        let mut version = Version::clone(&crate::core::testing::write_after(1, 5, &[]).version);
+        let (value, deadline) = (Value::new("1").unwrap(), Timestamp::from_ms(20));
+        for (content, absent_from_ms, is_visible) in [
+            (Content::Value(value.clone()), None, [true, true]),
+            (Content::Expiring(value, deadline), Some(20), [true, false]),
+            (Content::Expired(deadline), Some(20), [false, false]),
+            (Content::Tombstone, Some(5), [false, false]),
+        ] {
+            version.content = content;
+            assert_eq!(version.absent_from().map(Timestamp::ms), absent_from_ms);
+            let values = [19, 20].map(|ms| version.value_at(Timestamp::from_ms(ms)));
+            assert_eq!(values.map(|value| value.is_some()), is_visible);
+        }
+    }
+}

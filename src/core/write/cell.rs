@@ -1,0 +1,209 @@
+//! Cells: the small named versions from which counters, objects and sets merge (protocol §22).
+//!
+//! Of two cells with one name, the one with the larger write ID wins. A key's version erases the
+//! cells that are older than it. Cells are never folded into the version, because a replica that
+//! returns could then not tell which of its increments the others have counted.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::value::Value;
+
+/// The most bytes that a cell takes in a message, apart from its name and its value.
+const FIXED_BYTES: usize = 80;
+/// The most bytes that a write ID takes in a message.
+pub(crate) const WRITE_ID_BYTES: usize = 48;
+
+/// The type of a value. If a key without a version has cells of several types, the first wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ValueType {
+    /// An integer.
+    Counter,
+    /// A JSON object.
+    Object,
+    /// An array of strings.
+    Set,
+    /// Any other value, which cannot be patched.
+    Other,
+}
+
+/// Identifies a cell within its key.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CellName {
+    /// A top-level field of an object.
+    Field(Arc<str>),
+    /// A member of a set.
+    Member(Arc<str>),
+    /// One increment, named by the client's `id`.
+    Increment(Arc<str>),
+    /// The running total of one writer's increments, named by the first of them.
+    Total(WriteId),
+}
+
+impl CellName {
+    /// Returns the type of the value to which the cell contributes.
+    pub fn value_type(&self) -> ValueType {
+        match self {
+            Self::Field(_) => ValueType::Object,
+            Self::Member(_) => ValueType::Set,
+            Self::Increment(_) | Self::Total(_) => ValueType::Counter,
+        }
+    }
+
+    /// Returns the text of the name. That of a total is empty.
+    pub fn label(&self) -> &str {
+        match self {
+            Self::Field(label) | Self::Member(label) | Self::Increment(label) => label,
+            Self::Total(_) => "",
+        }
+    }
+
+    /// Returns the size of a cell with this name and without a value, in bytes.
+    pub fn bytes(&self) -> usize {
+        let is_total = matches!(self, Self::Total(_));
+        FIXED_BYTES + self.label().len() + usize::from(is_total) * WRITE_ID_BYTES
+    }
+}
+
+/// The state of a cell.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CellContent {
+    /// A part of a counter. No history of 64-bit increments can overflow it.
+    Amount(i128),
+    /// The value of a field.
+    Field(Value),
+    /// The set has the member.
+    Member,
+    /// The tombstone of a removed field or member.
+    Removed,
+    /// The tombstone of a cell whose deadline has passed.
+    Expired,
+}
+
+impl CellContent {
+    /// Returns the size of a field's value in bytes, and zero for any other content.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Field(value) => value.size(),
+            _ => 0,
+        }
+    }
+}
+
+/// One part of a key's value, as one write has left it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cell {
+    /// The name.
+    pub name: CellName,
+    /// The latest write to the cell. All cells of one patch have the same.
+    pub id: WriteId,
+    /// The time at which the cell expires, if it does. A removal has none.
+    pub deadline: Option<Timestamp>,
+    /// The value or tombstone.
+    pub content: CellContent,
+}
+
+impl Cell {
+    /// Returns the write that dates the cell: a later version erases the cell. For a total, this
+    /// is its first increment.
+    pub fn first_id(&self) -> WriteId {
+        match self.name {
+            CellName::Total(first) => first,
+            _ => self.id,
+        }
+    }
+
+    /// True for the tombstone of a removal or an expiry.
+    pub fn is_tombstone(&self) -> bool {
+        matches!(self.content, CellContent::Removed | CellContent::Expired)
+    }
+
+    /// Returns the time from which the cell contributes no value: zero for a tombstone, and
+    /// [`Timestamp::MAX`] if it never expires.
+    pub fn live_until(&self) -> Timestamp {
+        if self.is_tombstone() {
+            Timestamp::ZERO
+        } else {
+            self.deadline.unwrap_or(Timestamp::MAX)
+        }
+    }
+
+    /// Returns the cell's part of a counter.
+    pub fn amount(&self) -> i128 {
+        match self.content {
+            CellContent::Amount(amount) => amount,
+            _ => 0,
+        }
+    }
+
+    /// Returns a bound on the size of the cell in a message, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.name.bytes() + self.content.bytes()
+    }
+
+    /// Hashes the name and the write ID. The result is the same on every replica.
+    pub fn fingerprint(&self) -> u64 {
+        hash_with_id(self.name.label().as_bytes(), self.id)
+    }
+}
+
+/// Hashes `bytes` together with the parts of a write ID that all replicas encode alike.
+pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
+    let generation = id.writer.generation.as_u64().to_le_bytes();
+    xxh3_64_with_seed(bytes, xxh3_64_with_seed(&generation, id.timestamp.as_u64()))
+}
+
+/// The effect of a push, a repair or a log record on one cell.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CellChange {
+    /// Stores the cell, unless the key has a later one with its name or a later version.
+    Set(Arc<Cell>),
+    /// Like `Set`, for a total whose first increment the replica has had. If the replica lacks the
+    /// total, a version has erased it, and it must not return.
+    Continue(Arc<Cell>),
+    /// Changes nothing. A full repair lists each cell that the requester already has, by its name
+    /// and [first ID](Cell::first_id).
+    Keep(CellName, WriteId),
+}
+
+impl CellChange {
+    /// Returns the change that stores `cell` at a replica. `has_had` tells whether the replica has
+    /// applied a write.
+    pub fn storing(cell: Arc<Cell>, has_had: impl Fn(&WriteId) -> bool) -> Self {
+        if has_had(&cell.id) {
+            Self::Keep(cell.name.clone(), cell.first_id())
+        } else if has_had(&cell.first_id()) {
+            Self::Continue(cell)
+        } else {
+            Self::Set(cell)
+        }
+    }
+
+    /// Returns the cell to store, if any.
+    pub fn cell(&self) -> Option<&Arc<Cell>> {
+        match self {
+            Self::Set(cell) | Self::Continue(cell) => Some(cell),
+            Self::Keep(..) => None,
+        }
+    }
+
+    /// Returns the name and the first ID, by which a full repair compares cells.
+    pub fn identity(&self) -> (&CellName, WriteId) {
+        match self {
+            Self::Set(cell) | Self::Continue(cell) => (&cell.name, cell.first_id()),
+            Self::Keep(name, first) => (name, *first),
+        }
+    }
+
+    /// Returns a bound on the size of the change in a message, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Set(cell) | Self::Continue(cell) => cell.bytes(),
+            Self::Keep(name, _) => name.bytes(),
+        }
+    }
+}
