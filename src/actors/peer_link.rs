@@ -29,7 +29,7 @@ use std::time::Duration;
 use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, SpawnHandle};
 
 use self::carrier::Carrier;
-use self::connection::{Connection, Ending};
+use self::connection::{Ending, LinkConnection};
 use self::connector::{ConnectFailure, Connector};
 pub use self::forwarding::RequestExecutor;
 use self::reporting::Reporter;
@@ -120,7 +120,7 @@ pub struct PeerLink {
     role: LinkRole,
     link: Link,
     connector: Connector,
-    connection: Option<Connection>,
+    connection: Option<LinkConnection>,
     /// The latest heartbeat. A new connection sends it at once.
     announcement: Announcement,
     call_timeout: tokio::sync::watch::Sender<Duration>,
@@ -169,7 +169,7 @@ impl PeerLink {
             }
         }
         let connection = self.connection.as_ref();
-        if self.goodbye.is_some() && connection.is_none_or(Connection::is_written) {
+        if self.goodbye.is_some() && connection.is_none_or(LinkConnection::is_written) {
             self.goodbye = None;
         }
         let backlog = connection.map_or(0, |it| it.session.outbox.len());
@@ -228,7 +228,7 @@ impl PeerLink {
             LinkSession::new(peer, established.version, limits, established.has_dialled);
         session.send_heartbeat(&self.announcement, self.parts.uptime.now_us());
         let carrier = Carrier::new(established.stream, established.has_dialled);
-        self.connection = Some(Connection::new(session, carrier));
+        self.connection = Some(LinkConnection::new(session, carrier));
     }
 
     fn record_failure(&mut self, failure: &ConnectFailure) {

@@ -18,7 +18,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::slot_of;
-use crate::core::store::{Entry, JournalPosition, KeyOrder, Resume, Selection};
+use crate::core::store::{JournalPosition, KeyOrder, PartEntry, Resume, Selection};
 use crate::core::wire::forward::{ListPage, LossReport, Part, PartKind, PartQuery, PartRequest};
 use crate::core::write::Dependencies;
 
@@ -29,7 +29,7 @@ pub const ROUNDS_MAX: u32 = 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Snapshot {
     /// In the order of the selection.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<PartEntry>,
     /// The next page starts after this key. `None` on the last page, and for single keys.
     pub after: Option<Key>,
     /// The time by which expiry was judged.
@@ -44,7 +44,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Returns the entry of a key that exists. The entries must be in ascending order.
-    pub fn get(&self, key: &Key) -> Option<&Entry> {
+    pub fn get(&self, key: &Key) -> Option<&PartEntry> {
         let found = self.entries.binary_search_by(|entry| entry.key.cmp(key));
         found.ok().map(|index| &self.entries[index])
     }
@@ -79,7 +79,7 @@ impl From<Snapshot> for ListPage {
 struct ShardRead {
     range: ShardRange,
     selection: Selection,
-    entries: Vec<Entry>,
+    entries: Vec<PartEntry>,
     end: Option<Key>,
     /// No entry is older than a write to its key that this set includes.
     coverage: Dependencies,
@@ -87,7 +87,7 @@ struct ShardRead {
 }
 
 impl ShardRead {
-    fn receive(&mut self, kind: PartKind, entries: Vec<Entry>, cut: &Dependencies) {
+    fn receive(&mut self, kind: PartKind, entries: Vec<PartEntry>, cut: &Dependencies) {
         match kind {
             PartKind::Current {
                 coverage,
@@ -229,7 +229,8 @@ impl SnapshotRead {
         let compare = |a: &Key, b: &Key| order.compare(a.as_bytes(), b.as_bytes());
         let ends = self.shards.iter().filter_map(|shard| shard.end.clone());
         let (after, mut metadata) = (ends.min_by(compare), self.cut);
-        let mut entries: Vec<Entry> = self.shards.into_iter().flat_map(|it| it.entries).collect();
+        let mut entries: Vec<PartEntry> =
+            self.shards.into_iter().flat_map(|it| it.entries).collect();
         entries.retain(|entry| {
             let expired_at = entry.deadline.filter(|deadline| *deadline <= self.now);
             metadata.timestamp = metadata.timestamp.max(expired_at.unwrap_or_default());

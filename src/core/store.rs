@@ -48,7 +48,7 @@ pub use self::limits::StoreLimits;
 use self::list::KeyIndex;
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
-pub use self::part::{Entry, MergedEntry, PartReader, ReadError, Selection, Versions};
+pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::snapshot::StoreSnapshot;

@@ -60,7 +60,7 @@ impl DataDirectory {
     ) -> io::Result<Self> {
         let (commands, receiver) = mpsc::channel::<(_, oneshot::Sender<_>)>();
         let flags = Arc::<Flags>::default();
-        let mut writer = Writer {
+        let mut writer = LogWriter {
             encoder: (log.current_segment(), CheckpointEncoder::default()),
             flags: flags.clone(),
             log,
@@ -107,7 +107,7 @@ impl Disk for DataDirectory {
     }
 }
 
-struct Writer {
+struct LogWriter {
     log: Log,
     format_file: FormatFile,
     path: PathBuf,
@@ -117,7 +117,7 @@ struct Writer {
     flags: Arc<Flags>,
 }
 
-impl Writer {
+impl LogWriter {
     fn execute(&mut self, command: Command) -> Result<PersistOutcome, WriteError> {
         let needs_compaction = match command {
             Command::Persist(batch) => self.persist(batch)?,

@@ -13,7 +13,7 @@ use actix_web::HttpRequest;
 use actix_web::http::header::{AUTHORIZATION, HeaderMap};
 
 use super::connection_state::{Channel, ConnectionState};
-use super::error::Refusal;
+use super::error::AccessRefusal;
 use super::route::Route;
 use super::target;
 use crate::security::Security;
@@ -115,7 +115,7 @@ pub(super) fn authorize(
     route: Option<Route>,
     request: &HttpRequest,
     security: &Security,
-) -> Result<Caller, Refusal> {
+) -> Result<Caller, AccessRefusal> {
     let connection = request.conn_data::<ConnectionState>();
     let channel = connection.map_or(Channel::Plain, ConnectionState::channel);
     authorize_on(channel, route, request, security)
@@ -126,7 +126,7 @@ fn authorize_on(
     route: Option<Route>,
     request: &HttpRequest,
     security: &Security,
-) -> Result<Caller, Refusal> {
+) -> Result<Caller, AccessRefusal> {
     let identify = || match &security.tokens {
         Some(tokens) => authenticate(request, &tokens.current()).map(Caller::Token),
         None => Ok(Caller::Unrestricted),
@@ -137,12 +137,12 @@ fn authorize_on(
         Some(Rule::Peers) if is_peer(channel, security) => {
             return Ok(Caller::Unrestricted);
         }
-        Some(Rule::Peers) => return Err(Refusal::PeersOnly),
+        Some(Rule::Peers) => return Err(AccessRefusal::PeersOnly),
         Some(Rule::Clients(right)) => Some(right),
         Some(Rule::Static) | None => None,
     };
     if channel == Channel::Plain && security.requires_tls {
-        return Err(Refusal::TlsRequired);
+        return Err(AccessRefusal::TlsRequired);
     }
     if rule == Some(Rule::Static) {
         return Ok(Caller::Anonymous);
@@ -152,7 +152,7 @@ fn authorize_on(
         && !right.is_granted(token.grants(), request)
     {
         let (token, needed) = (token.name().to_owned(), right.description());
-        return Err(Refusal::NotGranted { token, needed });
+        return Err(AccessRefusal::NotGranted { token, needed });
     }
     Ok(caller)
 }
@@ -200,14 +200,14 @@ impl Right {
 }
 
 /// Returns the entry for the request's bearer token (RFC 6750, section 2.1).
-fn authenticate(request: &HttpRequest, tokens: &Arc<Tokens>) -> Result<Arc<Token>, Refusal> {
-    let presented = bearer_token(request.headers()).map_err(Refusal::Unauthenticated)?;
+fn authenticate(request: &HttpRequest, tokens: &Arc<Tokens>) -> Result<Arc<Token>, AccessRefusal> {
+    let presented = bearer_token(request.headers()).map_err(AccessRefusal::Unauthenticated)?;
     let token = match request.conn_data::<TokenCache>() {
         Some(cache) => cache.find(tokens, presented),
         None => tokens.find(presented).cloned(),
     };
     token.ok_or_else(|| {
-        Refusal::Unauthenticated(if tokens::is_well_formed(presented) {
+        AccessRefusal::Unauthenticated(if tokens::is_well_formed(presented) {
             "the token is not in this node's tokens file"
         } else {
             "the token is malformed; expected causet_ and 64 hexadecimal digits"

@@ -11,7 +11,7 @@ pub(super) async fn record<T>(
     action: String,
     work: impl Future<Output = Result<T, ServiceError>>,
 ) -> Result<T, ApiError> {
-    let mut entry = Entry {
+    let mut entry = AuditRecord {
         request,
         action,
         outcome: None,
@@ -26,13 +26,13 @@ pub(super) async fn record<T>(
 
 /// Writes its line when it is dropped. A client that disconnects cancels the handler, but not an
 /// action that has begun, and must not escape the log that way.
-struct Entry<'a> {
+struct AuditRecord<'a> {
     request: &'a Request<'a>,
     action: String,
     outcome: Option<String>,
 }
 
-impl Drop for Entry<'_> {
+impl Drop for AuditRecord<'_> {
     fn drop(&mut self) {
         let token = match &self.request.caller {
             Caller::Token(token) => format!("with token {}", token.name()),

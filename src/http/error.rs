@@ -20,7 +20,7 @@ use crate::service::ServiceError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.status_and_text().1)]
 pub(super) enum ApiError {
-    Refused(#[from] Refusal),
+    Refused(#[from] AccessRefusal),
     NoSuchRoute,
     MethodNotAllowed {
         allow: HeaderValue,
@@ -69,7 +69,7 @@ pub(super) enum ApiError {
 /// The reason why a sender may not use a route. The text is the `"detail"` of the response, and is
 /// also logged, so it quotes nothing of the request. The body was not read, and nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum AccessRefusal {
     #[error("this node serves plain HTTP only for /health and /ready; use https://")]
     TlsRequired,
     #[error("this route needs a connection from another node of the cluster")]
@@ -231,12 +231,14 @@ impl ApiError {
     }
 }
 
-fn refusal_status_and_text(refusal: &Refusal) -> (StatusCode, &'static str) {
+fn refusal_status_and_text(refusal: &AccessRefusal) -> (StatusCode, &'static str) {
     match refusal {
-        Refusal::TlsRequired => (FORBIDDEN, "HTTPS is required"),
-        Refusal::PeersOnly => (FORBIDDEN, "Route is for peers only"),
-        Refusal::Unauthenticated(_) => (StatusCode::UNAUTHORIZED, "Token is missing or unknown"),
-        Refusal::NotGranted { .. } => (FORBIDDEN, NOT_GRANTED),
+        AccessRefusal::TlsRequired => (FORBIDDEN, "HTTPS is required"),
+        AccessRefusal::PeersOnly => (FORBIDDEN, "Route is for peers only"),
+        AccessRefusal::Unauthenticated(_) => {
+            (StatusCode::UNAUTHORIZED, "Token is missing or unknown")
+        }
+        AccessRefusal::NotGranted { .. } => (FORBIDDEN, NOT_GRANTED),
     }
 }
 

@@ -24,7 +24,7 @@ use super::access::{self, Caller};
 use super::body::{self, BodyLimits, BodyTimeout};
 use super::budget::BodyBudget;
 use super::connection_state::ConnectionState;
-use super::error::{ApiError, Refusal};
+use super::error::{AccessRefusal, ApiError};
 use super::handlers::operator;
 use super::request::{self, Request};
 use super::route::Route;
@@ -151,7 +151,7 @@ impl HandlerWrapper {
         .await
     }
 
-    fn authorize(&self, http: &HttpRequest, shared: &SharedState) -> Result<Caller, Refusal> {
+    fn authorize(&self, http: &HttpRequest, shared: &SharedState) -> Result<Caller, AccessRefusal> {
         access::authorize(self.route, http, &shared.security).inspect_err(|refusal| {
             if shared.refusal_log.allows(request::sender(http)) {
                 // The path is left out, because a client may have put its token there.

@@ -15,7 +15,7 @@ const PROBE_INTERVAL: u32 = 128;
 
 /// The decision on one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(super) enum LoadDecision {
     Serve,
     /// The caller must also send a probe, and call [`Shedder::end_probe`] when it returns.
     ServeAndProbe,
@@ -51,22 +51,22 @@ impl Shedder {
     }
 
     /// Decides on the request at the front of the queue.
-    pub(super) fn admit(&mut self, now: Millis) -> Admission {
+    pub(super) fn admit(&mut self, now: Millis) -> LoadDecision {
         match &mut self.probe {
             Probe::Due { after_requests: 0 } => {
                 self.probe = Probe::InFlight { since: now };
-                Admission::ServeAndProbe
+                LoadDecision::ServeAndProbe
             }
             Probe::Due { after_requests } => {
                 *after_requests -= 1;
-                Admission::Serve
+                LoadDecision::Serve
             }
             Probe::InFlight { since }
                 if self.delay_max_ms > 0 && now > *since + self.delay_max_ms =>
             {
-                Admission::Refuse
+                LoadDecision::Refuse
             }
-            Probe::InFlight { .. } => Admission::Serve,
+            Probe::InFlight { .. } => LoadDecision::Serve,
         }
     }
 
@@ -159,8 +159,8 @@ mod tests {
                 Some(Task::Request { arrived_us }) => {
                     totals.longest_wait_ms = totals.longest_wait_ms.max(now - arrived_us / 1_000);
                     let admission = self.shedder.admit(now);
-                    let is_refused = admission == Admission::Refuse;
-                    if admission == Admission::ServeAndProbe {
+                    let is_refused = admission == LoadDecision::Refuse;
+                    if admission == LoadDecision::ServeAndProbe {
                         self.queue.push_back(Task::Probe);
                     }
                     totals.refused += u64::from(is_refused);

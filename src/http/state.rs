@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use super::budget::BodyBudget;
-use super::shedding::{Admission, Shedder};
+use super::shedding::{LoadDecision, Shedder};
 use crate::config::Limits;
 use crate::metrics::Metrics;
 use crate::security::Security;
@@ -111,9 +111,9 @@ impl Worker {
         let now = self.shared.uptime.now();
         let admission = self.shedder.borrow_mut().admit(now);
         match admission {
-            Admission::Serve => {}
-            Admission::ServeAndProbe => drop(actix_rt::spawn(self.clone().probe())),
-            Admission::Refuse => {
+            LoadDecision::Serve => {}
+            LoadDecision::ServeAndProbe => drop(actix_rt::spawn(self.clone().probe())),
+            LoadDecision::Refuse => {
                 router.handle().count_overload();
                 return Err(ServiceError::Overloaded);
             }

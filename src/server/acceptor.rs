@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::refusals::Refusals;
-use super::connection::{Connection, Timeouts};
+use super::connection::{ClientSocket, Timeouts};
 use super::fixed_responses::CONNECTION_REFUSED;
 use crate::http::{Channel, ConnectionGauges};
 use crate::metrics::{Metrics, as_gauge};
@@ -32,7 +32,7 @@ use crate::security::Security;
 use crate::security::peer_key::Purpose;
 use crate::transport::handshake::{SECRET_REQUIRED_RESPONSE, STEP_TIMEOUT};
 use crate::transport::stream::Stream;
-use crate::transport::tls::{OfferedTls, Refusal, TLS_FIRST_BYTE};
+use crate::transport::tls::{HandshakeRefusal, OfferedTls, TLS_FIRST_BYTE};
 use crate::transport::{LINK_FIRST_BYTE, POOL_IDLE_TIMEOUT, tcp};
 
 /// A client's idle connection is closed after this time.
@@ -129,7 +129,7 @@ pub(super) struct Admitted {
     slot: OwnedSemaphorePermit,
 }
 
-impl From<Admitted> for Connection<Stream> {
+impl From<Admitted> for ClientSocket<Stream> {
     fn from(admitted: Admitted) -> Self {
         Self::new(admitted.stream, admitted.channel, admitted.timeouts).holding(admitted.slot)
     }
@@ -218,7 +218,7 @@ impl Acceptor {
         socket: TcpStream,
         kind: Kind,
         sender: IpAddr,
-    ) -> Result<(Stream, Kind), Refusal> {
+    ) -> Result<(Stream, Kind), HandshakeRefusal> {
         let (stream, secrets) = (Stream::plain(socket), &self.security.secrets);
         match kind {
             Kind::Client => Ok((stream, kind)),
@@ -227,11 +227,12 @@ impl Acceptor {
             }
             Kind::Peer(Purpose::Link) => {
                 self.refuse(stream, SECRET_REQUIRED_RESPONSE).await;
-                Err(Refusal::SecretRequired)
+                Err(HandshakeRefusal::SecretRequired)
             }
             // The route refuses the call. Until then, it counts against the clients' limits.
             Kind::Peer(Purpose::Calls) => {
-                self.refusals.record(Refusal::SecretRequired, sender);
+                self.refusals
+                    .record(HandshakeRefusal::SecretRequired, sender);
                 Ok((stream, Kind::Client))
             }
         }
@@ -241,14 +242,16 @@ impl Acceptor {
         &self,
         socket: TcpStream,
         place: &mut Place,
-    ) -> Result<(Stream, Kind), Refusal> {
+    ) -> Result<(Stream, Kind), HandshakeRefusal> {
         if matches!(place, Place::ClientSlot(_))
             && let Ok(seat) = self.waiting_room.clone().try_acquire_owned()
         {
             *place = Place::WaitingRoom(seat);
         }
         // A handshake is several small writes, of which none must wait for an acknowledgement.
-        socket.set_nodelay(true).map_err(|_| Refusal::Abandoned)?;
+        socket
+            .set_nodelay(true)
+            .map_err(|_| HandshakeRefusal::Abandoned)?;
         let certificate = self.security.certificate.as_ref();
         // Without a certificate, only a peer can succeed, and its `ClientHello` is one segment.
         let usual = certificate.map_or(OVERFLOW_TIMEOUT, |_| self.request_timeout);
@@ -354,10 +357,10 @@ async fn peek_start(socket: &TcpStream) -> Option<Start> {
 
 async fn before<T>(
     deadline: Instant,
-    step: impl Future<Output = Result<T, Refusal>>,
-) -> Result<T, Refusal> {
+    step: impl Future<Output = Result<T, HandshakeRefusal>>,
+) -> Result<T, HandshakeRefusal> {
     let result = timeout_at(deadline, step).await;
-    result.unwrap_or(Err(Refusal::TimedOut))
+    result.unwrap_or(Err(HandshakeRefusal::TimedOut))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! the server reads.
 //!
 //! actix-web applies its timeout only to the first request of a connection. It also keeps reading
-//! without limit after it has rejected a body. [`Connection`] therefore wraps the socket. The
+//! without limit after it has rejected a body. [`ClientSocket`] therefore wraps the socket. The
 //! request handlers update a shared [`ConnectionState`], so the wrapper knows which part of a
 //! request is arriving. When the client exceeds a limit, the wrapper reports end of file. actix-web
 //! then acts as if the client had disconnected.
@@ -53,7 +53,7 @@ impl Socket for Stream {
 
 /// A client's socket, with the timeouts and read limits applied.
 #[derive(Debug)]
-pub(super) struct Connection<S> {
+pub(super) struct ClientSocket<S> {
     stream: S,
     state: ConnectionState,
     timeouts: Timeouts,
@@ -70,7 +70,7 @@ pub(super) struct Connection<S> {
     slot: Option<OwnedSemaphorePermit>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
     pub(super) fn new(stream: S, channel: Channel, timeouts: Timeouts) -> Self {
         Self {
             stream,
@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for ClientSocket<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -184,7 +184,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
     }
 }
 
-impl<S: AsyncWrite + Socket + Unpin> AsyncWrite for Connection<S> {
+impl<S: AsyncWrite + Socket + Unpin> AsyncWrite for ClientSocket<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -234,13 +234,13 @@ mod tests {
         }
     }
 
-    fn connected() -> (DuplexStream, Connection<DuplexStream>) {
+    fn connected() -> (DuplexStream, ClientSocket<DuplexStream>) {
         let (client, server) = duplex(1_000);
-        (client, Connection::new(server, Channel::Plain, TIMEOUTS))
+        (client, ClientSocket::new(server, Channel::Plain, TIMEOUTS))
     }
 
     /// Reads until end of file, and returns the time that took.
-    async fn closes_after(connection: &mut Connection<DuplexStream>) -> Duration {
+    async fn closes_after(connection: &mut ClientSocket<DuplexStream>) -> Duration {
         let start = Instant::now();
         while connection.read(&mut [0; 100]).await.unwrap() > 0 {}
         start.elapsed()

@@ -2,7 +2,7 @@
 //! [`http`] on them.
 //!
 //! The server is assembled from `actix-server` and `actix-http`, because actix-web's `HttpServer`
-//! cannot wrap the accepted socket in a `Connection`.
+//! cannot wrap the accepted socket in a `ClientSocket`.
 //!
 //! | module | job |
 //! |---|---|
@@ -36,7 +36,7 @@ use tokio::net::TcpStream;
 
 use self::acceptor::Admitted;
 pub use self::acceptor::{Acceptor, ConnectionLimits};
-use self::connection::Connection;
+use self::connection::ClientSocket;
 use self::inline::InlineThread;
 use crate::config::Settings;
 use crate::http::{self, ConnectionState, SharedState, cors};
@@ -153,14 +153,14 @@ impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
                 let stopping = stopping.clone();
                 async move { stopping.notified().await }
             })
-            // `Connection` enforces the idle and head timeouts.
+            // `ClientSocket` enforces the idle and head timeouts.
             .keep_alive(KeepAlive::Os)
             .client_request_timeout(Duration::ZERO)
             // A rejected client may keep writing for this long before it reads the response.
             .client_disconnect_timeout(self.client_timeout)
             // Cancel the request of a client that has disconnected, even if it is parked.
             .h1_allow_half_closed(false)
-            .on_connect_ext(|connection: &Connection<Stream>, data| {
+            .on_connect_ext(|connection: &ClientSocket<Stream>, data| {
                 data.insert(connection.state());
                 data.insert(TokenCache::default());
             })

@@ -45,7 +45,7 @@ pub struct BatchResponse {
 }
 
 /// A batch in progress.
-pub(super) struct Writer<'a> {
+pub(super) struct BatchWriter<'a> {
     handle: &'a NodeHandle,
     forwarder: &'a Forwarder,
     batch: &'a Batch,
@@ -55,7 +55,7 @@ pub(super) struct Writer<'a> {
     response: BatchResponse,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> BatchWriter<'a> {
     pub(super) fn new(
         handle: &'a NodeHandle,
         forwarder: &'a Forwarder,

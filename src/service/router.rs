@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::batch::{Batch, BatchResponse, Writer};
+use super::batch::{Batch, BatchResponse, BatchWriter};
 use super::error::ServiceError;
 use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
@@ -275,7 +275,7 @@ impl Router {
             return Err(ServiceError::Removed);
         }
         self.count_batch("write", batch.writes.len());
-        let writer = Writer::new(&self.handle, &self.forwarder, batch, context);
+        let writer = BatchWriter::new(&self.handle, &self.forwarder, batch, context);
         writer.run().await
     }
 

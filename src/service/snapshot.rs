@@ -16,7 +16,7 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
 use crate::core::sharding::map::ShardMap;
 use crate::core::snapshot::{ROUNDS_MAX, Snapshot, SnapshotRead};
-use crate::core::store::{EXAMINED_KEYS_MAX, Entry, KeyOrder, ListQuery, Selection};
+use crate::core::store::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PartEntry, Selection};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, ListRequest, LossReport, Part, PartRequest,
     SHORT_WAIT_MAX_MS, Wait,
@@ -82,7 +82,7 @@ impl<'a> Reader<'a> {
         });
         let served = served.await?;
         let bytes = keys.iter().filter_map(|key| served.response.get(key));
-        if bytes.map(Entry::value_bytes).sum::<usize>() > bytes_max {
+        if bytes.map(PartEntry::value_bytes).sum::<usize>() > bytes_max {
             return Err(ServiceError::ValuesTooLarge(bytes_max));
         }
         Ok(served)

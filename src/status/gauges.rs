@@ -71,7 +71,7 @@ pub(crate) struct Gauges {
     pub(super) differing_peers: Vec<Address>,
     pub(super) incompatible_peers: Vec<Address>,
     pub(super) peers_without_common_secret: Vec<Address>,
-    refusals: Vec<Refusal>,
+    refusals: Vec<MisdirectedMessage>,
 
     /// The Unix time, in seconds, at which the node's certificate expires.
     pub(super) certificate_expiry_s: Option<u64>,
@@ -85,7 +85,7 @@ pub(crate) struct Gauges {
 
 /// A recent peer message that reached the wrong cluster or the wrong node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Refusal {
+struct MisdirectedMessage {
     reason: String,
     peer: String,
     /// The unexpected cluster name or node address.
@@ -207,9 +207,9 @@ fn missed_since_s(samples: &Samples<'_>) -> BTreeMap<Address, u64> {
     times.collect()
 }
 
-fn refusals(samples: &Samples<'_>) -> Vec<Refusal> {
+fn refusals(samples: &Samples<'_>) -> Vec<MisdirectedMessage> {
     let refusals = samples.raised("causet_peer_refused").filter_map(|series| {
-        Some(Refusal {
+        Some(MisdirectedMessage {
             reason: series.label("reason")?,
             peer: series.label("peer")?,
             found: series.label("found")?,

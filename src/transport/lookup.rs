@@ -38,10 +38,10 @@ type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 #[derive(Clone)]
 pub(super) struct Resolver {
     lookup: Arc<Lookup>,
-    names: Arc<Mutex<BTreeMap<String, Entry>>>,
+    names: Arc<Mutex<BTreeMap<String, CachedName>>>,
 }
 
-struct Entry {
+struct CachedName {
     state: watch::Sender<NameState>,
     lookup_started: Instant,
 }
@@ -99,7 +99,7 @@ impl Resolver {
         Ok(sockets)
     }
 
-    fn names(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+    fn names(&self) -> MutexGuard<'_, BTreeMap<String, CachedName>> {
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -107,7 +107,7 @@ impl Resolver {
     fn refresh(&self, name: &str) -> io::Result<watch::Receiver<NameState>> {
         let mut names = self.names();
         let known = names.get(name);
-        let is_due = known.is_none_or(Entry::is_due);
+        let is_due = known.is_none_or(CachedName::is_due);
         if !is_due || names.values().filter(|it| it.is_in_flight()).count() >= LOOKUPS_MAX {
             let state = known.map(|entry| entry.state.subscribe());
             return state.ok_or_else(|| io::Error::other("too many lookups are in flight"));
@@ -115,7 +115,7 @@ impl Resolver {
         let state = known.map_or_else(watch::Sender::default, |entry| entry.state.clone());
         let receiver = state.subscribe();
         self.start_lookup(name, &state);
-        let entry = Entry {
+        let entry = CachedName {
             state,
             lookup_started: Instant::now(),
         };
@@ -143,7 +143,7 @@ impl Resolver {
     }
 }
 
-impl Entry {
+impl CachedName {
     fn is_in_flight(&self) -> bool {
         self.state.borrow().is_in_flight
     }
@@ -166,7 +166,7 @@ impl NameState {
     }
 }
 
-fn evict_oldest(names: &mut BTreeMap<String, Entry>) {
+fn evict_oldest(names: &mut BTreeMap<String, CachedName>) {
     let idle = names.iter().filter(|(_, entry)| !entry.is_in_flight());
     let oldest = idle.min_by_key(|(_, entry)| entry.lookup_started);
     if let Some(name) = oldest.map(|(name, _)| name.clone()) {

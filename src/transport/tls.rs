@@ -34,7 +34,7 @@ const NO_CERTIFICATE_RESPONSE: &[u8] =
 
 /// The reason why this node has not accepted a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum HandshakeRefusal {
     /// A peer has connected in plaintext, and the secret list lacks `none`.
     #[error("it connects as a peer without a cluster secret, and this node requires one")]
     SecretRequired,
@@ -96,8 +96,8 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
 }
 
 /// Returns `violation` if `error` comes from TLS, and not from the socket.
-fn refusal_for(error: &io::Error, violation: Refusal) -> Refusal {
-    tls_error(error).map_or(Refusal::Abandoned, |_| violation)
+fn refusal_for(error: &io::Error, violation: HandshakeRefusal) -> HandshakeRefusal {
+    tls_error(error).map_or(HandshakeRefusal::Abandoned, |_| violation)
 }
 
 /// A connection whose `ClientHello` this node has read, but not answered yet.
@@ -108,10 +108,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
     /// Reads the `ClientHello`.
     ///
     /// # Errors
-    /// [`Refusal`] if it is invalid or incomplete.
-    pub async fn read(socket: S) -> Result<Self, Refusal> {
+    /// [`HandshakeRefusal`] if it is invalid or incomplete.
+    pub async fn read(socket: S) -> Result<Self, HandshakeRefusal> {
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await;
-        let start = start.map_err(|error| refusal_for(&error, Refusal::Invalid))?;
+        let start = start.map_err(|error| refusal_for(&error, HandshakeRefusal::Invalid))?;
         Ok(Self(start))
     }
 
@@ -123,41 +123,41 @@ impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
     /// Completes the handshake of a peer that has named the key `id`.
     ///
     /// # Errors
-    /// [`Refusal`] unless the peer proves that it has this key, and the key is in `secrets`.
+    /// [`HandshakeRefusal`] unless the peer proves that it has this key, and the key is in `secrets`.
     pub async fn accept_peer(
         self,
         secrets: &Reloaded<SecretList>,
         id: KeyId,
-    ) -> Result<Stream<S>, Refusal> {
+    ) -> Result<Stream<S>, HandshakeRefusal> {
         let list = secrets.current();
         let Some(key) = list.find(id) else {
             let (alert, refusal) = if list.has_shared_secret() {
-                (UNKNOWN_SECRET, Refusal::UnknownSecret)
+                (UNKNOWN_SECRET, HandshakeRefusal::UnknownSecret)
             } else {
-                (NO_SECRET, Refusal::NoSecret)
+                (NO_SECRET, HandshakeRefusal::NoSecret)
             };
             self.answer(&fatal_alert(alert)).await;
             return Err(refusal);
         };
         let stream = self.0.into_stream(key.server_config()).await;
-        let stream = stream.map_err(|error| refusal_for(&error, Refusal::Unproven))?;
+        let stream = stream.map_err(|error| refusal_for(&error, HandshakeRefusal::Unproven))?;
         Ok(Stream::tls(stream).depending_on(secrets, Some(id)))
     }
 
     /// Completes the handshake of a client with the current `certificate`.
     ///
     /// # Errors
-    /// [`Refusal`] if there is no certificate, or the handshake fails.
+    /// [`HandshakeRefusal`] if there is no certificate, or the handshake fails.
     pub async fn accept_client(
         self,
         certificate: Option<&Reloaded<Certificate>>,
-    ) -> Result<Stream<S>, Refusal> {
+    ) -> Result<Stream<S>, HandshakeRefusal> {
         let Some(config) = certificate.map(|it| it.current().server_config()) else {
             self.answer(NO_CERTIFICATE_RESPONSE).await;
-            return Err(Refusal::NoCertificate);
+            return Err(HandshakeRefusal::NoCertificate);
         };
         let stream = self.0.into_stream(config).await;
-        let stream = stream.map_err(|error| refusal_for(&error, Refusal::Invalid))?;
+        let stream = stream.map_err(|error| refusal_for(&error, HandshakeRefusal::Invalid))?;
         Ok(Stream::tls(stream))
     }
 
@@ -201,7 +201,7 @@ mod tests {
     async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         socket: S,
         secrets: &Reloaded<SecretList>,
-    ) -> Result<Stream<S>, Refusal> {
+    ) -> Result<Stream<S>, HandshakeRefusal> {
         let offered = OfferedTls::read(socket).await?;
         let (_, id) = offered.peer_claim().unwrap();
         offered.accept_peer(secrets, id).await
@@ -209,7 +209,7 @@ mod tests {
 
     type Ends = (
         Result<Stream<DuplexStream>, HandshakeError>,
-        Result<Stream<DuplexStream>, Refusal>,
+        Result<Stream<DuplexStream>, HandshakeRefusal>,
     );
 
     async fn meet(dialling: &Reloaded<SecretList>, accepting: &Reloaded<SecretList>) -> Ends {
@@ -225,12 +225,20 @@ mod tests {
         let (a, b) = (generate(), generate());
         let dialling = Reloaded::fixed(list(&[&a, &b, "none"]));
         for (accepting, mismatch, refusal) in [
-            (list(&[&b]), SecretMismatch::Unknown, Refusal::UnknownSecret),
-            (list(&["none"]), SecretMismatch::Missing, Refusal::NoSecret),
+            (
+                list(&[&b]),
+                SecretMismatch::Unknown,
+                HandshakeRefusal::UnknownSecret,
+            ),
+            (
+                list(&["none"]),
+                SecretMismatch::Missing,
+                HandshakeRefusal::NoSecret,
+            ),
             (
                 SecretList::unshared(),
                 SecretMismatch::Missing,
-                Refusal::NoSecret,
+                HandshakeRefusal::NoSecret,
             ),
         ] {
             let (near, far) = meet(&dialling, &Reloaded::fixed(accepting)).await;

@@ -51,7 +51,7 @@ pub(super) enum Ending {
 
 /// An open connection, with everything that ends when it does.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct LinkConnection {
     pub(super) session: LinkSession,
     pub(super) carrier: Carrier,
     pub(super) forwards: PendingForwards,
@@ -62,7 +62,7 @@ pub(super) struct Connection {
     hold: Option<Pin<Box<Sleep>>>,
 }
 
-impl Connection {
+impl LinkConnection {
     pub(super) fn new(session: LinkSession, carrier: Carrier) -> Self {
         Self {
             session,

@@ -4,7 +4,7 @@
 use std::task;
 
 use super::PeerLink;
-use super::connection::{Connection, Ending};
+use super::connection::{Ending, LinkConnection};
 use crate::core::link::LinkState;
 use crate::core::link::inbox::Released;
 use crate::core::link::session::{LinkEffect, Reception};
@@ -73,7 +73,7 @@ impl PeerLink {
         result
     }
 
-    fn perform(&self, effect: LinkEffect, connection: &mut Connection) -> Result<(), Ending> {
+    fn perform(&self, effect: LinkEffect, connection: &mut LinkConnection) -> Result<(), Ending> {
         let (peer, edges) = (self.peer, &self.parts.edges);
         match effect {
             LinkEffect::Heartbeat(heartbeat) => {

@@ -38,14 +38,14 @@ struct Queue {
 
 #[derive(Debug, Default)]
 struct Backlog {
-    entries: VecDeque<Entry>,
+    entries: VecDeque<QueuedLine>,
     /// The size of the lines in `entries`.
     bytes: usize,
     is_writing: bool,
 }
 
 #[derive(Debug)]
-enum Entry {
+enum QueuedLine {
     Line(String),
     /// The number of lines that were dropped at this place.
     Gap(u64),
@@ -116,17 +116,17 @@ impl Backlog {
     fn push(&mut self, line: String, max_bytes: usize) {
         if self.bytes < max_bytes {
             self.bytes += line.len();
-            self.entries.push_back(Entry::Line(line));
-        } else if let Some(Entry::Gap(dropped)) = self.entries.back_mut() {
+            self.entries.push_back(QueuedLine::Line(line));
+        } else if let Some(QueuedLine::Gap(dropped)) = self.entries.back_mut() {
             *dropped += 1;
         } else {
-            self.entries.push_back(Entry::Gap(1));
+            self.entries.push_back(QueuedLine::Gap(1));
         }
     }
 
-    fn pop(&mut self) -> Option<Entry> {
+    fn pop(&mut self) -> Option<QueuedLine> {
         let entry = self.entries.pop_front();
-        if let Some(Entry::Line(line)) = &entry {
+        if let Some(QueuedLine::Line(line)) = &entry {
             self.bytes -= line.len();
         }
         self.is_writing = entry.is_some();
@@ -142,8 +142,8 @@ impl Queue {
     fn write_forever(&self, mut output: impl Write, format: LogFormat) {
         loop {
             let line = match self.next() {
-                Entry::Line(line) => line,
-                Entry::Gap(dropped) => {
+                QueuedLine::Line(line) => line,
+                QueuedLine::Gap(dropped) => {
                     let message = format_args!("{dropped} log lines were dropped");
                     process_line(format, Level::Warn, &message)
                 }
@@ -152,7 +152,7 @@ impl Queue {
         }
     }
 
-    fn next(&self) -> Entry {
+    fn next(&self) -> QueuedLine {
         let mut backlog = self.lock();
         loop {
             if let Some(entry) = backlog.pop() {

@@ -29,7 +29,7 @@ pub enum Released {
 }
 
 #[derive(Debug)]
-enum Entry {
+enum InboxItem {
     /// The push, and its share of `Inbox::bytes`.
     Complete(Released, usize),
     Announced(ArrivingWrites),
@@ -39,7 +39,7 @@ enum Entry {
 /// A bounded queue of a peer's pushes.
 #[derive(Debug)]
 pub struct Inbox {
-    waiting: VecDeque<Entry>,
+    waiting: VecDeque<InboxItem>,
     /// The weight of the pushed batches in `waiting`.
     bytes: usize,
     bytes_max: usize,
@@ -72,7 +72,7 @@ impl Inbox {
             return self.add_refused(batch.writer, PushRefusal::Overloaded);
         }
         let bytes = batch.writes.iter().map(Write::weight).sum();
-        self.add(Entry::Complete(Released::Batch(batch), bytes))?;
+        self.add(InboxItem::Complete(Released::Batch(batch), bytes))?;
         self.bytes += bytes;
         Ok(())
     }
@@ -82,7 +82,7 @@ impl Inbox {
     /// # Errors
     /// As for [`Inbox::add_batch`].
     pub fn add_announced(&mut self, announced: ArrivingWrites) -> Result<(), WireError> {
-        self.add(Entry::Announced(announced))
+        self.add(InboxItem::Announced(announced))
     }
 
     /// Adds a push that this node refuses.
@@ -90,10 +90,10 @@ impl Inbox {
     /// # Errors
     /// As for [`Inbox::add_batch`].
     pub fn add_refused(&mut self, writer: Writer, refusal: PushRefusal) -> Result<(), WireError> {
-        self.add(Entry::Complete(Released::Refused(writer, refusal), 0))
+        self.add(InboxItem::Complete(Released::Refused(writer, refusal), 0))
     }
 
-    fn add(&mut self, entry: Entry) -> Result<(), WireError> {
+    fn add(&mut self, entry: InboxItem) -> Result<(), WireError> {
         if self.unacknowledged >= PUSH_WINDOW {
             return Err(WireError::Inconsistent(
                 "more pushes than the window allows",
@@ -107,10 +107,10 @@ impl Inbox {
     /// Returns a large write that the caller must now fetch, and pass to [`Inbox::finish_fetch`].
     pub fn next_fetch(&mut self) -> Option<WriteId> {
         self.waiting.iter_mut().take(FETCH_AHEAD).find_map(|entry| {
-            let Entry::Announced(announced) = *entry else {
+            let InboxItem::Announced(announced) = *entry else {
                 return None;
             };
-            *entry = Entry::Fetching(announced);
+            *entry = InboxItem::Fetching(announced);
             Some(announced.first)
         })
     }
@@ -119,7 +119,7 @@ impl Inbox {
     pub fn finish_fetch(&mut self, id: WriteId, write: Option<Write>) {
         let write = write.filter(|write| write.id() == id);
         let fetching = self.waiting.iter_mut().find_map(|entry| match *entry {
-            Entry::Fetching(announced) if announced.first == id => Some((entry, announced)),
+            InboxItem::Fetching(announced) if announced.first == id => Some((entry, announced)),
             _ => None,
         });
         if let Some((entry, announced)) = fetching {
@@ -131,14 +131,14 @@ impl Inbox {
                     writes: vec![write],
                 })
             });
-            *entry = Entry::Complete(released, 0);
+            *entry = InboxItem::Complete(released, 0);
         }
     }
 
     /// Removes and returns the oldest push, unless it is a write that has not been fetched yet.
     pub fn release(&mut self) -> Option<Released> {
         match self.waiting.pop_front()? {
-            Entry::Complete(released, bytes) => {
+            InboxItem::Complete(released, bytes) => {
                 self.bytes -= bytes;
                 Some(released)
             }
@@ -152,8 +152,8 @@ impl Inbox {
     /// Returns the large write that holds up the inbox, if any.
     pub fn blocked_by(&self) -> Option<ArrivingWrites> {
         match self.waiting.front()? {
-            Entry::Announced(announced) | Entry::Fetching(announced) => Some(*announced),
-            Entry::Complete(..) => None,
+            InboxItem::Announced(announced) | InboxItem::Fetching(announced) => Some(*announced),
+            InboxItem::Complete(..) => None,
         }
     }
 

@@ -7,7 +7,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
-use crate::core::store::{Entry, PartReader, ReadError, Store};
+use crate::core::store::{PartEntry, PartReader, ReadError, Store};
 use crate::core::wire::forward::{PartKind, PartQuery};
 use crate::core::write::Dependencies;
 
@@ -30,7 +30,7 @@ pub struct PartContents {
     /// The meaning of the entries.
     pub kind: PartKind,
     /// At most one for each key.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<PartEntry>,
     /// The versions that were read, including tombstones, and their dependencies.
     pub observed: Metadata,
 }

@@ -45,7 +45,7 @@ impl PageBudget {
     }
 
     /// Counts an examined key, and its entry if it has one. The budget must not be spent.
-    pub(super) fn spend(&mut self, entry: Option<&Entry>) {
+    pub(super) fn spend(&mut self, entry: Option<&PartEntry>) {
         self.examined -= 1;
         if let Some(entry) = entry {
             self.keys -= usize::from(entry.exists);
@@ -110,7 +110,7 @@ impl Selection {
 
 /// The state of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct PartEntry {
     /// The key.
     pub key: Key,
     /// The write that made this state. A page omits it if all owners have that write.
@@ -125,7 +125,7 @@ pub struct Entry {
     pub merged: Option<MergedEntry>,
 }
 
-/// The part of an [`Entry`] that only a key with cells has.
+/// The part of an [`PartEntry`] that only a key with cells has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedEntry {
     /// The hash for `if-unchanged`, which the write ID alone does not determine.
@@ -134,7 +134,7 @@ pub struct MergedEntry {
     pub changes_at: Option<Timestamp>,
 }
 
-impl Entry {
+impl PartEntry {
     /// Returns the entry of a key that exists, without its version.
     pub fn existing(key: Key, value: Option<Value>) -> Self {
         Self {
@@ -162,7 +162,7 @@ impl Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Versions {
     /// In the order of the selection. A key without an entry is absent.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<PartEntry>,
     /// The last key that the page covers. `None` if it covers all that follow.
     pub end: Option<Key>,
     /// The versions that were read, and their dependencies.
@@ -213,7 +213,7 @@ impl PartReader<'_> {
         observed.timestamp = observed.timestamp.max(version.changed_at(self.now));
         let needs_id = !is_stable || matches!(self.selection, Selection::Keys { .. });
         if value.is_some() || !is_stable {
-            versions.entries.push(Entry {
+            versions.entries.push(PartEntry {
                 key: key.clone(),
                 id: needs_id.then_some(version.id),
                 exists: value.is_some(),
@@ -240,7 +240,7 @@ impl Store {
                         reader.add(&mut versions, key, &version);
                     }
                 }
-                let bytes: usize = versions.entries.iter().map(Entry::value_bytes).sum();
+                let bytes: usize = versions.entries.iter().map(PartEntry::value_bytes).sum();
                 let error = ReadError::TooLarge(*bytes_max);
                 (bytes <= *bytes_max).then_some(versions).ok_or(error)
             }
@@ -271,7 +271,7 @@ impl Store {
             if !reader.range.contains(slot) {
             } else if is_plain && is_exact && !query.values {
                 page.observed.timestamp = page.observed.timestamp.max(data.newest);
-                page.entries.push(Entry::existing(key.clone(), None));
+                page.entries.push(PartEntry::existing(key.clone(), None));
             } else if let Some(version) = self.read(key, reader.now, reader.selection.detail()) {
                 reader.add(&mut page, key, &version);
             }

@@ -20,7 +20,7 @@ const RETENTION_MS: Millis = 60_000;
 const ENTRY_BYTES: usize = 64;
 
 #[derive(Debug)]
-struct Entry {
+struct RecentDelete {
     key: Key,
     slot: Slot,
     /// The time of the delete, or the deadline of the expired value.
@@ -28,7 +28,7 @@ struct Entry {
     recorded_at: Millis,
 }
 
-impl Entry {
+impl RecentDelete {
     fn bytes(&self) -> usize {
         ENTRY_BYTES + self.key.as_str().len()
     }
@@ -38,7 +38,7 @@ impl Entry {
 #[derive(Debug, Default)]
 pub struct RecentDeletes {
     /// In the order in which they were recorded.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<RecentDelete>,
     complete_after: Timestamp,
     /// The latest `absent_from` of any entry so far.
     latest: Timestamp,
@@ -96,7 +96,7 @@ impl RecentDeletes {
     }
 
     pub(super) fn record(&mut self, key: Key, absent_from: Timestamp) {
-        let entry = Entry {
+        let entry = RecentDelete {
             slot: slot_of(&key),
             key,
             absent_from,
@@ -122,7 +122,7 @@ impl RecentDeletes {
         }
     }
 
-    fn drop_while(&mut self, condition: impl Fn(&Entry, usize) -> bool) {
+    fn drop_while(&mut self, condition: impl Fn(&RecentDelete, usize) -> bool) {
         while (self.entries.front()).is_some_and(|oldest| condition(oldest, self.bytes))
             && let Some(oldest) = self.entries.pop_front()
         {

@@ -9,7 +9,7 @@ use actix_web::HttpResponse;
 use self::body::BatchParser;
 use crate::core::id::Key;
 use crate::core::snapshot::Snapshot;
-use crate::core::store::Entry;
+use crate::core::store::PartEntry;
 use crate::core::wire::forward::{VersionTag, WriteEffect};
 use crate::http::error::{ApiError, ErrorBody, rejection};
 use crate::http::request::Request;
@@ -68,7 +68,7 @@ fn push_read(body: &mut String, key: &Key, snapshot: &Snapshot) {
         body.extend([r#","ttl":"#, &response::seconds(ttl_ms)]);
     }
     let mut version = VersionTag::of(key, entry.and_then(|it| it.id));
-    version.token = entry.map_or(version.token, Entry::read_token);
+    version.token = entry.map_or(version.token, PartEntry::read_token);
     push_version(body, version);
     body.push('}');
 }

@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::metrics::Metrics;
 use crate::service::LogLimiter;
 use crate::time::Uptime;
-use crate::transport::tls::Refusal;
+use crate::transport::tls::HandshakeRefusal;
 
 /// Each counted refusal, its `reason` label, and whether it deserves a warning.
-const REASONS: [(Refusal, &str, bool); 7] = [
-    (Refusal::SecretRequired, "secret_required", true),
-    (Refusal::NoSecret, "no_secret", true),
-    (Refusal::UnknownSecret, "unknown_secret", true),
-    (Refusal::Unproven, "unproven", true),
-    (Refusal::NoCertificate, "no_certificate", true),
-    (Refusal::Invalid, "invalid", false),
-    (Refusal::TimedOut, "timeout", false),
+const REASONS: [(HandshakeRefusal, &str, bool); 7] = [
+    (HandshakeRefusal::SecretRequired, "secret_required", true),
+    (HandshakeRefusal::NoSecret, "no_secret", true),
+    (HandshakeRefusal::UnknownSecret, "unknown_secret", true),
+    (HandshakeRefusal::Unproven, "unproven", true),
+    (HandshakeRefusal::NoCertificate, "no_certificate", true),
+    (HandshakeRefusal::Invalid, "invalid", false),
+    (HandshakeRefusal::TimedOut, "timeout", false),
 ];
 
 /// For each of the [`REASONS`], the refusals since the last report, and the limit on warnings.
@@ -32,7 +32,7 @@ impl Refusals {
         Self(REASONS.map(|_| (AtomicU64::new(0), LogLimiter::new(uptime))))
     }
 
-    pub(super) fn record(&self, refusal: Refusal, sender: IpAddr) {
+    pub(super) fn record(&self, refusal: HandshakeRefusal, sender: IpAddr) {
         let mut level = log::Level::Debug;
         let reason = REASONS.iter().zip(&self.0).find(|(it, _)| it.0 == refusal);
         if let Some(((_, _, is_warning), (count, limiter))) = reason {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Network;
 use super::flow::Flow;
 use super::segment::Segment;
-use super::socket::{Connection, Shutdown, SimStream, Socket, SocketPair, SocketState};
+use super::socket::{SharedSocketPair, Shutdown, SimStream, Socket, SocketPair, SocketState};
 use super::state::NetworkState;
 use crate::core::id::Address;
 use crate::node::Node;
@@ -69,8 +69,8 @@ impl Network {
     }
 
     /// Creates a connection and starts the task that moves its bytes.
-    pub(super) fn open(&self, from: Address, to: Address) -> (Connection, [SimStream; 2]) {
-        let (connection, streams) = Connection::new(from, to);
+    pub(super) fn open(&self, from: Address, to: Address) -> (SharedSocketPair, [SimStream; 2]) {
+        let (connection, streams) = SharedSocketPair::new(from, to);
         let mut state = self.0.borrow_mut();
         state.stats.connections += 1;
         let id = state.stats.connections;
@@ -80,7 +80,7 @@ impl Network {
         (connection, streams)
     }
 
-    async fn carry(self, id: u64, connection: Connection, mut flows: [Flow; 2]) {
+    async fn carry(self, id: u64, connection: SharedSocketPair, mut flows: [Flow; 2]) {
         let mut timer = pin!(sleep(Duration::ZERO));
         poll_fn(|cx| {
             let mut pair = connection.lock();

@@ -116,9 +116,9 @@ impl SocketPair {
 
 /// A shared [`SocketPair`]. The lock is never contended; it only makes the streams `Send`.
 #[derive(Debug, Clone)]
-pub(super) struct Connection(Arc<Mutex<SocketPair>>);
+pub(super) struct SharedSocketPair(Arc<Mutex<SocketPair>>);
 
-impl Connection {
+impl SharedSocketPair {
     /// Returns a new connection, and the streams of the dialing and the accepting node.
     pub(super) fn new(from: Address, to: Address) -> (Self, [SimStream; 2]) {
         let connection = Self(Arc::new(Mutex::new(SocketPair {
@@ -140,7 +140,7 @@ impl Connection {
 
 #[derive(Debug)]
 pub(super) struct SimStream {
-    connection: Connection,
+    connection: SharedSocketPair,
     /// The index of this stream's socket in the pair.
     side: usize,
 }

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::route::{PACKET_BYTES, Route};
 use super::segment::{Schedule, Segment};
-use super::socket::{Connection, Socket, SocketPair};
+use super::socket::{SharedSocketPair, Socket, SocketPair};
 use super::{NetworkConditions, NetworkStats};
 use crate::core::id::Address;
 use crate::node::Node;
@@ -37,7 +37,7 @@ pub(super) struct NetworkState {
     /// The time until which each route of limited bandwidth is occupied.
     busy_until: BTreeMap<(Address, Address), Instant>,
     /// The connections that can still deliver bytes, by serial number.
-    pub(super) connections: BTreeMap<u64, Connection>,
+    pub(super) connections: BTreeMap<u64, SharedSocketPair>,
     /// When the last bytes of a call's response arrived, by (sender, receiver).
     pub(super) response_bytes: BTreeMap<(Address, Address), Instant>,
     /// The hosts that have lost power and have not started a process since.

@@ -7,7 +7,7 @@ use super::super::clients::value_in;
 use super::super::ledger::RecordedWrite;
 use super::super::patches::{self, Excuses, PatchClients, Sent, patch_key};
 use super::super::plan::{PATCH_KEYS, PATCH_PREFIX, PatchAction, PlannedPatchRequest};
-use super::requests::{Connection, waiver_for};
+use super::requests::{ClientConnection, waiver_for};
 use super::{Claim, Run};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
@@ -60,7 +60,7 @@ impl Run {
 
 /// One request of a patch client, and its response.
 struct Exchange {
-    connection: Connection,
+    connection: ClientConnection,
     clients: Rc<RefCell<PatchClients>>,
     planned: PlannedPatchRequest,
 }

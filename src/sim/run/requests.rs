@@ -17,8 +17,8 @@ use crate::core::store::Selection;
 use crate::service::{RequestContext, Router, ServiceError, availability};
 
 impl Run {
-    pub(super) fn connection(&self, node: usize) -> Connection {
-        Connection {
+    pub(super) fn connection(&self, node: usize) -> ClientConnection {
+        ClientConnection {
             network: self.network.clone(),
             clients: self.clients.clone(),
             address: self.cluster.addresses[node],
@@ -40,14 +40,14 @@ impl Run {
 }
 
 /// A client's connection to one node.
-pub(super) struct Connection {
+pub(super) struct ClientConnection {
     network: Network,
     clients: Rc<RefCell<Clients>>,
     address: Address,
     started: Instant,
 }
 
-impl Connection {
+impl ClientConnection {
     pub(super) fn now_ms(&self) -> u64 {
         elapsed_ms(self.started)
     }

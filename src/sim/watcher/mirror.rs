@@ -19,11 +19,11 @@ use crate::sim::patches::is_patch_key;
 use crate::sim::violation::Violation;
 
 /// The read token of a present key's version, and its value if the watch asks for values.
-type Entry = (u64, Option<Value>);
+type MirroredKey = (u64, Option<Value>);
 
 #[derive(Debug, Default)]
 pub(super) struct Mirror {
-    present: BTreeMap<Key, Entry>,
+    present: BTreeMap<Key, MirroredKey>,
     /// For each key, a timestamp that the latest reported version is known to have reached.
     reached: BTreeMap<Key, Timestamp>,
     /// The read tokens of the versions that were reported as replaced, deleted or expired.

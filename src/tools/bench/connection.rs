@@ -21,7 +21,7 @@ const RESPONSE_MAX_BYTES: usize = 128 << 20;
 const READ_BYTES: usize = 2_048;
 
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct BenchConnection {
     wire: Wire,
     /// One timer serves all requests, because it is cheaper to postpone a timer than to start one.
     timer: Pin<Box<Sleep>>,
@@ -37,7 +37,7 @@ struct Wire {
     has_sent: bool,
 }
 
-impl Connection {
+impl BenchConnection {
     pub(super) fn new() -> Self {
         Self {
             wire: Wire::default(),

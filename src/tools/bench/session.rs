@@ -8,7 +8,7 @@ use fixedbitset::FixedBitSet;
 use tokio::time::{Instant, sleep};
 
 use super::api::{Requests, Search, Sender, metadata_of};
-use super::connection::{Connection, REQUEST_TIMEOUT};
+use super::connection::{BenchConnection, REQUEST_TIMEOUT};
 use super::error::BenchError;
 use super::keys::Operation;
 use super::settings::{Api, Settings};
@@ -76,7 +76,7 @@ pub(super) struct Session {
     pub(super) node: Rc<Node>,
     api: Api,
     requests: Rc<Requests>,
-    connection: Connection,
+    connection: BenchConnection,
     request: Vec<u8>,
     headers: String,
     headers_expiry: Instant,
@@ -90,7 +90,7 @@ impl Session {
             node: Rc::clone(node),
             api: settings.api,
             requests: Rc::clone(requests),
-            connection: Connection::new(),
+            connection: BenchConnection::new(),
             request: Vec::new(),
             headers: node.headers(),
             headers_expiry: Instant::now(),

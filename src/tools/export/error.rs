@@ -26,9 +26,9 @@ pub(crate) enum ExportError {
         "shard {0} is missing: {1}. Run this command where all replicas are reachable, such as in \
          one of their containers"
     )]
-    ShardUnreachable(String, Refusal),
+    ShardUnreachable(String, SourceRefusal),
     #[error("no replica of shard {0} can give a complete export: {1}; see causet status")]
-    ShardBehind(String, Refusal),
+    ShardBehind(String, SourceRefusal),
     #[error("the export from {0} was interrupted: {1}")]
     Interrupted(Endpoint, RequestError),
     #[error("the shards changed during the export, so keys may be missing; export again")]
@@ -41,7 +41,7 @@ pub(crate) enum ExportError {
 
 /// The reason why one replica is no source for its shard. None of its keys was written.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum SourceRefusal {
     #[error(transparent)]
     Failed(AdminError),
     #[error("{0} is not a member of this cluster")]
@@ -59,7 +59,7 @@ pub(crate) enum Refusal {
     Behind(Endpoint, String),
 }
 
-impl Refusal {
+impl SourceRefusal {
     /// True if the replica may become a source by itself.
     pub(super) fn is_transient(&self) -> bool {
         !matches!(
@@ -69,7 +69,7 @@ impl Refusal {
     }
 }
 
-impl From<AdminError> for Refusal {
+impl From<AdminError> for SourceRefusal {
     fn from(error: AdminError) -> Self {
         match error {
             AdminError::Unexpected { node, response } if response.status == 503 => {

@@ -45,7 +45,7 @@ impl Output {
         let destination = path.map_or_else(Destination::stdout, Destination::open);
         let destination = destination.map_err(|error| ExportError::Output(name.clone(), error))?;
         let is_shared_with_stderr = destination.is_shared_with_stderr();
-        let writer = Writer::new(destination, path.is_some());
+        let writer = LineWriter::new(destination, path.is_some());
         let (commands, received) = mpsc::channel();
         std::thread::spawn(move || writer.serve(&received));
         Ok(Self {
@@ -94,7 +94,7 @@ impl Output {
 }
 
 /// The blocking half of an [`Output`].
-struct Writer {
+struct LineWriter {
     destination: Destination,
     /// `None` if the export has no begin and end markers.
     checksum: Option<Checksum>,
@@ -102,7 +102,7 @@ struct Writer {
     pending: Vec<u8>,
 }
 
-impl Writer {
+impl LineWriter {
     fn new(destination: Destination, has_markers: bool) -> Self {
         let begin = has_markers.then(|| Marker::Begin { format: FORMAT }.to_line());
         Self {

@@ -1,6 +1,6 @@
 //! Chooses the replica that a shard is read from: the first whose snapshot covers the survey.
 
-use super::error::{ExportError, Refusal};
+use super::error::{ExportError, SourceRefusal};
 use super::patience::Patience;
 use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
@@ -39,7 +39,9 @@ impl Sources<'_> {
                         owners.push(owner);
                         transient.get_or_insert(refusal);
                     }
-                    Err(Refusal::Failed(error @ AdminError::Denied { .. })) => denied = Some(error),
+                    Err(SourceRefusal::Failed(error @ AdminError::Denied { .. })) => {
+                        denied = Some(error)
+                    }
                     Err(refusal) => permanent = Some(refusal),
                 }
             }
@@ -54,7 +56,7 @@ impl Sources<'_> {
             let waited = match (transient, denied, permanent) {
                 (Some(refusal), ..) => patience.wait(refusal).await,
                 (None, Some(error), _) => return Err(ExportError::ShardDenied(shard, error)),
-                (None, None, Some(refusal @ Refusal::Incomplete(..))) => Err(refusal),
+                (None, None, Some(refusal @ SourceRefusal::Incomplete(..))) => Err(refusal),
                 (None, None, Some(refusal)) => {
                     return Err(ExportError::ShardUnreachable(shard, refusal));
                 }
@@ -88,7 +90,11 @@ impl Sources<'_> {
         }
     }
 
-    async fn try_owner(&self, owner: Address, slots: &SlotSet) -> Result<ExportStream, Refusal> {
+    async fn try_owner(
+        &self,
+        owner: Address,
+        slots: &SlotSet,
+    ) -> Result<ExportStream, SourceRefusal> {
         let endpoint = self.endpoint(owner);
         // The node takes its snapshot between the two checks, and therefore under the same map.
         let status = self.check_map(&endpoint).await?;
@@ -102,23 +108,23 @@ impl Sources<'_> {
     }
 
     /// Names the cause if a replica is not ready because its copy waits for members that are down.
-    fn explain(&self, refusal: Refusal, status: &ClusterStatus) -> Refusal {
+    fn explain(&self, refusal: SourceRefusal, status: &ClusterStatus) -> SourceRefusal {
         let silent = self.survey.silent();
         let awaited = and_list(status.awaited().filter(|it| silent.contains(it)));
         match refusal {
-            Refusal::NotReady(node, _) if !awaited.is_empty() && !status.pending => {
-                Refusal::Incomplete(node, awaited)
+            SourceRefusal::NotReady(node, _) if !awaited.is_empty() && !status.pending => {
+                SourceRefusal::Incomplete(node, awaited)
             }
             refusal => refusal,
         }
     }
 
-    async fn check_map(&self, endpoint: &Endpoint) -> Result<ClusterStatus, Refusal> {
+    async fn check_map(&self, endpoint: &Endpoint) -> Result<ClusterStatus, SourceRefusal> {
         let status = self.client.status(endpoint).await?;
         status
             .has_same_map(&self.status)
             .then_some(status)
-            .ok_or_else(|| Refusal::OtherMap(endpoint.clone()))
+            .ok_or_else(|| SourceRefusal::OtherMap(endpoint.clone()))
     }
 
     fn check_report(
@@ -126,17 +132,17 @@ impl Sources<'_> {
         owner: Address,
         report: &NodeReport,
         slots: &SlotSet,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), SourceRefusal> {
         let (endpoint, missing) = (self.endpoint(owner), self.survey.missing_at(report));
         // The selected node may be a load balancer, behind which any member responds.
         if !self.is_selected(owner) && !self.survey.is_peer(owner, &report.identity) {
-            Err(Refusal::Foreign(endpoint))
+            Err(SourceRefusal::Foreign(endpoint))
         } else if report.owned_slots != *slots {
-            Err(Refusal::OtherMap(endpoint))
+            Err(SourceRefusal::OtherMap(endpoint))
         } else if missing.is_empty() {
             Ok(())
         } else {
-            Err(Refusal::Behind(endpoint, and_list(missing)))
+            Err(SourceRefusal::Behind(endpoint, and_list(missing)))
         }
     }
 }

@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::entry::Entry;
+use super::entry::ImportEntry;
 use super::pending::remaining_s;
 use super::put::{RETRY_TIMEOUT, lacks_copies};
 use super::records::Place;
-use super::report::Outcome;
+use super::report::ImportOutcome;
 use crate::core::batch::BATCH_MAX;
 use crate::tools::admin::{AdminClient, Endpoint};
 
@@ -19,12 +19,12 @@ const BATCH_BYTES: usize = 256 << 10;
 /// Entries that wait to be sent together.
 #[derive(Default)]
 pub(super) struct Batch {
-    entries: Vec<(Place, Entry)>,
+    entries: Vec<(Place, ImportEntry)>,
     bytes: usize,
 }
 
 impl Batch {
-    pub(super) fn push(&mut self, (place, entry): (Place, Entry)) {
+    pub(super) fn push(&mut self, (place, entry): (Place, ImportEntry)) {
         self.bytes += entry.key.len() + entry.value.len();
         self.entries.push((place, entry));
     }
@@ -45,9 +45,9 @@ impl Batch {
 /// The result of one request.
 #[derive(Default)]
 pub(super) struct Written {
-    pub(super) outcomes: Vec<(Place, Outcome)>,
+    pub(super) outcomes: Vec<(Place, ImportOutcome)>,
     /// The entries that still need a PUT.
-    pub(super) left: Vec<(Place, Entry)>,
+    pub(super) left: Vec<(Place, ImportEntry)>,
 }
 
 #[derive(Deserialize, Default)]
@@ -71,7 +71,7 @@ pub(super) async fn write(
     body.push_str(r#"{"ordered":false,"writes":["#);
     for (place, entry) in batch.entries {
         match remaining_s(&entry) {
-            Some(..=0.0) => written.outcomes.push((place, Outcome::Expired)),
+            Some(..=0.0) => written.outcomes.push((place, ImportOutcome::Expired)),
             ttl_s => {
                 body.push_str(if sent.is_empty() { "" } else { "," });
                 push_write(&mut body, &entry, ttl_s);
@@ -100,7 +100,7 @@ pub(super) async fn write(
                 let is_new = status == 201;
                 written.outcomes.push((
                     place,
-                    Outcome::Written {
+                    ImportOutcome::Written {
                         is_new,
                         lacks_copies,
                     },
@@ -112,7 +112,7 @@ pub(super) async fn write(
     Ok(written)
 }
 
-fn push_write(body: &mut String, entry: &Entry, ttl_s: Option<f64>) {
+fn push_write(body: &mut String, entry: &ImportEntry, ttl_s: Option<f64>) {
     let key = serde_json::to_string(&entry.key).expect("a string always serializes");
     body.extend([r#"{"key":"#, &key, r#","value":"#, &entry.value]);
     if let Some(seconds) = ttl_s {

@@ -4,7 +4,7 @@ use fixedbitset::FixedBitSet;
 
 use super::ImportOptions;
 use super::completeness::Verifier;
-use super::entry::{self, Format, Item, Refusal};
+use super::entry::{self, Format, ImportRefusal, Item};
 use super::foreign;
 use super::input::{Input, scratch_error};
 use super::records::Record;
@@ -95,8 +95,8 @@ impl Survey {
                 self.values += u64::from(!entry.is_value_omitted);
                 self.omitted_values += u64::from(entry.is_value_omitted);
             }
-            Item::Refused(Refusal { key: Some(_), .. }) => self.entries += 1,
-            Item::Refused(Refusal { reason, .. }) => self.add_unrecognized(record, &reason),
+            Item::Refused(ImportRefusal { key: Some(_), .. }) => self.entries += 1,
+            Item::Refused(ImportRefusal { reason, .. }) => self.add_unrecognized(record, &reason),
             Item::NotUtf8(error) => {
                 let message = format!("{place} is {error}");
                 self.add_unrecognized(record, &format!("the text is {error}"));

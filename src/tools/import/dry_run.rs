@@ -2,13 +2,13 @@
 
 use hyper::Method;
 
-use super::entry::{Entry, Refusal};
+use super::entry::{ImportEntry, ImportRefusal};
 use super::grants::WriteGrants;
 use super::limit::{Limit, Quantity};
 use super::pending::{Pending, remaining_s};
 use super::probe::{ProbeError, Prober};
 use super::put::{NOT_GRANTED, key_too_long, value_too_large};
-use super::report::{Outcome, Report};
+use super::report::{ImportOutcome, Report};
 use crate::config::Limits;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{AdminError, KeyRequest, Target};
@@ -58,10 +58,10 @@ impl<'a> Predictor<'a> {
         predictor
     }
 
-    async fn predict(&mut self, entry: Entry) -> Result<Outcome, String> {
+    async fn predict(&mut self, entry: ImportEntry) -> Result<ImportOutcome, String> {
         let ttl_s = remaining_s(&entry);
         if ttl_s.is_some_and(|seconds| seconds <= 0.0) {
-            return Ok(Outcome::Expired);
+            return Ok(ImportOutcome::Expired);
         }
         let put = KeyRequest {
             value: Some(&entry.value),
@@ -71,17 +71,21 @@ impl<'a> Predictor<'a> {
         };
         let reason = self.refusal(&entry, put.body().len()).await;
         let Some(reason) = reason.map_err(|error| error.to_string())? else {
-            return Ok(Outcome::Written {
+            return Ok(ImportOutcome::Written {
                 is_new: true,
                 lacks_copies: false,
             });
         };
         let key = Some(entry.key);
-        Ok(Outcome::Refused(Refusal { key, reason }))
+        Ok(ImportOutcome::Refused(ImportRefusal { key, reason }))
     }
 
     /// Returns the reason why the replica would refuse `entry`, in the order of its own checks.
-    async fn refusal(&mut self, entry: &Entry, bytes: usize) -> Result<Option<String>, ProbeError> {
+    async fn refusal(
+        &mut self,
+        entry: &ImportEntry,
+        bytes: usize,
+    ) -> Result<Option<String>, ProbeError> {
         let (key, prober) = (&entry.key, &self.prober);
         Ok(if !self.grants.allows(key, prober).await? {
             Some(NOT_GRANTED.to_owned())

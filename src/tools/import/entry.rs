@@ -28,8 +28,8 @@ pub(crate) enum Format {
 
 #[derive(Debug)]
 pub(super) enum Item {
-    Entry(Entry),
-    Refused(Refusal),
+    Entry(ImportEntry),
+    Refused(ImportRefusal),
     NotUtf8(EncodingError),
     Marker(Result<Marker, serde_json::Error>),
     /// The members of an etcd response other than its entries.
@@ -43,7 +43,7 @@ pub(super) enum Item {
 
 /// A key to write.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Entry {
+pub(super) struct ImportEntry {
     pub(super) key: String,
     /// The value as JSON text.
     pub(super) value: String,
@@ -59,7 +59,7 @@ pub(super) struct Entry {
 
 /// The reason why a record cannot be written.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct ImportRefusal {
     /// `None` if the record is not recognizable as an entry.
     pub(super) key: Option<String>,
     pub(super) reason: String,
@@ -98,7 +98,7 @@ pub(super) fn parse(record: &Record, format: Option<Format>) -> Item {
 }
 
 fn unrecognized(reason: String) -> Item {
-    Item::Refused(Refusal { key: None, reason })
+    Item::Refused(ImportRefusal { key: None, reason })
 }
 
 fn is_cut_within_a_character(bytes: &[u8]) -> bool {
@@ -118,14 +118,18 @@ fn etcd_response(members: &Members<'_>) -> Item {
     }
 }
 
-fn entry(key: Vec<u8>, members: &Members<'_>, format: Format) -> Result<Entry, Refusal> {
-    let key = String::from_utf8(key).map_err(|error| Refusal {
+fn entry(
+    key: Vec<u8>,
+    members: &Members<'_>,
+    format: Format,
+) -> Result<ImportEntry, ImportRefusal> {
+    let key = String::from_utf8(key).map_err(|error| ImportRefusal {
         key: Some(error.as_bytes().escape_ascii().to_string()),
         reason: "the key is binary data, not UTF-8 text".to_owned(),
     })?;
     match content(&key, members, format) {
-        Ok(content) => Ok(Entry { key, ..content }),
-        Err(reason) => Err(Refusal {
+        Ok(content) => Ok(ImportEntry { key, ..content }),
+        Err(reason) => Err(ImportRefusal {
             key: Some(key),
             reason,
         }),
@@ -133,7 +137,7 @@ fn entry(key: Vec<u8>, members: &Members<'_>, format: Format) -> Result<Entry, R
 }
 
 /// Checks `key`, and returns the rest of its entry.
-fn content(key: &str, members: &Members<'_>, format: Format) -> Result<Entry, String> {
+fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEntry, String> {
     if Key::new(key).is_none() {
         return Err(format!("a key has 1 to {} characters", Key::MAX_CHARS));
     }
@@ -155,7 +159,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<Entry, St
     let dropped = ["flags", "namespace", "partition"]
         .into_iter()
         .filter(is_dropped);
-    Ok(Entry {
+    Ok(ImportEntry {
         key: String::new(),
         value: decode_value(members, format)?,
         expires: members.optional("expires", "a number of seconds since 1970")?,

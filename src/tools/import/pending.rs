@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::check::Plan;
-use super::entry::{self, Entry, Format, Item, Refusal, TTL_MAX_S};
+use super::entry::{self, Format, ImportEntry, ImportRefusal, Item, TTL_MAX_S};
 use super::records::{Place, Records};
-use super::report::{Outcome, Report};
+use super::report::{ImportOutcome, Report};
 use crate::time::{SystemClock, WallClock};
 
 /// A deadline may exceed the longest time to live by this many seconds, because the clock of the
@@ -39,7 +39,7 @@ impl<'a> Pending<'a> {
     pub(super) fn read_record(
         &mut self,
         report: &mut Report,
-    ) -> Result<Option<(Place, Entry)>, String> {
+    ) -> Result<Option<(Place, ImportEntry)>, String> {
         let record = self.records.read();
         let record = record.map_err(|error| format!("cannot read the input again: {error}"))?;
         let record = record.ok_or("the file was truncated during the import")?;
@@ -47,22 +47,25 @@ impl<'a> Pending<'a> {
         self.position += 1;
         let outcome = match entry::parse(&record, self.format) {
             Item::Marker(_) | Item::EtcdResponse { .. } => return Ok(None),
-            Item::Refused(refusal) => Outcome::Refused(refusal),
-            Item::NotUtf8(error) => Outcome::Refused(Refusal {
+            Item::Refused(refusal) => ImportOutcome::Refused(refusal),
+            Item::NotUtf8(error) => ImportOutcome::Refused(ImportRefusal {
                 key: None,
                 reason: format!("the text is {error}"),
             }),
             // The totals are those of writing the lines one after another.
-            Item::Entry(_) if is_superseded => Outcome::Written {
+            Item::Entry(_) if is_superseded => ImportOutcome::Written {
                 is_new: false,
                 lacks_copies: false,
             },
-            Item::Entry(entry) if is_too_far_ahead(&entry) => Outcome::Refused(Refusal {
-                key: Some(entry.key),
-                reason: "\"expires\" is more than 100 years ahead; it must be in seconds since \
+            Item::Entry(entry) if is_too_far_ahead(&entry) => {
+                ImportOutcome::Refused(ImportRefusal {
+                    key: Some(entry.key),
+                    reason:
+                        "\"expires\" is more than 100 years ahead; it must be in seconds since \
                          1970, not in milliseconds"
-                    .to_owned(),
-            }),
+                            .to_owned(),
+                })
+            }
             Item::Entry(entry) => {
                 if !entry.dropped.is_empty() {
                     report.add_dropped(record.place, &entry.key, &entry.dropped);
@@ -77,7 +80,7 @@ impl<'a> Pending<'a> {
 
 /// Returns the time to live of `entry` if it is written now, in seconds. That is the shorter of its
 /// `ttl` and the time until it `expires`, and is 0 or less if it has expired.
-pub(super) fn remaining_s(entry: &Entry) -> Option<f64> {
+pub(super) fn remaining_s(entry: &ImportEntry) -> Option<f64> {
     let until_deadline = entry.expires.map(|expires| {
         let milliseconds = ((expires - now_s()) * 1_000.0).round();
         (milliseconds / 1_000.0).min(TTL_MAX_S)
@@ -85,7 +88,7 @@ pub(super) fn remaining_s(entry: &Entry) -> Option<f64> {
     until_deadline.into_iter().chain(entry.ttl).reduce(f64::min)
 }
 
-fn is_too_far_ahead(entry: &Entry) -> bool {
+fn is_too_far_ahead(entry: &ImportEntry) -> bool {
     let is_too_far = |expires| expires > now_s() + TTL_MAX_S + CLOCK_TOLERANCE_S;
     entry.expires.is_some_and(is_too_far)
 }

@@ -6,11 +6,11 @@ use hyper::Method;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use super::entry::{Entry, Refusal};
+use super::entry::{ImportEntry, ImportRefusal};
 use super::limit::{Limit, Quantity};
 use super::pending::remaining_s;
 use super::probe::{ProbeError, Prober};
-use super::report::Outcome;
+use super::report::ImportOutcome;
 use crate::tools::admin::{
     AdminClient, AdminError, DenialKind, Endpoint, KeyRequest, RequestError, Response,
 };
@@ -27,13 +27,13 @@ pub(super) const NOT_GRANTED: &str = "the token does not grant write on this key
 pub(super) async fn write(
     client: &AdminClient,
     node: &Endpoint,
-    entry: &Entry,
-) -> Result<Outcome, String> {
+    entry: &ImportEntry,
+) -> Result<ImportOutcome, String> {
     let start = Instant::now();
     let mut has_whole_seconds = false;
     loop {
         let ttl_s = match remaining_s(entry) {
-            Some(..=0.0) => return Ok(Outcome::Expired),
+            Some(..=0.0) => return Ok(ImportOutcome::Expired),
             Some(seconds) if has_whole_seconds => Some(seconds.ceil()),
             ttl_s => ttl_s,
         };
@@ -65,7 +65,7 @@ pub(super) async fn write(
             }
             Ok(response) => match response.status {
                 status @ (200 | 201) => {
-                    return Ok(Outcome::Written {
+                    return Ok(ImportOutcome::Written {
                         is_new: status == 201,
                         lacks_copies: lacks_copies(&response),
                     });
@@ -91,7 +91,7 @@ pub(super) async fn write(
 /// reason is a denial that concerns all entries.
 async fn unread_refusal(
     prober: &Prober<'_>,
-    entry: &Entry,
+    entry: &ImportEntry,
     put: &KeyRequest<'_>,
 ) -> Result<Option<String>, String> {
     let mut limit = Limit::unknown(Quantity::BodyBytes);
@@ -116,7 +116,7 @@ pub(super) fn lacks_copies(response: &Response) -> bool {
     copies.is_ok_and(|it| it.replicas < it.replicas_requested.unwrap_or(2))
 }
 
-fn refusal(entry: &Entry, response: &Response) -> Outcome {
+fn refusal(entry: &ImportEntry, response: &Response) -> ImportOutcome {
     let reason = match response.error_text() {
         Some(error) if error == "Key is too long" => key_too_long(entry),
         Some(_) if response.status == 413 => value_too_large(entry),
@@ -126,17 +126,17 @@ fn refusal(entry: &Entry, response: &Response) -> Outcome {
     refused(entry, reason)
 }
 
-fn refused(entry: &Entry, reason: String) -> Outcome {
+fn refused(entry: &ImportEntry, reason: String) -> ImportOutcome {
     let key = Some(entry.key.clone());
-    Outcome::Refused(Refusal { key, reason })
+    ImportOutcome::Refused(ImportRefusal { key, reason })
 }
 
-pub(super) fn key_too_long(entry: &Entry) -> String {
+pub(super) fn key_too_long(entry: &ImportEntry) -> String {
     let chars = entry.key.chars().count();
     format!("Key is too long: it has {chars} characters; raise --key-max-chars on the replicas")
 }
 
-pub(super) fn value_too_large(entry: &Entry) -> String {
+pub(super) fn value_too_large(entry: &ImportEntry) -> String {
     let bytes = entry.value.len();
     format!("Value is too large: it has {bytes} bytes; raise --body-max-bytes on the replicas")
 }

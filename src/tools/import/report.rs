@@ -1,6 +1,6 @@
 //! Counts the outcomes of an import, and lists the records that it did not write in full.
 
-use super::entry::Refusal;
+use super::entry::ImportRefusal;
 use super::records::Place;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::progress::KeyCounter;
@@ -10,7 +10,7 @@ const LISTED_LINES_MAX: u64 = 10;
 
 /// The outcome of one entry, or of a line that should have been one.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum ImportOutcome {
     Written {
         is_new: bool,
         /// True if the write has reached fewer replicas than the node requests.
@@ -19,7 +19,7 @@ pub(super) enum Outcome {
     /// The key has already expired. Nothing was written.
     Expired,
     /// The record is invalid, or exceeds a limit of the replica. Nothing was written.
-    Refused(Refusal),
+    Refused(ImportRefusal),
 }
 
 #[derive(Default)]
@@ -38,9 +38,9 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn add(&mut self, place: Place, outcome: Outcome) {
+    pub(super) fn add(&mut self, place: Place, outcome: ImportOutcome) {
         match outcome {
-            Outcome::Written {
+            ImportOutcome::Written {
                 is_new,
                 lacks_copies,
             } => {
@@ -48,13 +48,13 @@ impl Report {
                 self.replaced += u64::from(!is_new);
                 self.lacking_copies += u64::from(lacks_copies);
             }
-            Outcome::Expired => self.expired += 1,
-            Outcome::Refused(refusal) => self.add_refusal(place, refusal),
+            ImportOutcome::Expired => self.expired += 1,
+            ImportOutcome::Refused(refusal) => self.add_refusal(place, refusal),
         }
         self.counter.update(self.created + self.replaced);
     }
 
-    fn add_refusal(&mut self, place: Place, Refusal { key, reason }: Refusal) {
+    fn add_refusal(&mut self, place: Place, ImportRefusal { key, reason }: ImportRefusal) {
         self.refused += 1;
         if let Some(key) = key {
             return KeyCounter::overwrite(&format!("{place}: key {key:?}: {reason}"));

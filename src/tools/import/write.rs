@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::task::coop::consume_budget;
 
 use super::batches::{self, Batch, Written};
-use super::entry::Entry;
+use super::entry::ImportEntry;
 use super::pending::Pending;
 use super::put;
 use super::records::Place;
@@ -91,7 +91,7 @@ impl Writes {
         self.load.requests >= CONCURRENCY || self.load.bytes >= IN_FLIGHT_MAX_BYTES
     }
 
-    fn start_put(&mut self, (place, entry): (Place, Entry)) {
+    fn start_put(&mut self, (place, entry): (Place, ImportEntry)) {
         let (client, node, bytes) = (self.client.clone(), self.node.clone(), entry.value.len());
         self.start(Load { requests: 1, bytes }, async move {
             let outcome = put::write(&client, &node, &entry).await;

@@ -1,7 +1,7 @@
 //! Samples of snapshot reads and of runs of writes, and of their results.
 
 use causet::core::id::Key;
-use causet::core::store::{Entry, JournalPosition, KeyOrder, MergedEntry, Resume, Selection};
+use causet::core::store::{JournalPosition, KeyOrder, MergedEntry, PartEntry, Resume, Selection};
 use causet::core::wire::forward::{
     ClientWrite, Part, PartKind, PartQuery, PartRequest, RunResponse, VersionTag, Wait,
     WriteConcern, WriteEffect, WriteRun,
@@ -50,8 +50,8 @@ pub(super) fn part_requests() -> impl Iterator<Item = PartRequest> {
     })
 }
 
-fn entries() -> Vec<Entry> {
-    let merged = Entry {
+fn entries() -> Vec<PartEntry> {
+    let merged = PartEntry {
         key: key(),
         id: Some(write_id(100)),
         exists: true,
@@ -62,7 +62,7 @@ fn entries() -> Vec<Entry> {
             changes_at: Some(at(102)),
         }),
     };
-    let absent = Entry {
+    let absent = PartEntry {
         key: Key::new("user/8").unwrap(),
         id: None,
         exists: false,

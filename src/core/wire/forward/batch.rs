@@ -10,7 +10,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::metadata::{Metadata, read_token};
-use crate::core::store::{Entry, JournalPosition, Resume, Selection};
+use crate::core::store::{JournalPosition, PartEntry, Resume, Selection};
 use crate::core::write::patch::{Patch, PatchError};
 use crate::core::write::{Dependencies, Value};
 
@@ -68,7 +68,7 @@ pub struct Part {
     /// The meaning of the entries.
     pub kind: PartKind,
     /// At most one for each key.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<PartEntry>,
     /// The owner's time for the request.
     pub now: Timestamp,
     /// The cut, with the versions that were read and their dependencies.
@@ -82,7 +82,7 @@ pub struct Part {
 impl From<ListPage> for Part {
     fn from(page: ListPage) -> Self {
         let mut values = page.values.into_iter();
-        let entries = (page.keys.into_iter()).map(|key| Entry::existing(key, values.next()));
+        let entries = (page.keys.into_iter()).map(|key| PartEntry::existing(key, values.next()));
         Self {
             kind: PartKind::Current {
                 coverage: Dependencies::default(),

@@ -14,7 +14,7 @@ use crate::core::id::ShardId;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Dependencies;
-use crate::http::error::{ApiError, Refusal};
+use crate::http::error::{AccessRefusal, ApiError};
 use crate::service::{ServiceError, Shortfall};
 
 /// The response to a method that has no operation, so that no operation can refer to it.
@@ -67,8 +67,8 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
     ]
 }
 
-fn refusals() -> impl IntoIterator<Item = Refusal> {
-    every![Refusal:
+fn refusals() -> impl IntoIterator<Item = AccessRefusal> {
+    every![AccessRefusal:
         TlsRequired, PeersOnly, Unauthenticated(""),
         NotGranted { token: String::new(), needed: "" },
     ]
@@ -78,7 +78,7 @@ fn refusals() -> impl IntoIterator<Item = Refusal> {
 fn public_errors() -> Vec<ApiError> {
     let detail = || Some(String::new());
     let mut errors = Vec::from(every![ApiError:
-        Refused(Refusal::TlsRequired), NoSuchRoute,
+        Refused(AccessRefusal::TlsRequired), NoSuchRoute,
         MethodNotAllowed { allow: HeaderValue::from_static("GET") },
         UnsupportedEncoding(String::new()), BodyTooLarge { limit_bytes: 1 }, BodyBudgetExceeded,
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
@@ -94,7 +94,10 @@ fn public_errors() -> Vec<ApiError> {
     errors.extend(refusals().into_iter().map(ApiError::from));
     errors.retain(|error| {
         use ApiError::{MalformedPeerMessage, Refused};
-        !matches!(error, MalformedPeerMessage(_) | Refused(Refusal::PeersOnly))
+        !matches!(
+            error,
+            MalformedPeerMessage(_) | Refused(AccessRefusal::PeersOnly)
+        )
     });
     errors
 }
