@@ -67,7 +67,9 @@ enum Case {
 /// Writes `keys` keys and returns the allocated bytes per key.
 fn bytes_per_key(keys: u64, case: Case) -> usize {
     let before = ALLOCATED.current_usage();
-    let (mut replica, mut store, mut metadata) = (replica(), Store::default(), Metadata::default());
+    let mut replica = replica();
+    let mut store = Store::default();
+    let mut metadata = Metadata::default();
     let (number, snapshot) = store.begin_index();
     store.install_index(number, snapshot.build_index());
     drop(snapshot);

@@ -208,7 +208,8 @@ fn main() -> ExitCode {
 }
 
 fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
-    let (plan, tries) = (arguments.kind.plan(seed), arguments.tries);
+    let plan = arguments.kind.plan(seed);
+    let tries = arguments.tries;
     let report = run(&plan, paused);
     println!("{:#?}", report.counts);
     println!("events {:?}, {:?}", report.events, report.network);
@@ -274,14 +275,17 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
 fn run_all(arguments: &Arguments) -> ExitCode {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = arguments.threads.unwrap_or(cores).max(1);
-    let (next, stop) = (AtomicU64::new(arguments.from), AtomicBool::new(false));
+    let next = AtomicU64::new(arguments.from);
+    let stop = AtomicBool::new(false);
     let end = arguments.from + arguments.seeds;
     let (done, reports) = mpsc::channel::<(Plan, RunReport)>();
     let started = tokio::time::Instant::now();
     let mut batch = BatchSummary::default();
     std::thread::scope(|scope| {
         for _ in 0..threads {
-            let (done, next, stop) = (done.clone(), &next, &stop);
+            let done = done.clone();
+            let next = &next;
+            let stop = &stop;
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);

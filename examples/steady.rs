@@ -121,10 +121,8 @@ fn main() -> ExitCode {
     let started = now();
     let plan = arguments.scenario.plan(arguments.seed);
     let report = run(&plan, paused, allocated, move |measurement| {
-        let (days, seconds) = (
-            measurement.after.as_secs_f64() / 86_400.0,
-            started.elapsed(),
-        );
+        let days = measurement.after.as_secs_f64() / 86_400.0;
+        let seconds = started.elapsed();
         println!(
             "{days:.2} simulated days, {} restarts: measured after {:.0} s",
             measurement.restarts,

@@ -167,7 +167,8 @@ mod tests {
                 let utf16 = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
                     saved.encode_utf16().flat_map(bytes).collect()
                 };
-                let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+                let little = utf16(u16::to_le_bytes);
+                let big = utf16(u16::to_be_bytes);
                 for bytes in [saved.as_bytes(), &little, &big] {
                     assert_eq!(decode(bytes).as_deref(), Ok(text), "{bytes:?}");
                     assert_eq!(stream(bytes).unwrap(), text, "{bytes:?}");

@@ -476,7 +476,8 @@ mod tests {
     #[test]
     fn dropping_a_peer_removes_its_series_and_keeps_those_of_other_peers() {
         let metrics = Metrics::new();
-        let (gone, stays) = ("10.10.0.3:8090", "10.10.0.4:8090");
+        let gone = "10.10.0.3:8090";
+        let stays = "10.10.0.4:8090";
         for peer in [gone, stays] {
             metrics.link_state.with_label_values(&[peer]).set(1);
             metrics.clock_ahead.with_label_values(&[peer]).set(0.5);

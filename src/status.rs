@@ -84,10 +84,8 @@ mod tests {
         ];
         let peers = (0..4).filter(|peer| *peer != own);
         metrics.extend(peers.map(|peer| format!("causet_link_state{{peer=\"n{peer}:1\"}} 2")));
-        let (this_node, domain) = (
-            json!({"socket-address": address(own)}),
-            format!("{}/2", own % 2),
-        );
+        let this_node = json!({"socket-address": address(own)});
+        let domain = format!("{}/2", own % 2);
         let report = json!({
             "status": {"settled": true, "shard-count": 2, "nodes": nodes, "this-node": this_node},
             "readiness": "ready",
@@ -108,7 +106,8 @@ mod tests {
 
         /// Sets a series of node `n`, which is named without the prefix `causet_`.
         fn set(&mut self, n: usize, series: &str, value: u64) {
-            let (gauges, start) = (&mut self.node(n).gauges, format!("causet_{series} "));
+            let gauges = &mut self.node(n).gauges;
+            let start = format!("causet_{series} ");
             let others = gauges.text.lines().filter(|it| !it.starts_with(&start));
             let others = others.collect::<Vec<_>>().join("\n");
             *gauges = Gauges::of_text(&format!("{others}\n{start}{value}"));

@@ -224,11 +224,9 @@ impl Causality {
     /// Creates the actor. It resumes from the checkpoint if there is one; otherwise it has to
     /// bootstrap (copy the data from its peers) before it serves.
     pub fn new(mut parts: CausalityParts) -> Self {
-        let (cluster, config, now) = (
-            parts.cluster.clone(),
-            parts.config.replica,
-            parts.uptime.now(),
-        );
+        let cluster = parts.cluster.clone();
+        let config = parts.config.replica;
+        let now = parts.uptime.now();
         let mut replica = match parts.checkpoint.take() {
             Some(checkpoint) => Replica::resume(
                 &checkpoint,

@@ -137,7 +137,8 @@ pub struct PeerLink {
 impl PeerLink {
     /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a connection.
     pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
-        let (transport, sender) = (parts.transport.clone(), parts.sender.clone());
+        let transport = parts.transport.clone();
+        let sender = parts.sender.clone();
         let versions = parts.versions.at(announcement.heartbeat.level);
         Self {
             peer,
@@ -216,14 +217,16 @@ impl PeerLink {
         self.reporter
             .set_encrypted(established.stream.is_encrypted());
         let round_trip_us = u64::try_from(established.round_trip.as_micros()).unwrap_or(u64::MAX);
-        let (generation, now) = (established.generation, self.now());
+        let generation = established.generation;
+        let now = self.now();
         let change = self.link.record_connection(generation, round_trip_us, now);
         self.link.record_version(established.version);
         self.reporter.report_connection(change);
         self.reporter.set_round_trip(round_trip_us);
         // The other actors must know that the link is up before they get its first heartbeat.
         self.reporter.report_status(self.link.status(now));
-        let (peer, limits) = (Member::new(self.peer), self.parts.config.outbox);
+        let peer = Member::new(self.peer);
+        let limits = self.parts.config.outbox;
         let mut session =
             LinkSession::new(peer, established.version, limits, established.has_dialled);
         session.send_heartbeat(&self.announcement, self.parts.uptime.now_us());
@@ -271,7 +274,8 @@ impl PeerLink {
         }
         connection.reset();
         self.reporter.set_encrypted(false);
-        let (peer, arriving) = (self.peer, None);
+        let peer = self.peer;
+        let arriving = None;
         self.parts
             .edges
             .pushes_delayed
@@ -429,7 +433,8 @@ impl Handler<Mail<SayGoodbye>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<SayGoodbye>, _: &mut Context<Self>) {
-        (self.has_left, self.goodbye) = (true, Some(mail.open()));
+        self.has_left = true;
+        self.goodbye = Some(mail.open());
         self.connector.cancel();
         if let Some(session) = self.session() {
             session.send_goodbye();

@@ -122,7 +122,8 @@ impl Store {
     }
 
     fn collect_garbage(&mut self, due: &CollectGarbage) {
-        let (versions, retention) = (&mut self.versions, due.delete_retention);
+        let versions = &mut self.versions;
+        let retention = due.delete_retention;
         let handoff_keys = versions
             .snapshot_of(&due.handoff_copies, Timestamp::ZERO)
             .keys();
@@ -156,7 +157,8 @@ impl Store {
     /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
     /// or tombstone limit, or has just fallen below one.
     fn report_sizes(&mut self) {
-        let (metrics, versions) = (&self.parts.metrics, &self.versions);
+        let metrics = &self.parts.metrics;
+        let versions = &self.versions;
         let store_full = versions.is_full(self.parts.limits);
         let disk_full = self.parts.disk.as_ref().is_some_and(|disk| disk.is_full());
         metrics.set_store(versions.summary());

@@ -23,7 +23,8 @@ pub(super) fn chain(traced: &TracedHistory<'_>, order: &CausalOrder, path: &[usi
 /// operation's relation to the previous one, and the operation's description.
 pub(super) fn lines(links: &[(&str, String)]) -> String {
     let mut text = String::new();
-    let (head, tail) = (LINES_MAX / 2, links.len().saturating_sub(LINES_MAX / 2));
+    let head = LINES_MAX / 2;
+    let tail = links.len().saturating_sub(LINES_MAX / 2);
     for (position, (link, line)) in links.iter().enumerate() {
         let shown = links.len() <= LINES_MAX || position < head || position >= tail;
         if !shown && position == head {

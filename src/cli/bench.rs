@@ -81,7 +81,8 @@ async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<End
         Signals::listen().map_err(|error| format!("cannot handle signals: {error}"))?;
     let bench = Bench::new(settings.clone(), credentials);
     let mut running = Box::pin(bench.run());
-    let (mut line, mut was_interrupted) = (ProgressLine::new(settings), false);
+    let mut line = ProgressLine::new(settings);
+    let mut was_interrupted = false;
     loop {
         tokio::select! {
             outcome = &mut running => {

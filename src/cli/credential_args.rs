@@ -193,7 +193,8 @@ mod tests {
 
     #[test]
     fn the_flag_overrides_both_variables_which_exclude_each_other() {
-        let (no_flags, node) = (CredentialArgs::default(), "https://a:1");
+        let no_flags = CredentialArgs::default();
+        let node = "https://a:1";
         let both = "CAUSET_TOKEN=t\0CAUSET_TOKEN_FILE=f\0";
         let flag = CredentialArgs {
             token_file: Some("flag".into()),
@@ -207,7 +208,8 @@ mod tests {
 
     #[test]
     fn a_token_goes_to_no_plain_node_once_tls_was_requested() {
-        let (no_flags, token) = (CredentialArgs::default(), "CAUSET_TOKEN=t\0");
+        let no_flags = CredentialArgs::default();
+        let token = "CAUSET_TOKEN=t\0";
         let ca_flag = CredentialArgs {
             token_file: None,
             ca_file: Some("ca.pem".into()),
@@ -221,7 +223,8 @@ mod tests {
 
     #[test]
     fn a_token_is_exposed_only_by_plain_http_beyond_loopback() {
-        let (no_flags, variables) = (CredentialArgs::default(), "CAUSET_TOKEN_FILE=f\0");
+        let no_flags = CredentialArgs::default();
+        let variables = "CAUSET_TOKEN_FILE=f\0";
         for (nodes, expected) in [
             ("localhost:1,a:1,b:1", "f a:1"),
             ("127.0.0.1:1", "f"),

@@ -50,7 +50,8 @@ fn prepare(args: &CredentialsArgs) -> Result<String, DirectoryError> {
     let left = certificate
         .expiry()
         .saturating_sub(SystemClock.now_ms() / 1000);
-    let (hosts, days) = (hosts.join(", "), left / 86_400);
+    let hosts = hosts.join(", ");
+    let days = left / 86_400;
     let files = describe_files(&directory);
     Ok(format!(
         "{files}The certificate is valid for {days} more days, for {hosts}.\n"

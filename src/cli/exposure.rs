@@ -77,8 +77,10 @@ mod tests {
         let path = |file: &FileSource| file.path().display().to_string();
         let paths = [&files.secret, &files.certificate, &files.key, &files.tokens].map(path);
         let secret = ("cluster-secret-file", &*paths[0]);
-        let (cert, key) = (("tls-cert-file", &*paths[1]), ("tls-key-file", &*paths[2]));
-        let (tokens, allow) = (("tokens-file", &*paths[3]), ("plain-http", "allow"));
+        let cert = ("tls-cert-file", &*paths[1]);
+        let key = ("tls-key-file", &*paths[2]);
+        let tokens = ("tokens-file", &*paths[3]);
+        let allow = ("plain-http", "allow");
         let names = |flags: &[(&'static str, &str)], expected: &[&str]| {
             let line = warning_for(flags);
             assert_eq!(line.matches('(').count(), expected.len(), "{line}");

@@ -69,7 +69,8 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
 
 /// Describes the replica's current state.
 async fn describe(address: Address, target: &Target) -> Result<String, AdminError> {
-    let (client, node) = (target.client(), &target.node);
+    let client = target.client();
+    let node = &target.node;
     if client.view(node).await?.contains(&address) {
         return Ok(format!(
             "{address} is up, as {node} sees it. It will stop serving clients."

@@ -88,7 +88,8 @@ struct Event<'a> {
 impl<'a> Event<'a> {
     fn now(level: Level, target: &'a str, message: &dyn Display) -> Self {
         let now = UtcDateTime::now();
-        let (date, (hour, minute, second, ms)) = (now.date(), now.time().as_hms_milli());
+        let date = now.date();
+        let (hour, minute, second, ms) = now.time().as_hms_milli();
         Self {
             time: format!("{date}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z"),
             level: level.as_str(),
@@ -101,7 +102,8 @@ impl<'a> Event<'a> {
     /// in its alternate form the one that resets the colour.
     fn text(&self, style: impl Display) -> String {
         let (time, _ms) = self.time.split_once('.').unwrap_or_default();
-        let (level, message) = (self.level, escape::line(&self.message));
+        let level = self.level;
+        let message = escape::line(&self.message);
         format!("[{time}Z {style}{level:<5}{style:#}] {message}\n")
     }
 

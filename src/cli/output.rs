@@ -126,7 +126,8 @@ impl Table {
         let mut text = String::new();
         for row in std::iter::once(&head).chain(&self.rows) {
             let row: &Vec<(String, Tone)> = row;
-            let (mut line, mut gap) = (String::new(), 0);
+            let mut line = String::new();
+            let mut gap = 0;
             for ((cell, tone), width) in row.iter().zip(&widths) {
                 let Some(width) = width else { continue };
                 if !cell.is_empty() {

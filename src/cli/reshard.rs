@@ -158,7 +158,8 @@ async fn send_with_progress(
     target: &Target,
     request: impl AsyncFnOnce(&AdminClient, &Endpoint) -> Result<String, AdminError>,
 ) -> Result<String, String> {
-    let (client, node) = (target.client(), &target.node);
+    let client = target.client();
+    let node = &target.node;
     // This request has a time limit, so it distinguishes a dead node from a slow reshard.
     let status = client.status(node).await.map_err(|it| with_hint(&it))?;
     if let Some(shard) = shard_with_all_owners_down(&status) {

@@ -88,7 +88,9 @@ fn help(setting: &Setting) -> String {
         .share_of_memory()
         .map(|share| format!("\n[default {share}]"));
     let share = share.unwrap_or_default();
-    let (help, variable, default) = (setting.help, setting.variable, setting.default_text());
+    let help = setting.help;
+    let variable = setting.variable;
+    let default = setting.default_text();
     format!("{help}\n[env: {variable}] [default: {default}{unit}]{share}")
 }
 

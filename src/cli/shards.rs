@@ -62,7 +62,8 @@ pub(super) fn run(args: &ShardsArgs, variables: &Variables) -> ExitCode {
 }
 
 async fn read_all(target: &Target) -> Result<Vec<Shard>, AdminError> {
-    let (client, node) = (target.client(), &target.node);
+    let client = target.client();
+    let node = &target.node;
     let mut shards = Vec::new();
     for id in client.shard_ids(node).await? {
         let members = client.shard_members(node, &id).await?;

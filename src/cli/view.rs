@@ -81,7 +81,8 @@ async fn read(target: &Target, json: bool) -> Result<String, String> {
 
 /// Changes the view, and returns the text to print.
 async fn apply(target: &Target, change: Change, json: bool) -> Result<String, String> {
-    let (client, node) = (target.client(), &target.node);
+    let client = target.client();
+    let node = &target.node;
     let (address, result) = match change {
         Change::Add { address } => (address, client.add_to_view(node, address).await),
         Change::Remove { address } => (address, client.remove_from_view(node, address).await),

@@ -37,7 +37,8 @@ impl Settings {
         };
         lower(self, "body-max-bytes", memory / 32);
         lower(self, "batch-max-bytes", memory / 256);
-        let (body, batch) = (self.bytes("body-max-bytes"), self.bytes("batch-max-bytes"));
+        let body = self.bytes("body-max-bytes");
+        let batch = self.bytes("batch-max-bytes");
         // Every queue must hold the largest write, and the budget for bodies must hold a peer's
         // message, which may be twice as large.
         let write = body.max(batch);
@@ -79,7 +80,9 @@ impl Settings {
                 SettingSource::Flag("store-max-bytes")
             ));
         }
-        let (needed, memory, culprits) = (needed >> 20, memory >> 20, culprits.join(", "));
+        let needed = needed >> 20;
+        let memory = memory >> 20;
+        let culprits = culprits.join(", ");
         Some(format!(
             "{culprits}: all limits together may take {needed} MiB, but only {memory} MiB of memory are available; if it uses more, the operating system will throttle or kill this replica"
         ))

@@ -381,10 +381,8 @@ static RULES: &[Rule] = &[
 
 fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), SettingsError> {
     for rule in RULES {
-        let (left, right) = (
-            number_setting(rule.left).get(settings),
-            number_setting(rule.right).get(settings),
-        );
+        let left = number_setting(rule.left).get(settings);
+        let right = number_setting(rule.right).get(settings);
         if !(rule.holds)(left, right) {
             return Err(conflict(
                 (rule.left, left),
@@ -394,7 +392,8 @@ fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), Settings
             ));
         }
     }
-    let (members, max) = (settings.view.len(), settings.membership.members_max);
+    let members = settings.view.len();
+    let max = settings.membership.members_max;
     if members > max {
         let problem =
             format!("names {members} replicas including this one, more than --members-max = {max}");

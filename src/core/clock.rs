@@ -99,9 +99,11 @@ impl<K: Copy + Ord> TimestampMap<K> {
     /// the two maps. Makes one pass over both maps.
     fn combine(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
         let mut combined = Vec::with_capacity(self.0.len().max(other.0.len()));
-        let (mut ours, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());
+        let mut ours = self.0.iter().peekable();
+        let mut theirs = other.0.iter().peekable();
         loop {
-            let (our, their) = (ours.peek().map(|e| e.0), theirs.peek().map(|e| e.0));
+            let our = ours.peek().map(|e| e.0);
+            let their = theirs.peek().map(|e| e.0);
             let Some(key) = our.into_iter().chain(their).min() else {
                 return Self(combined);
             };

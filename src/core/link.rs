@@ -132,11 +132,14 @@ impl Link {
             Some(last) if generation == self.peer_generation => self.end_outage(now - last, now),
             _ => {
                 self.steady_from = now;
-                (self.settling_since, self.long_outage_until) = (None, None);
+                self.settling_since = None;
+                self.long_outage_until = None;
                 LinkChange::Fresh
             }
         };
-        (self.peer_generation, self.absence, self.last_heard) = (generation, None, Some(now));
+        self.peer_generation = generation;
+        self.absence = None;
+        self.last_heard = Some(now);
         self.connection_heard = now;
         // The new connection may take another path, so the old samples no longer apply.
         self.round_trip = RoundTrip::default();
@@ -151,7 +154,8 @@ impl Link {
         let mut settle_ms = self.rules.settle_ms;
         if outage >= self.outage_long_ms() {
             // The `settle_at_most_ms` period restarts, so that full settling follows.
-            (self.settling_since, self.long_outage_until) = (Some(now), Some(now));
+            self.settling_since = Some(now);
+            self.long_outage_until = Some(now);
         } else {
             settle_ms = settle_ms.min(2 * outage);
         }
@@ -194,7 +198,8 @@ impl Link {
 
     /// Records the generation and the stride in a heartbeat, and the round trip that it measured.
     pub fn record_heartbeat(&mut self, generation: Generation, stride: u8, sample_us: Option<u64>) {
-        (self.peer_generation, self.stride) = (generation, u64::from(stride));
+        self.peer_generation = generation;
+        self.stride = u64::from(stride);
         if let Some(sample_us) = sample_us {
             self.round_trip.record(sample_us);
         }
@@ -370,7 +375,8 @@ mod tests {
 
     #[test]
     fn a_slow_response_is_usable_after_a_short_outage_but_not_after_a_long_one() {
-        let (sent_at, mut link) = (1_100, steady_until(1_000));
+        let sent_at = 1_100;
+        let mut link = steady_until(1_000);
         assert!(!link.had_long_outage_since(sent_at, 1_999));
         assert!(link.had_long_outage_since(sent_at, 2_000));
         connect(&mut link, 1_900);

@@ -92,7 +92,8 @@ impl Metadata {
 
     /// Returns the JSON form, on one line.
     pub fn to_json(&self) -> String {
-        let (mut json, mut digits) = (String::with_capacity(160), itoa::Buffer::new());
+        let mut json = String::with_capacity(160);
+        let mut digits = itoa::Buffer::new();
         json.extend([r#"{"stamp":"#, digits.format(self.timestamp.as_u64())]);
         for (name, number) in [("base", self.deps.base.as_u64()), ("read", self.read_token)] {
             if number != 0 {
@@ -448,7 +449,8 @@ mod tests {
     #[test]
     fn a_read_token_depends_on_the_key_and_the_version_and_fits_a_double() {
         let [a, b] = ["a", "b"].map(|key| Key::new(key).unwrap());
-        let (first, second) = (Some(write_id(1, 1)), Some(write_id(1, 2)));
+        let first = Some(write_id(1, 1));
+        let second = Some(write_id(1, 2));
         let reads = [(&a, None), (&b, None), (&a, first), (&a, second)];
         let tokens = std::collections::BTreeSet::from(reads.map(|(key, id)| read_token(key, id)));
         assert_eq!(tokens.len(), reads.len());

@@ -245,7 +245,8 @@ impl Replica {
     /// the new generation. The node keeps all its data.
     pub fn renew(&mut self, generation: Generation) {
         debug_assert!(generation > self.generation, "generations only grow");
-        (self.generation, self.next_writer_generation) = (generation, generation);
+        self.generation = generation;
+        self.next_writer_generation = generation;
         self.writer = None;
         self.requests.cancel(|_| true);
         self.update_writer();

@@ -94,8 +94,10 @@ impl ShardRead {
                 end,
                 position,
             } => {
-                (self.entries, self.end) = (entries, end);
-                (self.coverage, self.position) = (coverage, position);
+                self.entries = entries;
+                self.end = end;
+                self.coverage = coverage;
+                self.position = position;
             }
             PartKind::Changes => {
                 let merged = entries.iter().filter(|it| it.merged.is_some());
@@ -218,17 +220,20 @@ impl SnapshotRead {
         }
         for shard in &mut self.shards {
             if let Some(time) = shard.outdated_at(self.now) {
-                (self.cut.timestamp, shard.position) = (self.cut.timestamp.max(time), None);
+                self.cut.timestamp = self.cut.timestamp.max(time);
+                shard.position = None;
             }
         }
     }
 
     /// Combines the parts. The page ends where the first part ends, or it could skip keys.
     pub fn finish(self) -> Snapshot {
-        let (is_consistent, order) = (self.is_complete(), self.order);
+        let is_consistent = self.is_complete();
+        let order = self.order;
         let compare = |a: &Key, b: &Key| order.compare(a.as_bytes(), b.as_bytes());
         let ends = self.shards.iter().filter_map(|shard| shard.end.clone());
-        let (after, mut metadata) = (ends.min_by(compare), self.cut);
+        let after = ends.min_by(compare);
+        let mut metadata = self.cut;
         let mut entries: Vec<PartEntry> =
             self.shards.into_iter().flat_map(|it| it.entries).collect();
         entries.retain(|entry| {
@@ -255,7 +260,8 @@ fn restricted(selection: &Selection, range: ShardRange) -> Option<Selection> {
         return Some(selection.clone());
     };
     let own = keys.iter().filter(|key| range.contains(slot_of(key)));
-    let (keys, bytes_max): (std::sync::Arc<[Key]>, _) = (own.cloned().collect(), *bytes_max);
+    let keys: std::sync::Arc<[Key]> = own.cloned().collect();
+    let bytes_max = *bytes_max;
     (!keys.is_empty()).then_some(Selection::Keys { keys, bytes_max })
 }
 
@@ -362,7 +368,8 @@ mod tests {
                 coverage: self.coverage.clone(),
             };
             let contents = admitted.run(&mut self.store, self.now, &Watermark::default());
-            let (contents, mut metadata) = (contents.unwrap(), request.metadata.clone());
+            let contents = contents.unwrap();
+            let mut metadata = request.metadata.clone();
             metadata.merge(&contents.observed);
             let part = Part {
                 kind: contents.kind,
@@ -388,7 +395,8 @@ mod tests {
     }
 
     fn page(limit: usize, order: KeyOrder) -> Selection {
-        let (prefix, after) = (String::new(), String::new());
+        let prefix = String::new();
+        let after = String::new();
         Selection::Page(
             ListQuery {
                 prefix,
@@ -571,7 +579,8 @@ mod tests {
             cause
         };
         let restart: fn(&mut Owner) -> WriteId = |owner| {
-            let (cause, mut restarted) = (owner.id(2), Owner::new(0));
+            let cause = owner.id(2);
+            let mut restarted = Owner::new(0);
             restarted.apply(cause, ("a", number(2)), <_>::default());
             restarted.store.journal_mut().keep_running();
             restarted.writer.generation = writer(2).generation;
@@ -618,7 +627,8 @@ mod tests {
         let mut owners = owners();
         let expiring = Content::Expiring(Value::new("1").unwrap(), at(5));
         owners[0].apply(owners[0].id(1), ("a", expiring), <_>::default());
-        (owners[0].now, owners[1].now) = (at(4), at(6));
+        owners[0].now = at(4);
+        owners[1].now = at(6);
         let (snapshot, _) = read_with(&mut owners, &page(9, KeyOrder::Ascending), |_, _| {});
         assert_eq!(
             (values(&snapshot), snapshot.metadata.timestamp),

@@ -230,7 +230,8 @@ impl Store {
         if let Some(keys) = &mut self.changed_keys {
             keys.push(write.key.clone());
         }
-        let (key, version) = (write.key, Arc::unwrap_or_clone(write.version));
+        let key = write.key;
+        let version = Arc::unwrap_or_clone(write.version);
         let position = found.map(|(position, _)| position);
         let mut previous_until = Timestamp::ZERO;
         if let Some((position, old)) = found {
@@ -365,7 +366,8 @@ impl Store {
 
     /// Returns the summary of the keys in `slots`.
     pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
-        let (mut summary, exempt) = (self.ledger.summary, &self.ledger.exempt);
+        let mut summary = self.ledger.summary;
+        let exempt = &self.ledger.exempt;
         // Most callers ask for the owned slots, which leaves nothing for the loops.
         summary.subtract(self.ledger.exempt_summary);
         for slot in slots.intersection(exempt).iter() {
@@ -429,7 +431,8 @@ mod tests {
     fn write(key: u64, n: u16, ms: u64, content: Content) -> Write {
         let mut write = write_after(n, key, &[]);
         let version = Arc::make_mut(&mut write.version);
-        (version.id, version.content) = (write_id(n, ms), content);
+        version.id = write_id(n, ms);
+        version.content = content;
         write
     }
 
@@ -513,7 +516,8 @@ mod tests {
     /// Reads all repair pages for a peer with `peer_clock`. The responding replica has member 1's
     /// writes up to 100 ms. Its watermark is later than every write.
     fn pages(store: &Store, peer_clock: &VectorClock, bytes: usize) -> Vec<RepairPage> {
-        let (mut pages, mut rest) = (Vec::new(), SlotSet::all());
+        let mut pages = Vec::new();
+        let mut rest = SlotSet::all();
         while !rest.is_empty() {
             let mut range_state = RangeState {
                 slots: rest.clone(),
@@ -523,8 +527,8 @@ mod tests {
                     .collect(),
                 ..RangeState::default()
             };
-            (range_state.coverage.watermark, range_state.coverage.clock) =
-                (range_state.gc_horizon.clone(), clock(&[write_id(1, 100)]));
+            range_state.coverage.watermark = range_state.gc_horizon.clone();
+            range_state.coverage.clock = clock(&[write_id(1, 100)]);
             let query = PageQuery {
                 range_state,
                 peer_clock: peer_clock.clone(),
@@ -541,7 +545,8 @@ mod tests {
 
     #[test]
     fn applying_all_pages_copies_every_missing_write() {
-        let (mut store, mut other) = (Store::default(), Store::default());
+        let mut store = Store::default();
+        let mut other = Store::default();
         for key in 1..=50 {
             store.apply(put(key, 1, key));
         }
@@ -570,7 +575,8 @@ mod tests {
 
     #[test]
     fn a_full_repair_removes_a_value_whose_tombstone_the_peer_has_collected() {
-        let (mut store, mut behind) = (Store::default(), Store::default());
+        let mut store = Store::default();
+        let mut behind = Store::default();
         behind.apply(put(1, 1, 5));
         behind.apply(put(2, 2, 6));
         behind.apply(put(4, 1, 4));
@@ -668,7 +674,8 @@ mod tests {
         };
         let digest = |store: &Store| store.digest(&SlotSet::all(), Timestamp::from_ms(30));
         let writes = [put(1, 1, 5), expiring(2, 6, 20), expiring(3, 7, 40)];
-        let (all, mut swept) = (store_of(&writes), store_of(&writes));
+        let all = store_of(&writes);
+        let mut swept = store_of(&writes);
         swept.expire(Timestamp::from_ms(25));
         assert_eq!(digest(&all), digest(&swept));
         assert_ne!(digest(&all), digest(&store_of(&writes[..2])));

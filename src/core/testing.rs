@@ -121,7 +121,8 @@ pub(crate) fn replica_with(config: ReplicaConfig, n: u16, others: &[u16]) -> Rep
 pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
     let cluster = replica(n, others).cluster().clone();
     let members: Vec<Member> = cluster.members().collect();
-    let (own, generation) = (member(n), writer(n).generation);
+    let own = member(n);
+    let generation = writer(n).generation;
     let unheard = ClusterState::new(own, generation, &members, ShardMap::unsharded());
     let mut replica = Replica::new(own, generation, Arc::new(unheard), CONFIG, 0);
     assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);

@@ -182,7 +182,8 @@ mod tests {
         /// Sets the time and the GC horizon, and collects the garbage up to the horizon.
         fn tick(&mut self, now_ms: u64, horizon_ms: u64) {
             self.change_progress(|progress| {
-                (progress.now, progress.horizon) = (at(now_ms), at(horizon_ms));
+                progress.now = at(now_ms);
+                progress.horizon = at(horizon_ms);
                 progress.stable = Arc::new(Watermark::from_iter([(member(1), at(horizon_ms))]));
             });
             self.store.recent_deletes_mut().advance(now_ms);

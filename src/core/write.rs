@@ -224,7 +224,8 @@ impl BorrowedVersion<'_> {
             BorrowedContent::Expired(end) => Content::Expired(end),
             BorrowedContent::Patch(changes) => Content::Patch(changes),
         };
-        let (id, deps) = (self.id, self.deps.into());
+        let id = self.id;
+        let deps = self.deps.into();
         Ok(Version { id, deps, content })
     }
 
@@ -290,7 +291,8 @@ pub fn fingerprint(key: &Key, id: Option<WriteId>) -> u64 {
     // Hashing one buffer is several times faster than feeding the parts to a streaming hasher.
     let key = key.as_bytes();
     let length = key.len() + if id.is_some() { 17 } else { 1 };
-    let (mut on_stack, mut on_heap) = ([0; 128], Vec::new());
+    let mut on_stack = [0; 128];
+    let mut on_heap = Vec::new();
     let input = on_stack.get_mut(..length).unwrap_or_else(|| {
         on_heap.resize(length, 0);
         &mut on_heap
@@ -348,7 +350,8 @@ mod tests {
     #[test]
     fn a_value_is_absent_from_its_deadline_on_and_a_tombstone_always() {
         let mut version = Version::clone(&crate::core::testing::write_after(1, 5, &[]).version);
-        let (value, deadline) = (Value::new("1").unwrap(), Timestamp::from_ms(20));
+        let value = Value::new("1").unwrap();
+        let deadline = Timestamp::from_ms(20);
         for (content, absent_from_ms, is_visible) in [
             (Content::Value(value.clone()), None, [true, true]),
             (Content::Expiring(value, deadline), Some(20), [true, false]),

@@ -21,7 +21,8 @@ pub(super) fn create_directory(path: &Path) -> io::Result<()> {
 /// Syncs the ancestors of a directory within its file system, so that the directory survives a
 /// power failure. An earlier process may have created any of them and died before it synced them.
 pub(super) fn sync_ancestors(path: &Path) -> io::Result<()> {
-    let (mut path, mut child) = (path.to_owned(), fs::metadata(path)?);
+    let mut child = fs::metadata(path)?;
+    let mut path = path.to_owned();
     loop {
         path.push("..");
         let parent = match File::open(&path) {

@@ -56,7 +56,8 @@ impl FormatFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 check_empty(path)?;
                 prepare(path).map_err(|error| io_error(path, "write to", error))?;
-                let (id, cluster) = (format!("{random:016x}"), cluster.map(str::to_owned));
+                let id = format!("{random:016x}");
+                let cluster = cluster.map(str::to_owned);
                 let format = PLAIN_FORMAT;
                 return Self {
                     id,

@@ -44,7 +44,8 @@ impl<'a> Frame<'a> {
         let (synced, header) = header.split_first_chunk()?;
         let (hash, rest) = header.split_first_chunk()?;
         let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
-        let (payload, synced) = (rest.get(..length)?, u64::from_le_bytes(*synced));
+        let payload = rest.get(..length)?;
+        let synced = u64::from_le_bytes(*synced);
         let is_intact = xxh3_64_with_seed(payload, synced) == u64::from_le_bytes(*hash);
         is_intact.then_some(Self { payload, synced })
     }

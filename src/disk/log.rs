@@ -65,7 +65,8 @@ impl Log {
     /// Continues a log after its scan. Makes its last records durable, because this run builds on
     /// them, and cuts off any incomplete ones.
     pub(super) fn resume(scanned: ScannedLog) -> io::Result<Self> {
-        let (directory, mut finished) = (scanned.directory, scanned.segments);
+        let directory = scanned.directory;
+        let mut finished = scanned.segments;
         scanned.abandoned.map(fs::remove_file).transpose()?;
         let is_new = finished.is_empty();
         let current = match finished.pop() {
@@ -431,7 +432,8 @@ mod tests {
     fn a_log_truncated_within_a_record_keeps_all_earlier_records() {
         let directory = LogDirectory::new();
         let (bytes, start) = write_generations(&directory, 3, 1);
-        let (file, record) = (directory.last_segment(), (bytes.len() - start) / 3);
+        let file = directory.last_segment();
+        let record = (bytes.len() - start) / 3;
         for length in start + record..bytes.len() {
             fs::write(&file, &bytes[..length]).unwrap();
             let complete = ((length - start) / record) as u64;
@@ -461,7 +463,8 @@ mod tests {
     fn a_flipped_bit_is_corruption_in_synced_data_and_the_end_of_the_log_in_unsynced_data() {
         let directory = LogDirectory::new();
         let (bytes, start) = write_generations(&directory, 4, 2);
-        let (file, record) = (directory.last_segment(), (bytes.len() - start) / 4);
+        let file = directory.last_segment();
+        let record = (bytes.len() - start) / 4;
         let unsynced = start + 2 * record;
         for at in 0..bytes.len() {
             let mut corrupted = bytes.clone();
@@ -514,7 +517,8 @@ mod tests {
     fn a_directory_opens_wherever_its_creation_was_interrupted() {
         let complete = LogDirectory::new();
         let read = |name| fs::read(complete.path().join(name)).unwrap();
-        let (end, format) = (read("log-end"), read("causet-format"));
+        let end = read("log-end");
+        let format = read("causet-format");
         let (segment, start) = write_generations(&complete, 0, 0);
         let steps: [(&str, &[u8]); 9] = [
             ("log-end", b""),
@@ -556,7 +560,8 @@ mod tests {
                 complete_slots,
                 ..StoreChanges::default()
             };
-            let (checkpoint, sync) = (checkpoint.clone(), false);
+            let checkpoint = checkpoint.clone();
+            let sync = false;
             let batch = PersistBatch {
                 changes,
                 checkpoint,
@@ -613,12 +618,15 @@ mod tests {
     #[test]
     fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_later_one() {
         for seed in 0..30 {
-            let (mut rng, directory) = (ChaCha8Rng::seed_from_u64(seed), LogDirectory::new());
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            let directory = LogDirectory::new();
             let mut log = open(directory.path(), |_, _| ()).unwrap();
-            let (mut store, mut encoder) = (Store::default(), CheckpointEncoder::default());
+            let mut store = Store::default();
+            let mut encoder = CheckpointEncoder::default();
             store.start_change_log(0);
             let checkpoint = checkpoint(Generation::new(1_000, 0));
-            let (mut persisted, mut synced) = (vec![contents(&store)], 0);
+            let mut persisted = vec![contents(&store)];
+            let mut synced = 0;
             for n in 1..=40 {
                 for _ in 0..rng.random_range(1..6) {
                     let mut write =
@@ -640,12 +648,11 @@ mod tests {
                 persisted.push(contents(&store));
                 synced = if sync { persisted.len() - 1 } else { synced };
             }
-            let (file, synced_bytes) = (
-                directory.last_segment(),
-                usize::try_from(log.current.synced).unwrap(),
-            );
+            let file = directory.last_segment();
+            let synced_bytes = usize::try_from(log.current.synced).unwrap();
             let mut bytes = fs::read(&file).unwrap();
-            let (from, to) = (rng.random_range(synced_bytes..=bytes.len()), bytes.len());
+            let from = rng.random_range(synced_bytes..=bytes.len());
+            let to = bytes.len();
             if rng.random_bool(0.5) {
                 bytes.truncate(from);
             } else {
@@ -724,16 +731,15 @@ mod tests {
         persisted.merge_marks.latest = Timestamp::from_ms(9);
 
         let directory = LogDirectory::new();
-        let (mut log, mut encoder) = (
-            open(directory.path(), |_, _| ()).unwrap(),
-            CheckpointEncoder::default(),
-        );
+        let mut log = open(directory.path(), |_, _| ()).unwrap();
+        let mut encoder = CheckpointEncoder::default();
         let collected: Clock = [(write_id(1, 5).writer, Timestamp::from_ms(5))]
             .into_iter()
             .collect();
         let [first, second] = [(); 2].map(|()| {
             let mut batch = empty_batch(true);
-            (batch.checkpoint, batch.changes.collected) = (persisted.clone(), collected.clone());
+            batch.checkpoint = persisted.clone();
+            batch.changes.collected = collected.clone();
             log.write(&encoder.encode(batch), true).unwrap()
         });
         assert!(first > 10_000 && second < 500, "{first}, {second}");

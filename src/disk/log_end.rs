@@ -34,7 +34,8 @@ impl LogEnd {
 
     fn parse(text: &str) -> Option<Self> {
         let (segment, bytes) = text.lines().next()?.split_once(' ')?;
-        let (segment, bytes) = (segment.parse().ok()?, bytes.parse().ok()?);
+        let segment = segment.parse().ok()?;
+        let bytes = bytes.parse().ok()?;
         Some(Self { segment, bytes })
     }
 
@@ -59,11 +60,10 @@ mod tests {
 
     #[test]
     fn the_stored_form_is_one_line_of_fixed_length() {
-        let (directory, stored) = (
-            tempfile::tempdir().unwrap(),
-            "000000000007 00000000000000004096\n",
-        );
-        let (segment, bytes) = (7, 4_096);
+        let directory = tempfile::tempdir().unwrap();
+        let stored = "000000000007 00000000000000004096\n";
+        let segment = 7;
+        let bytes = 4_096;
         let end = LogEnd { segment, bytes };
         end.write(&LogEnd::open(directory.path()).unwrap()).unwrap();
         assert_eq!(

@@ -40,7 +40,9 @@ impl Progress {
             return None;
         }
         self.logged_at = now;
-        let (activity, read, total) = (self.activity, self.read_bytes, self.total_bytes);
+        let activity = self.activity;
+        let read = self.read_bytes;
+        let total = self.total_bytes;
         let percent = 100 * read / total.max(1);
         Some(format!(
             "{activity} the log: {read} of {total} bytes ({percent}%)"

@@ -51,7 +51,8 @@ pub(super) fn scan(
     let mut oldest_needed = None;
     for &number in &files.numbers {
         let contents = files.read(number)?;
-        let (mut read, mut synced) = (0, 0);
+        let mut read = 0;
+        let mut synced = 0;
         for frame in frames(&contents) {
             let Some(record) = frame.decode() else { break };
             if let Some(complete) = record.complete_slots() {
@@ -64,7 +65,8 @@ pub(super) fn scan(
             }
             replay(record, &superseded);
             progress.advance(frame.length());
-            (read, synced) = (read + frame.length(), frame.synced);
+            read = read + frame.length();
+            synced = frame.synced;
         }
         files.check_length(number, &contents, read)?;
         scanned.add(number, read)?;
@@ -181,7 +183,8 @@ impl<'a> SegmentFiles<'a> {
             return Err(LogError::Corrupt(path, read as u64));
         }
         if read < contents.len() {
-            let (path, lost) = (path.display(), contents.len() - read);
+            let path = path.display();
+            let lost = contents.len() - read;
             log::warn!("{path}: discarding the last {lost} bytes, which were incompletely written");
         }
         Ok(())

@@ -124,7 +124,8 @@ impl OpenSegment {
 
     /// True if the segment's path still leads to the open file, and that file has all records.
     pub(super) fn is_intact(&self) -> io::Result<bool> {
-        let (found, open) = (fs::metadata(&self.segment.path)?, &self.identity);
+        let found = fs::metadata(&self.segment.path)?;
+        let open = &self.identity;
         let is_same = (found.dev(), found.ino()) == (open.dev(), open.ino());
         Ok(is_same && found.len() == self.segment.bytes)
     }

@@ -206,7 +206,8 @@ mod tests {
     fn clients_run_out_of_room_first_then_peers_then_compaction() {
         let rooms = |free| {
             let space = space(1_000 * MIB, free * MIB, 24 * MIB);
-            let (room, compaction) = (space.room(), space.room_for_compaction());
+            let room = space.room();
+            let compaction = space.room_for_compaction();
             [room.for_clients, room.for_peers, compaction].map(|bytes| bytes / MIB)
         };
         assert_eq!(rooms(100), [36, 92, 121]);

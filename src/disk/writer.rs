@@ -136,10 +136,12 @@ impl LogWriter {
         if self.encoder.0 != self.log.current_segment() {
             self.encoder = (self.log.current_segment(), CheckpointEncoder::default());
         }
-        let (sync, log_bytes_max) = (batch.sync, batch.changes.log_bytes_max);
+        let sync = batch.sync;
+        let log_bytes_max = batch.changes.log_bytes_max;
         let level = batch.checkpoint.level;
         self.repeat(is_temporary, |it| {
-            let (file, path) = (&mut it.format_file, &it.path);
+            let file = &mut it.format_file;
+            let path = &it.path;
             it.log.with_reserve(|| file.raise(path, level))
         })?;
         let record = self.encoder.1.encode(batch);

@@ -151,7 +151,8 @@ fn authorize_on(
     if let (Caller::Token(token), Some(right)) = (&caller, right)
         && !right.is_granted(token.grants(), request)
     {
-        let (token, needed) = (token.name().to_owned(), right.description());
+        let token = token.name().to_owned();
+        let needed = right.description();
         return Err(AccessRefusal::NotGranted { token, needed });
     }
     Ok(caller)

@@ -38,7 +38,8 @@ impl Drop for AuditRecord<'_> {
             Caller::Token(token) => format!("with token {}", token.name()),
             Caller::Unrestricted | Caller::Anonymous => "without a token".to_owned(),
         };
-        let (sender, action) = (self.request.sender_name(), &self.action);
+        let sender = self.request.sender_name();
+        let action = &self.action;
         let outcome = self.outcome.as_deref();
         let outcome = outcome.unwrap_or("outcome unknown, because the connection ended");
         log::info!("admin request from {sender} {token} to {action}: {outcome}");

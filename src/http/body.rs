@@ -62,7 +62,8 @@ async fn collect(
     (limits, declared): (BodyLimits, Option<usize>),
     reservation: &mut Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
-    let (limit_bytes, mut first_wait) = (limits.bytes, None);
+    let limit_bytes = limits.bytes;
+    let mut first_wait = None;
     let mut next_chunk = async || {
         // Most bodies have arrived with their head, and need no timer.
         if let Some(chunk) = payload.next().now_or_never() {

@@ -69,7 +69,8 @@ mod tests {
     #[test]
     fn a_dropped_reservation_frees_its_bytes_for_other_requests() {
         let budget = BodyBudget::with_limit(10);
-        let (mut first, mut second) = (budget.reservation(), budget.reservation());
+        let mut first = budget.reservation();
+        let mut second = budget.reservation();
         first.grow(6).unwrap();
         assert_eq!(second.grow(5), Err(ApiError::BodyBudgetExceeded));
         second.grow(4).unwrap();

@@ -6,7 +6,8 @@ use crate::security::reload::Reloaded;
 
 /// Sets the gauges from the credentials that are in use.
 pub(super) fn report(security: &Security, metrics: &Metrics) {
-    let (certificate, tokens) = (security.certificate.as_ref(), security.tokens.as_ref());
+    let certificate = security.certificate.as_ref();
+    let tokens = security.tokens.as_ref();
     for (kind, is_outdated) in [
         ("secret", Some(security.secrets.is_outdated())),
         ("certificate", certificate.map(Reloaded::is_outdated)),

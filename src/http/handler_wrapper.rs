@@ -100,7 +100,8 @@ impl HandlerWrapper {
         Rc::new(move |request, worker| {
             let parts = parts.clone();
             Box::pin(async move {
-                let ((this, handler), started) = (&*parts, Instant::now());
+                let (this, handler) = &*parts;
+                let started = Instant::now();
                 let (http, payload) = request.into_parts();
                 let result = this.call(handler, &http, payload, &worker).await;
                 let response = this.finish(result, &http, &worker.shared);
@@ -155,7 +156,8 @@ impl HandlerWrapper {
         access::authorize(self.route, http, &shared.security).inspect_err(|refusal| {
             if shared.refusal_log.allows(request::sender(http)) {
                 // The path is left out, because a client may have put its token there.
-                let (method, route) = (method_label(http.method()), &self.label);
+                let method = method_label(http.method());
+                let route = &self.label;
                 let sender = request::sender_name(http);
                 log::warn!("refused a request from {sender} ({method} {route}): {refusal}");
             }
@@ -205,7 +207,8 @@ impl HandlerWrapper {
     }
 
     fn record(&self, metrics: &Metrics, method: &Method, status: StatusCode, elapsed: Duration) {
-        let (key, mut counters) = ((method_label(method), status), self.counters.borrow_mut());
+        let key = (method_label(method), status);
+        let mut counters = self.counters.borrow_mut();
         let index = counters.iter().position(|(known, _)| *known == key);
         let index = index.unwrap_or_else(|| {
             let labels = [&self.label, key.0, status.as_str()];

@@ -136,7 +136,8 @@ mod tests {
         /// Serves a pool of connections for `ms`. Each sends a request as soon as it has a
         /// response.
         fn run_pool(&mut self, connections: usize, ms: Millis) -> Totals {
-            let (mut totals, end_us) = (Totals::default(), self.now_us + 1_000 * ms);
+            let mut totals = Totals::default();
+            let end_us = self.now_us + 1_000 * ms;
             while self.now_us < end_us {
                 let arrived_us = self.now_us;
                 let probes = usize::from(matches!(self.shedder.probe, Probe::InFlight { .. }));

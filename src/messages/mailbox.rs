@@ -215,7 +215,8 @@ mod tests {
     #[test]
     fn mail_counts_as_waiting_until_it_is_opened_or_dropped() {
         let depth = MailboxDepth::with_limit(10);
-        let (opened, dropped) = (depth.mail(1), depth.mail(2));
+        let opened = depth.mail(1);
+        let dropped = depth.mail(2);
         assert_eq!(depth.waiting(), 2);
         assert_eq!((opened.open(), depth.waiting()), (1, 1));
         drop(dropped);

@@ -63,9 +63,11 @@ mod tests {
     #[test]
     fn waiting_tasks_resume_in_order_once_their_condition_holds() {
         actix_rt::System::new().block_on(async {
-            let (shared, resumed) = (SharedValue::new(0), Rc::new(RefCell::new(Vec::new())));
+            let shared = SharedValue::new(0);
+            let resumed = Rc::new(RefCell::new(Vec::new()));
             let waits = (0..50).map(|n| {
-                let (shared, resumed) = (shared.clone(), resumed.clone());
+                let shared = shared.clone();
+                let resumed = resumed.clone();
                 actix_rt::spawn(async move {
                     shared.wait_for(|value| *value >= 2).await;
                     resumed.borrow_mut().push(n);

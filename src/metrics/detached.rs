@@ -40,7 +40,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_measurement_that_hangs_blocks_no_caller_and_is_not_repeated_meanwhile() {
-        let (detached, (release, released)) = (Detached::default(), channel());
+        let detached = Detached::default();
+        let (release, released) = channel();
         let is_run = async || {
             let (sender, receiver) = channel();
             detached.run(move || sender.send(()).unwrap()).await;

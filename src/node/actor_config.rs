@@ -43,7 +43,8 @@ pub(super) fn cadence_rules(replication: &ReplicationSettings) -> CadenceRules {
 }
 
 pub(super) fn membership_config(settings: &Settings) -> MembershipConfig {
-    let (zone, settings) = (settings.zone.clone(), settings.membership);
+    let zone = settings.zone.clone();
+    let settings = settings.membership;
     MembershipConfig {
         zone,
         suspicion_ms: settings.suspicion_ms,
@@ -69,7 +70,8 @@ const MARGIN_MS: u64 = 2_000;
 const PENDING_MAX_MS: u64 = 3_000;
 
 pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
-    let (replication, limits) = (&settings.replication, &settings.limits);
+    let replication = &settings.replication;
+    let limits = &settings.limits;
     CausalityConfig {
         replica: ReplicaConfig {
             margin_ms: MARGIN_MS,

@@ -42,7 +42,8 @@ impl InitialState {
         if let Some(checkpoint) = &recovered.checkpoint {
             let known = ClusterState::clone(&checkpoint.cluster);
             state.cluster = known.resumed(own, recovered.generation, &members(settings));
-            let (old_member, old_generation) = (checkpoint.member, checkpoint.generation);
+            let old_member = checkpoint.member;
+            let old_generation = checkpoint.generation;
             if old_member != own {
                 log::info!("{old_member} has moved to {own} with all of its data");
                 let origin = MapOrigin {
@@ -67,7 +68,8 @@ impl InitialState {
     }
 
     fn empty(settings: &Settings, generation: Generation) -> Self {
-        let (own, map) = (Member::new(settings.address), settings.shard_map());
+        let own = Member::new(settings.address);
+        let map = settings.shard_map();
         let map = map.expect("settings are validated before a node starts");
         Self {
             generation,

@@ -35,7 +35,8 @@ impl LinkAcceptor {
         let Ok(permit) = self.hellos.clone().try_acquire_owned() else {
             return stream.reset();
         };
-        let (handle, broadcaster) = (self.handle.clone(), self.broadcaster.clone());
+        let handle = self.handle.clone();
+        let broadcaster = self.broadcaster.clone();
         actix_rt::spawn(async move {
             if let Some(offered) = handle.open_link(stream).await {
                 // If the mailbox is full, the connection closes and the peer dials again.

@@ -67,7 +67,8 @@ impl FileBudget {
         let open = metrics::open_files().map_or(FIXED_FILES, count);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let budget = Self::divide(limit, open, cores, settings)?;
-        let (clients, wanted) = (budget.inbound.clients, budget.wanted);
+        let clients = budget.inbound.clients;
+        let wanted = budget.wanted;
         if clients < settings.limits.connections_max {
             log::warn!(
                 "connections-max lowered to {clients}, because the limit on open files is {limit}; raise the hard limit (ulimit -Hn) to {wanted}"

@@ -82,7 +82,8 @@ async fn get(dialer: &Dialer, address: Address, path: &str, headers: &str) -> Op
     let exchange = async {
         let mut stream = dialer.dial(address).await?;
         stream.write_all(request.as_bytes()).await?;
-        let (mut limited, mut response) = (stream.take(RESPONSE_MAX_BYTES), String::new());
+        let mut limited = stream.take(RESPONSE_MAX_BYTES);
+        let mut response = String::new();
         limited.read_to_string(&mut response).await?;
         std::io::Result::Ok(response)
     };

@@ -104,7 +104,8 @@ pub async fn serve(
     let started = start_http(listener, (&settings, security), &budget, new_router);
     let (server, mut new_links) = started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
-    let (server_handle, server) = (server.handle(), actix_rt::spawn(server));
+    let server_handle = server.handle();
+    let server = actix_rt::spawn(server);
     let mut ended = std::pin::pin!(async {
         tokio::select! {
             biased;
@@ -306,9 +307,11 @@ async fn load(
     cluster: Option<String>,
     failed: oneshot::Sender<DiskError>,
 ) -> Result<RecoveredState, ServeError> {
-    let (path, (done, loaded)) = (path.to_owned(), oneshot::channel());
+    let path = path.to_owned();
+    let (done, loaded) = oneshot::channel();
     let open = move || {
-        let (wall_ms, random) = (SystemClock.now_ms(), rand::random());
+        let wall_ms = SystemClock.now_ms();
+        let random = rand::random();
         // Without a receiver, the process is about to end.
         let _ = done.send(disk::open(
             &path,

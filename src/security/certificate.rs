@@ -94,7 +94,8 @@ impl Certificate {
     fn defects(&self, now: u64) -> Vec<(usize, String)> {
         let dates = self.chain.iter();
         let dates = dates.filter_map(|entry| Some((entry.line, entry.why_invalid_at(now)?)));
-        let (mut causes, own) = (dates.collect::<Vec<_>>(), &self.chain[0]);
+        let mut causes = dates.collect::<Vec<_>>();
+        let own = &self.chain[0];
         if !own.may_identify_server() {
             let cause =
                 "this certificate is not for servers: its extendedKeyUsage lacks serverAuth";
@@ -105,7 +106,8 @@ impl Certificate {
 
     /// Returns the reasons why clients may refuse the certificate at the Unix time `now`.
     pub fn warnings(&self, now: u64) -> Vec<String> {
-        let (mut causes, own) = (self.defects(now), &self.chain[0]);
+        let mut causes = self.defects(now);
+        let own = &self.chain[0];
         if own.hosts().is_empty() {
             let cause = "this certificate has no subjectAltName, so most clients refuse it";
             causes.push((own.line, cause.to_owned()));
@@ -203,7 +205,8 @@ mod tests {
             config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
             let client = ClientConnection::new(Arc::new(config), host.try_into().unwrap());
             let server = ServerConnection::new(certificate.server_config());
-            let (mut client, mut server) = (client.unwrap().into(), server.unwrap().into());
+            let mut client = client.unwrap().into();
+            let mut server = server.unwrap().into();
             for _ in 0..3 {
                 transfer(&mut client, &mut server);
                 transfer(&mut server, &mut client);
@@ -250,7 +253,8 @@ mod tests {
     #[test]
     fn an_error_names_the_file_the_line_and_the_cause_and_quotes_nothing() {
         let (ca, server) = issue(NOW);
-        let (cert, key) = (&*server.certificate, &*server.key);
+        let cert = &*server.certificate;
+        let key = &*server.key;
         let refused = |chain: &str, key: &str, expected: &str| {
             let message = parse(chain, key).unwrap_err().to_string();
             assert!(message.contains(expected), "{message}");

@@ -32,7 +32,8 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
 /// Returns the Ed25519 key whose seed is the output of HKDF-SHA256 (RFC 5869) for these inputs.
 pub(super) fn derive_ed25519(secret: &[u8], salt: &[u8], info: &[u8]) -> Arc<dyn SigningKey> {
     let derive = || {
-        let (extracted, mut seed) = (Salt::new(HKDF_SHA256, salt).extract(secret), [0; 32]);
+        let extracted = Salt::new(HKDF_SHA256, salt).extract(secret);
+        let mut seed = [0; 32];
         let info = [info];
         let expanded = extracted.expand(&info, HKDF_SHA256).ok()?;
         expanded.fill(&mut seed).ok()?;

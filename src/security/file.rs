@@ -93,7 +93,8 @@ impl FileSource {
 
     /// Returns `text` as the contents of this file.
     pub fn with_text(&self, text: impl Into<String>) -> TextFile {
-        let (source, text) = (self.clone(), text.into());
+        let source = self.clone();
+        let text = text.into();
         TextFile { source, text }
     }
 

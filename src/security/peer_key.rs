@@ -67,7 +67,8 @@ impl Purpose {
     /// Returns the purpose and the key that an ALPN protocol names, or `None` if it is no peer's.
     pub fn of_protocol(protocol: &[u8]) -> Option<(Self, KeyId)> {
         Self::ALL.into_iter().find_map(|purpose| {
-            let (digits, mut id) = (protocol.strip_prefix(purpose.prefix().as_bytes())?, [0; 8]);
+            let digits = protocol.strip_prefix(purpose.prefix().as_bytes())?;
+            let mut id = [0; 8];
             hex::decode_to_slice(digits, &mut id).ok()?;
             Some((purpose, KeyId(id)))
         })
@@ -367,8 +368,8 @@ mod tests {
     /// stop it.
     #[test]
     fn an_impostor_is_refused_at_either_end() {
-        let ((_, right_public), (private, own_public)) =
-            (key_pair(&SECRET), key_pair(&OTHER_SECRET));
+        let (_, right_public) = key_pair(&SECRET);
+        let (private, own_public) = key_pair(&OTHER_SECRET);
         for (public, cause) in [
             (own_public, CertificateError::ApplicationVerificationFailure),
             (right_public, CertificateError::BadSignature),

@@ -263,8 +263,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let source = FileSource::new("--number-file", &directory.path().join("number"));
         fs::write(source.path(), "1").unwrap();
-        let (mut reloader, is_due) = (Reloader::default(), Arc::new(AtomicBool::new(false)));
-        let (passes, error) = (is_due.clone(), source.error("too early"));
+        let mut reloader = Reloader::default();
+        let is_due = Arc::new(AtomicBool::new(false));
+        let passes = is_due.clone();
+        let error = source.error("too early");
         let check = move |_: &String, _: &String| {
             let passes = passes.load(Ordering::Relaxed);
             passes.then_some(()).ok_or_else(|| error.clone())
@@ -296,7 +298,8 @@ mod tests {
     #[test]
     fn every_swap_of_a_symbolic_link_is_followed() {
         let directory = tempfile::tempdir().unwrap();
-        let (link, next) = (directory.path().join("link"), directory.path().join("next"));
+        let link = directory.path().join("link");
+        let next = directory.path().join("next");
         let swap_to = |version: u32| {
             let target = directory.path().join(version.to_string());
             fs::write(&target, version.to_string()).unwrap();

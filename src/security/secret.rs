@@ -207,7 +207,8 @@ mod tests {
 
     #[test]
     fn the_first_entry_is_presented_and_all_are_accepted() {
-        let (id, other) = (ids(HEX)[0], ids(&generate())[0]);
+        let id = ids(HEX)[0];
+        let other = ids(&generate())[0];
         let turning_on = parse(&format!("none, {HEX}"), true).unwrap();
         assert!(turning_on.presented().is_none() && turning_on.accepts_plain());
         assert!(turning_on.accepts(id) && !turning_on.accepts(other));

@@ -62,7 +62,8 @@ impl Tokens {
     /// # Errors
     /// [`FileError`] for the first invalid line.
     pub fn parse(file: &TextFile) -> Result<Self, FileError> {
-        let (mut tokens, mut line_of_name) = (Self::default(), HashMap::new());
+        let mut tokens = Self::default();
+        let mut line_of_name = HashMap::new();
         for (number, text) in file.lines() {
             let token = line::parse(text).map_err(|cause| file.error_at(number, cause))?;
             if let Some(first) = line_of_name.insert(token.name.clone(), number) {

@@ -219,7 +219,8 @@ impl Acceptor {
         kind: Kind,
         sender: IpAddr,
     ) -> Result<(Stream, Kind), HandshakeRefusal> {
-        let (stream, secrets) = (Stream::plain(socket), &self.security.secrets);
+        let stream = Stream::plain(socket);
+        let secrets = &self.security.secrets;
         match kind {
             Kind::Client => Ok((stream, kind)),
             Kind::Peer(_) if secrets.current().accepts_plain() => {
@@ -423,8 +424,8 @@ mod tests {
             tokio::io::copy(&mut admitted.stream, &mut tokio::io::sink()).await
         }));
         let peer = (SENDER, 1).into();
-        let ((first_remote, first), (second_remote, second)) =
-            (connection(REQUEST).await, connection(CALL).await);
+        let (first_remote, first) = connection(REQUEST).await;
+        let (second_remote, second) = connection(CALL).await;
         let first = acceptor.admit(first, SENDER).await.unwrap();
         let second = acceptor.admit(second, SENDER).await.unwrap();
 
@@ -494,7 +495,8 @@ mod tests {
     #[tokio::test]
     async fn a_silent_connection_is_closed_sooner_if_the_server_is_full() {
         let (acceptor, _links) = smallest();
-        let ((_a, first), (_b, second)) = (connection(b"").await, connection(b"").await);
+        let (_a, first) = connection(b"").await;
+        let (_b, second) = connection(b"").await;
         tokio::time::pause();
         let start = tokio::time::Instant::now();
         assert!(acceptor.admit(first, SENDER).await.is_none());
@@ -582,7 +584,8 @@ mod tests {
             (CALL, CONNECTION_REFUSED),
             (&[LINK_FIRST_BYTE], SECRET_REQUIRED_RESPONSE),
         ] {
-            let ((mut remote, stranger), mut response) = (connection(start).await, Vec::new());
+            let (mut remote, stranger) = connection(start).await;
+            let mut response = Vec::new();
             assert!(server.acceptor.admit(stranger, SENDER).await.is_none());
             remote.read_to_end(&mut response).await.unwrap();
             assert!(response == expected && server.links.is_empty());
@@ -599,7 +602,8 @@ mod tests {
     #[tokio::test]
     async fn a_stalled_handshake_holds_no_slot_and_ends_at_its_deadline() {
         let server = Secured::new();
-        let (acceptor, metrics) = (&server.acceptor, Metrics::new());
+        let acceptor = &server.acceptor;
+        let metrics = Metrics::new();
         for (start, deadline) in [
             (vec![TLS_FIRST_BYTE], REQUEST_TIMEOUT),
             (client_hello(server.client.clone()), REQUEST_TIMEOUT),
@@ -609,7 +613,8 @@ mod tests {
             // The clock may jump from here on, because no further bytes are on their way.
             stalled.readable().await.unwrap();
             tokio::time::pause();
-            let (started, mut admitted) = (Instant::now(), pin!(acceptor.admit(stalled, SENDER)));
+            let started = Instant::now();
+            let mut admitted = pin!(acceptor.admit(stalled, SENDER));
             assert!(timeout(deadline / 2, &mut admitted).await.is_err());
             let slots = [&acceptor.client_slots, &acceptor.peer_slots];
             assert_eq!(slots.map(|it| it.available_permits()), [1, 1]);

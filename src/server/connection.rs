@@ -136,7 +136,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
     /// True if the deadline has passed. Otherwise schedules a wake-up for the next check.
     fn poll_overdue(&mut self, context: &mut Context<'_>) -> bool {
         while self.timer.as_mut().poll(context).is_ready() {
-            let (now, deadline) = (Instant::now(), self.deadline());
+            let now = Instant::now();
+            let deadline = self.deadline();
             if deadline.is_some_and(|deadline| deadline <= now) {
                 return true;
             }
@@ -274,7 +275,8 @@ mod tests {
             let read = String::from_utf8(read[..length].to_vec()).unwrap();
             (read, !connection.state().has_undeclared_body())
         };
-        let (plain, body) = (format!("{head}\r\n"), "{}");
+        let plain = format!("{head}\r\n");
+        let body = "{}";
         assert_eq!(visible(&format!("{plain}{body}")).await, (plain, false));
         for request in [
             format!("{head}content-LENGTH: 2\r\n\r\n{{}}"),

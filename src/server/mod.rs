@@ -91,9 +91,13 @@ pub fn serve(
         }
     }));
     let worker = move || {
-        let (parts, acceptor, inline) = (parts.clone(), acceptor.clone(), inline.clone());
+        let parts = parts.clone();
+        let acceptor = acceptor.clone();
+        let inline = inline.clone();
         fn_factory(move || {
-            let (parts, acceptor, inline) = (parts.clone(), acceptor.clone(), inline.clone());
+            let parts = parts.clone();
+            let acceptor = acceptor.clone();
+            let inline = inline.clone();
             async move {
                 let thread = Rc::new(WorkerThread {
                     stopping: parts.stopping.clone(),
@@ -136,7 +140,8 @@ impl WorkerThread {
 
 impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
     async fn build(self) -> Result<ConnectionService, ()> {
-        let (origins, stopping) = (&self.allowed_origins, self.stopping);
+        let origins = &self.allowed_origins;
+        let stopping = self.stopping;
         let app = App::new()
             .wrap(Condition::new(!origins.is_empty(), cors::allowing(origins)))
             .configure(|config| http::configure_lazily(config, self.new_router, self.shared));

@@ -62,7 +62,8 @@ impl<'a> BatchWriter<'a> {
         batch: &'a Batch,
         context: RequestContext,
     ) -> Self {
-        let (waiver, mut metadata) = (context.waiver.unwrap_or_default(), context.metadata);
+        let waiver = context.waiver.unwrap_or_default();
+        let mut metadata = context.metadata;
         waiver.lower(&mut metadata);
         metadata.read_token = 0;
         Self {

@@ -100,7 +100,8 @@ impl FeedReader {
 
     /// Polls until the last feed is closed or a poll fails.
     async fn run(&self, send: impl AsyncFn(FeedPoll) -> Option<PollResponse>) {
-        let (mut polls, mut id) = (FuturesUnordered::new(), None);
+        let mut polls = FuturesUnordered::new();
+        let mut id = None;
         loop {
             if let Some(poll) = self.take_poll(id, polls.len()) {
                 polls.push(send(poll));
@@ -188,10 +189,8 @@ async fn send_poll(
         return handle.poll_feeds(poll).await.ok();
     }
     let timeout_ms = handle.forward_timeout_ms(topology.distance_to(node)) + POLL_HOLD_MS;
-    let (body, timeout) = (
-        handle.encode_for(node, &poll),
-        Duration::from_millis(timeout_ms),
-    );
+    let body = handle.encode_for(node, &poll);
+    let timeout = Duration::from_millis(timeout_ms);
     let is_cut_off = |topology: &Topology| topology.is_removed() || !topology.is_reachable(node);
     let response = tokio::select! {
         biased;

@@ -268,7 +268,8 @@ impl Forwarder {
     /// Passes a newer shard map to the `View` actor, and waits until that map is active. Waits no
     /// longer than the timeout for a forwarded request at the `distance` of the map's sender.
     async fn adopt_map(&self, map: ShardMap, distance: Distance) {
-        let (id, timeout_ms) = (map.id(), self.handle.forward_timeout_ms(distance));
+        let id = map.id();
+        let timeout_ms = self.handle.forward_timeout_ms(distance);
         self.handle.learn_map(map);
         let is_active = |topology: &Topology| topology.map.id() >= id;
         self.handle

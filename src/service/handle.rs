@@ -111,7 +111,8 @@ pub struct NodeHandle {
 /// Methods that use shared state directly, without sending a message to an actor.
 impl NodeHandle {
     pub(crate) fn new(parts: HandleParts) -> Self {
-        let (identity, metrics) = (parts.identity.clone(), parts.metrics.clone());
+        let identity = parts.identity.clone();
+        let metrics = parts.metrics.clone();
         Self {
             is_stopping: SharedValue::new(false),
             identity: IdentityCheck::new(identity, metrics, parts.uptime),

@@ -25,7 +25,8 @@ struct ProbeResult {
 impl LastProbe {
     /// Records the shards that did not answer, and shows them in the gauge.
     pub(super) fn record(&self, failed: Vec<ShardId>, metrics: &Metrics) {
-        let (mut last, gauge) = (self.lock(), &metrics.shard_unreachable);
+        let mut last = self.lock();
+        let gauge = &metrics.shard_unreachable;
         let before = last.iter().flat_map(|it| &it.failed);
         for recovered in before.filter(|shard| !failed.contains(shard)) {
             let _ = gauge.remove_label_values(&[recovered.to_string()]);

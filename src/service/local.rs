@@ -34,7 +34,8 @@ pub(super) async fn submit(
     handle: &NodeHandle,
     request: &KvsRequest,
 ) -> Result<ClientResponse, ServiceError> {
-    let (operation, metadata) = (actor_operation(request)?, request.metadata.clone());
+    let operation = actor_operation(request)?;
+    let metadata = request.metadata.clone();
     let response = handle.execute(operation, metadata, request.wait).await?;
     match (response.outcome, &request.operation) {
         (ClientOutcome::Refused(refusal), _) => Err(refusal.into()),
@@ -158,10 +159,8 @@ fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
 
 /// Reads this node's part of a snapshot.
 async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, ServiceError> {
-    let (operation, sent) = (
-        Operation::ReadPart(Box::new(request.query)),
-        request.metadata,
-    );
+    let operation = Operation::ReadPart(Box::new(request.query));
+    let sent = request.metadata;
     let response = handle
         .execute(operation, sent.clone(), request.wait)
         .await?;
@@ -183,10 +182,8 @@ async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, Se
 /// Lists one page for a node without snapshots. That node expects a snapshot of this shard, so a
 /// page that lacks a cause in it is refused.
 async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
-    let (selection, range) = (
-        Selection::Page(request.query, KeyOrder::Ascending),
-        request.shard_range,
-    );
+    let selection = Selection::Page(request.query, KeyOrder::Ascending);
+    let range = request.shard_range;
     let mut read = SnapshotRead::new(&selection, [range].into_iter(), request.metadata);
     let mut parts = Vec::new();
     for mut first in read.requests() {

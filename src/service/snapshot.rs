@@ -121,7 +121,8 @@ impl<'a> Reader<'a> {
 
     /// Counts the keys with the query's prefix, one page after another. The sum is no snapshot.
     pub(super) async fn count(&self, query: &ListQuery) -> Result<Served<KeyCount>, ServiceError> {
-        let (started, mut total) = (Instant::now(), Served::from(KeyCount::default()));
+        let started = Instant::now();
+        let mut total = Served::from(KeyCount::default());
         let mut query = ListQuery {
             limit: EXAMINED_KEYS_MAX,
             values: false,
@@ -131,11 +132,13 @@ impl<'a> Reader<'a> {
             let selection = Selection::Page(query.clone(), KeyOrder::Ascending);
             let first = async |map: &ShardMap| self.first_round(&selection, map).await;
             let (read, _) = scatter::under_one_map(self.handle, first).await?;
-            let (page, count) = (self.first_result(read), &mut total.response);
+            let page = self.first_result(read);
+            let count = &mut total.response;
             count.count += page.response.entries.len() as u64;
             count.metadata.merge(&page.response.metadata);
             count.lost.merge(page.response.lost);
-            (count.after, total.missing) = (page.response.after, page.missing);
+            count.after = page.response.after;
+            total.missing = page.missing;
             match &count.after {
                 Some(key) if started.elapsed() < COUNT_TIME => {
                     key.as_str().clone_into(&mut query.after);
@@ -169,7 +172,8 @@ impl<'a> Reader<'a> {
         &self,
         request: PartRequest,
     ) -> Result<(ShardRange, ForwardResponse), ServiceError> {
-        let (shard_range, topology) = (request.query.shard_range, self.handle.topology());
+        let shard_range = request.query.shard_range;
+        let topology = self.handle.topology();
         let operation = ForwardedOperation::ReadPart(request.clone());
         let ask = |it| scatter::at_one_owner(self.handle, self.forwarder, it, self.deadline);
         let has_outdated = || !scatter::outdated_owners(&operation, &topology).is_empty();
@@ -232,7 +236,8 @@ impl<'a> Reader<'a> {
         request: PartRequest,
         deadline: Deadline,
     ) -> Result<(ShardRange, Part), ServiceError> {
-        let (range, topology) = (request.query.shard_range, self.handle.topology());
+        let range = request.query.shard_range;
+        let topology = self.handle.topology();
         let earlier = (request.query.resume.as_ref()).map(|it| it.position.writer.member.address());
         let own = topology.owns(range.shard()).then_some(topology.own_address);
         let operation = ForwardedOperation::ReadPart(request);
@@ -279,10 +284,8 @@ impl<'a> Reader<'a> {
     }
 
     fn count_read(&self, read: &SnapshotRead, is_snapshot: bool) {
-        let (metrics, outcome) = (
-            self.handle.metrics(),
-            if is_snapshot { "ok" } else { "failed" },
-        );
+        let metrics = self.handle.metrics();
+        let outcome = if is_snapshot { "ok" } else { "failed" };
         metrics.snapshots.with_label_values(&[outcome]).inc();
         metrics.snapshot_rounds.inc_by(read.rounds().into());
     }

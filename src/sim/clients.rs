@@ -194,7 +194,8 @@ impl Clients {
             Err(_) => Outcome::Refused,
         };
         let record = &mut self.operations[sent.id];
-        (record.end_ms, record.outcome) = (Some(now_ms), outcome);
+        record.end_ms = Some(now_ms);
+        record.outcome = outcome;
         if let Ok(response) = result {
             if now_ms > sent.sent_at_ms + 100 {
                 self.count("parked requests executed");
@@ -273,7 +274,8 @@ impl Clients {
     /// must still include the request's dependencies, unless they are reported as lost. After a
     /// write, its timestamp must be later than the request's.
     fn check_metadata(&mut self, sent: &PendingRequest, response: &KvsResponse) {
-        let (before, after) = (&sent.request.metadata, &response.metadata);
+        let before = &sent.request.metadata;
+        let after = &response.metadata;
         let describe = || {
             format!(
                 "{} sent {} and got {}",
@@ -407,7 +409,8 @@ fn has_ttl(operation: &KvsOperation) -> bool {
 fn expiry_of(put: &checker::Operation) -> checker::Operation {
     let delete = checker::Action::Delete;
     let mut expiry = checker::Operation::new(put.id.0 + 1, &put.key, delete, Outcome::Unknown);
-    (expiry.client, expiry.start_ms) = ("expiry".to_owned(), put.start_ms);
+    expiry.client = "expiry".to_owned();
+    expiry.start_ms = put.start_ms;
     expiry.parents.clone_from(&put.parents);
     expiry
 }

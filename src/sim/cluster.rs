@@ -162,7 +162,8 @@ impl Cluster {
 
     /// Returns the nodes that own `key` according to `map`.
     pub(super) fn owners(&self, map: &ShardMap, key: &Key) -> impl Iterator<Item = usize> {
-        let (nodes, shard) = (0..self.addresses.len(), map.shard_of(key));
+        let nodes = 0..self.addresses.len();
+        let shard = map.shard_of(key);
         nodes.filter(move |at| map.is_owner(Member::new(self.addresses[*at]), shard))
     }
 
@@ -323,7 +324,8 @@ mod tests {
         let mut cluster = Cluster::new(&plan::Plan::from_seed(1).cluster, 1);
         cluster.start(0);
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let (handle, key) = (cluster.handle(0).unwrap(), Key::new("k").unwrap());
+        let handle = cluster.handle(0).unwrap();
+        let key = Key::new("k").unwrap();
         let create = async || {
             let write = ClientWrite {
                 if_unchanged: Some(read_token(&key, None)),

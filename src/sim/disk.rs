@@ -159,11 +159,14 @@ impl Machine {
 
     /// Returns a new machine whose disk holds a copy of this machine's synced data.
     pub(super) fn snapshot(&self, seed: u64) -> Self {
-        let (image, snapshot) = (self.0.borrow(), Self::new(seed));
+        let image = self.0.borrow();
+        let snapshot = Self::new(seed);
         {
             let mut copy = snapshot.0.borrow_mut();
-            (copy.store, copy.collected) = (image.copy_store(), image.collected.clone());
-            (copy.checkpoint, copy.generation) = (image.checkpoint.clone(), image.generation);
+            copy.store = image.copy_store();
+            copy.collected = image.collected.clone();
+            copy.checkpoint = image.checkpoint.clone();
+            copy.generation = image.generation;
         }
         snapshot
     }
@@ -207,7 +210,8 @@ struct SimulatedDisk {
 
 impl Disk for SimulatedDisk {
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
-        let (image, process_number) = (self.image.clone(), self.process_number);
+        let image = self.image.clone();
+        let process_number = self.process_number;
         let sync = batch.sync;
         if image.borrow().process_number == process_number {
             image.borrow_mut().in_flight = Some(batch);
@@ -237,7 +241,8 @@ impl Disk for SimulatedDisk {
             if sync {
                 image.sync();
             }
-            let (room, usage) = (image.room(), None);
+            let room = image.room();
+            let usage = None;
             PersistOutcome::Persisted { room, usage }
         })
     }

@@ -326,7 +326,8 @@ mod tests {
     /// Returns a network with one connection, the addresses of its ends, and their streams.
     fn connected() -> (Network, [Address; 2], [SimStream; 2]) {
         tokio::time::pause();
-        let (network, [a, b]) = (Network::new(1), [0, 1].map(node_address));
+        let network = Network::new(1);
+        let [a, b] = [0, 1].map(node_address);
         let (_, streams) = network.open(a, b);
         (network, [a, b], streams)
     }
@@ -340,7 +341,8 @@ mod tests {
             kbit_per_s,
             ..Route::with_round_trip_ms(300)
         };
-        let (a, b) = (node_address(0), node_address(1));
+        let a = node_address(0);
+        let b = node_address(1);
         cluster.network.set_route(a, b, route);
         cluster.start(0);
         cluster.start(1);
@@ -479,7 +481,9 @@ mod tests {
     #[actix_rt::test]
     async fn a_slow_call_outlasts_its_timeout_and_shares_the_route_with_a_link() {
         let (cluster, transport) = distant_nodes(Some(2_000));
-        let (a, b, started) = (node_address(0), node_address(1), Instant::now());
+        let a = node_address(0);
+        let b = node_address(1);
+        let started = Instant::now();
         let (_, [mut near, mut far]) = cluster.network.open(a, b);
         let body = Bytes::from(vec![0; 1_000_000]);
         let call = transport.call(b, Call::Join, body, Duration::from_secs(1).into());
@@ -497,7 +501,9 @@ mod tests {
     #[actix_rt::test]
     async fn a_call_times_out_once_its_bytes_stop_moving() {
         let (cluster, transport) = distant_nodes(Some(2_000));
-        let (a, b, limit) = (node_address(0), node_address(1), Duration::from_secs(1));
+        let a = node_address(0);
+        let b = node_address(1);
+        let limit = Duration::from_secs(1);
         let started = Instant::now();
         let call = transport.call(b, Call::Join, Bytes::from(vec![0; 1_000_000]), limit.into());
         let (response, ()) = futures::join!(call, async {

@@ -404,7 +404,8 @@ impl Plan {
                 extra.at_ms += step as u64;
                 extra.event.client = (extra.event.client + step) % CLIENTS;
                 extra.event.node = (extra.event.node + step) % usize::from(self.cluster.nodes);
-                (extra.event.key, extra.event.action) = (1, action);
+                extra.event.key = 1;
+                extra.event.action = action;
                 bursts.push(extra);
             }
         }

@@ -43,7 +43,8 @@ pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
         }
         // Relaying needs a third replica.
         if let [first, _, .., last] = members[..] {
-            let (one, other) = (cluster.addresses[first], cluster.addresses[last]);
+            let one = cluster.addresses[first];
+            let other = cluster.addresses[last];
             cluster.network.block(one, other);
             cluster.network.block(other, one);
             record(check_relay(cluster, first, last).await);
@@ -77,7 +78,8 @@ async fn check_relay(
     other: usize,
 ) -> Result<(), (&'static str, String)> {
     let (key, id) = write(cluster, writer).await?;
-    let (started, timeout) = (Instant::now(), cluster.config().at_distance(RELAY_TIMEOUT));
+    let started = Instant::now();
+    let timeout = cluster.config().at_distance(RELAY_TIMEOUT);
     while !has_write(cluster, other, &key, id).await {
         if started.elapsed() > timeout {
             let ms = timeout.as_millis();

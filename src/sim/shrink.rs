@@ -91,7 +91,8 @@ mod tests {
     #[test]
     fn shrinking_keeps_only_the_events_that_the_failure_needs() {
         let plan = Plan::from_seed(3).with_watchers();
-        let (first, last) = (plan.operations[17].clone(), plan.operations[401].clone());
+        let first = plan.operations[17].clone();
+        let last = plan.operations[401].clone();
         let needed = |p: &Plan| p.operations.contains(&first) && p.operations.contains(&last);
         let short = shrink(&plan, 10_000, needed);
         assert_eq!(short.operations, [first.clone(), last.clone()]);

@@ -146,7 +146,8 @@ impl Watcher {
     async fn read_stream(&self, period: &mut WatchPeriod) -> Option<()> {
         let index = period.node % self.addresses.len();
         let address = self.addresses[index];
-        let (node, router) = (self.network.node(address)?, self.network.router(address)?);
+        let node = self.network.node(address)?;
+        let router = self.network.router(address)?;
         let opening = router.watch(self.request()?);
         let opened = self.receive((address, &node), opening).await?;
         let refusal = |error: &_| log::debug!("{} at n{index}: {error}", self.describe());
@@ -224,7 +225,8 @@ impl Watcher {
         }
         match event {
             WatchEvent::Reset => {
-                (state.mirror, state.syncs_at_rest) = (Mirror::default(), 0);
+                state.mirror = Mirror::default();
+                state.syncs_at_rest = 0;
                 state.resets += 1;
                 state.count(if is_resuming {
                     "watch resumes with a reset"

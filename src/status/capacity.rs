@@ -37,7 +37,8 @@ pub(crate) fn shortfall(
     let sizes = shard_sizes(active, reports);
     let smallest_limit = reports.values().filter_map(|it| it.store_limit).min()?;
     let loads = planned.nodes().map(|member| {
-        let (node, slots) = (member.address(), planned.slots_of(member));
+        let node = member.address();
+        let slots = planned.slots_of(member);
         let shares = sizes
             .iter()
             .map(|(range, bytes)| share(*bytes, *range, &slots));

@@ -134,7 +134,8 @@ fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
         }
     }
     let findings = pairs.into_iter().map(|((peer, found), nodes)| {
-        let (first, nodes) = (nodes[0], and_list(&nodes));
+        let first = nodes[0];
+        let nodes = and_list(&nodes);
         Finding::new(
             format!(
                 "messages of {nodes} to or from {peer} are misdirected: they reach, or are meant \
@@ -168,7 +169,8 @@ fn incompatible_peers(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
             groups.remove(&peers);
         }
         let verb = if peers.len() == 1 { "shares" } else { "share" };
-        let (peers, nodes) = (short_list(peers), short_list(nodes));
+        let peers = short_list(peers);
+        let nodes = short_list(nodes);
         findings.push(Finding::new(
             format!("{peers} {verb} no protocol version with {nodes}"),
             "run the same release of causet on all of them",
@@ -189,7 +191,8 @@ fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
 /// Returns the problems that one replica reports about itself. The members in `lost` already
 /// have a finding.
 fn replica_problems(replica: &ReplicaSnapshot, lost: &[Address]) -> Vec<Finding> {
-    let (address, gauges) = (replica.address, &replica.gauges);
+    let address = replica.address;
+    let gauges = &replica.gauges;
     let mut problems = Vec::new();
     let mut add = |what: String, next: &str| problems.push(Finding::new(what, next));
     let is_copying =

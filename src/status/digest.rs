@@ -80,7 +80,8 @@ impl Digest {
             }
         }
         for (write, applied) in self.slots.missing_from(&other.slots) {
-            let (address, timestamp) = (write.writer.member.address(), write.timestamp.as_u64());
+            let address = write.writer.member.address();
+            let timestamp = write.timestamp.as_u64();
             let watermark = self.watermarks.get(&address).filter(|it| **it < timestamp);
             let applied = applied.as_u64().max(watermark.copied().unwrap_or_default());
             gaps.push((address.to_string(), applied, timestamp));

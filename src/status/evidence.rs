@@ -111,7 +111,8 @@ fn unfinished_copy(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Opti
             "it waits for {awaited}: bring them back, or run causet forget to give up their keys"
         )
     };
-    let (address, keys) = (replica.address, key_progress(cluster, replica));
+    let address = replica.address;
+    let keys = key_progress(cluster, replica);
     Some(Finding::new(
         format!("{address} has copied {copied} of its {assigned} slots{keys}"),
         format!("{next}; until then, stop or replace no other replica of its shard"),
@@ -124,11 +125,10 @@ fn lag(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot, lost: &[Address]) -
         .lag
         .as_ref()
         .filter(|it| !it.writers.iter().all(is_lost))?;
-    let (writers, duration) = (
-        and_list(&lag.writers),
-        format_duration(lag.seconds(cluster.now_ms)),
-    );
-    let (address, keys) = (replica.address, key_progress(cluster, replica));
+    let writers = and_list(&lag.writers);
+    let duration = format_duration(lag.seconds(cluster.now_ms));
+    let address = replica.address;
+    let keys = key_progress(cluster, replica);
     Some(Finding::new(
         format!("{address}{keys} is {duration} behind {writers}"),
         "it catches up by itself as fast as its links allow; until then, stop or replace no other \

@@ -241,7 +241,8 @@ pub(super) mod in_both_forms {
     }
 
     pub(crate) fn serialize<S: Serializer>(gauges: &Gauges, to: S) -> Result<S::Ok, S::Error> {
-        let (gauges, metrics) = (Some(gauges), &gauges.text);
+        let metrics = &gauges.text;
+        let gauges = Some(gauges);
         Fields { gauges, metrics }.serialize(to)
     }
 

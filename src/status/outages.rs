@@ -89,7 +89,8 @@ fn lost_zone(cluster: &ClusterSnapshot, zone: &str, members: &[&ReplicaSnapshot]
         let seconds = members.iter().filter_map(|it| it.missing_for_s).min();
         (missing_for(seconds), String::new())
     };
-    let (count, all) = (members.len(), cluster.replicas.len());
+    let count = members.len();
+    let all = cluster.replicas.len();
     let names = short_list(members.iter().map(|it| it.address));
     Finding::new(
         format!("zone {zone} is {state}{absence} ({count} of {all} replicas: {names})"),
@@ -118,7 +119,8 @@ fn down_replicas(cluster: &ClusterSnapshot, down: &[&ReplicaSnapshot]) -> Option
     } else {
         "start it again"
     };
-    let (count, all) = (down.len(), cluster.replicas.len());
+    let count = down.len();
+    let all = cluster.replicas.len();
     let verb = if count == 1 { "is" } else { "are" };
     Some(Finding::new(
         format!("{count} of {all} replicas {verb} down: {names}"),
@@ -136,7 +138,8 @@ fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
     let selected = crowded().find(|it| it.address == cluster.selected);
     let node = selected.or_else(|| crowded().next())?;
     let missed = node.gauges.missed_since_s.keys();
-    let (names, missed) = (short_list(crowded().map(|it| it.address)), and_list(missed));
+    let names = short_list(crowded().map(|it| it.address));
+    let missed = and_list(missed);
     (!missed.is_empty()).then(|| {
         Finding::new(
             format!("tombstones for members that are down are filling the store of {names}"),

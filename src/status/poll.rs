@@ -119,7 +119,8 @@ impl PolledMember {
 
     /// Takes over a later report, but keeps the digest and the gauges if it has none.
     fn refresh(&mut self, later: NodeReport) {
-        (self.report.status, self.report.readiness) = (later.status, later.readiness);
+        self.report.status = later.status;
+        self.report.readiness = later.readiness;
         if let Some(digest) = later.digest {
             let previous = self.report.digest.as_ref();
             self.is_unchanged &= previous.is_some_and(|old| !old.values_differ(&digest));

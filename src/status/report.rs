@@ -173,7 +173,8 @@ impl CopyProgress {
 
 impl fmt::Display for CopyProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (all, ready) = (self.nodes, self.ready());
+        let all = self.nodes;
+        let ready = self.ready();
         if !self.awaited.is_empty() {
             let awaited = and_list(&self.awaited);
             return write!(f, "waiting for {awaited}, which cannot be reached");

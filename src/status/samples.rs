@@ -118,7 +118,8 @@ fn parse_labels(mut text: &str) -> Option<BTreeMap<&str, String>> {
     let mut labels = BTreeMap::new();
     while !text.is_empty() {
         let (name, rest) = text.split_once("=\"")?;
-        let (mut chars, mut value) = (rest.chars(), String::new());
+        let mut chars = rest.chars();
+        let mut value = String::new();
         loop {
             value.push(match chars.next()? {
                 '"' => break,

@@ -85,7 +85,8 @@ fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
         groups.entry(denial).or_default().push(address);
     }
     let findings = groups.into_iter().map(|(denial, addresses)| {
-        let (names, selected) = (short_list(addresses), cluster.selected);
+        let names = short_list(addresses);
+        let selected = cluster.selected;
         Finding::new(
             format!("the credentials that work at {selected} fail at {names}"),
             denial.text.clone(),
@@ -118,10 +119,8 @@ fn mixed_links(cluster: &ClusterSnapshot) -> Option<Finding> {
         plain.extend(peers.map(|peer| pair(replica.address, peer)));
     }
     let (one, other) = plain.first().filter(|_| has_encrypted_link(cluster))?;
-    let (count, verb) = (
-        plain.len() as u64,
-        if plain.len() == 1 { "is" } else { "are" },
-    );
+    let count = plain.len() as u64;
+    let verb = if plain.len() == 1 { "is" } else { "are" };
     Some(Finding::new(
         format!(
             "{} {verb} not encrypted, such as between {one} and {other}",
@@ -153,7 +152,8 @@ fn expiring_certificates(cluster: &ClusterSnapshot) -> Option<Finding> {
         .filter_map(|replica| Some((replica.address, seconds_left(cluster, replica)?)))
         .filter(|(_, seconds)| (1..EXPIRY_WARNED_S).contains(seconds));
     let (addresses, seconds): (Vec<_>, Vec<_>) = expiring.unzip();
-    let (names, soonest) = (short_list(addresses), seconds.into_iter().min()?);
+    let names = short_list(addresses);
+    let soonest = seconds.into_iter().min()?;
     Some(Finding::new(
         format!(
             "the certificate of {names} expires in {}",

@@ -41,7 +41,8 @@ impl KeyCounter {
     }
 
     fn due_text(&mut self, keys: u64) -> Option<String> {
-        let (shown, elapsed) = (self.shown.0, self.shown.1.elapsed());
+        let shown = self.shown.0;
+        let elapsed = self.shown.1.elapsed();
         let text = if self.is_terminal {
             let is_first = shown == 0 && keys > 0;
             (is_first || elapsed >= UPDATE_INTERVAL).then(|| format!("\r{keys} keys "))

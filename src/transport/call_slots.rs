@@ -73,7 +73,8 @@ mod tests {
     #[test]
     fn a_pool_reuses_its_slots_and_returns_them_when_it_is_dropped() {
         let slots = CallSlots::new(4);
-        let (first, second) = (Rc::<PoolSlots>::default(), Rc::<PoolSlots>::default());
+        let first = Rc::<PoolSlots>::default();
+        let second = Rc::<PoolSlots>::default();
         let calls = [first.take(&slots), first.take(&slots), first.take(&slots)];
         assert_eq!(calls.map(|call| call.is_some()), [true, true, false]);
         assert!(first.take(&slots).is_some() && second.take(&slots).is_none());
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn idle_pools_leave_the_transient_slots_free() {
-        let (slots, pool) = (CallSlots::new(2), Rc::<PoolSlots>::default());
+        let slots = CallSlots::new(2);
+        let pool = Rc::<PoolSlots>::default();
         drop(pool.take(&slots));
         let transient = || slots.clone().transient().now_or_never();
         let first = transient().unwrap();

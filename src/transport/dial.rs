@@ -139,7 +139,8 @@ impl Dialer {
         let (socket, stream) = race(&sockets, TcpStream::connect).await?;
         tcp::configure(&stream, None)?;
         let mut state = peer.lock();
-        (state.last_connected, state.is_suspect) = (Some(socket), false);
+        state.last_connected = Some(socket);
+        state.is_suspect = false;
         Ok(stream)
     }
 

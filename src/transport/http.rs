@@ -133,7 +133,8 @@ impl HttpTransport {
             let secrets = self.dialer.secrets().clone();
             actix_rt::spawn(retire_pools(Rc::downgrade(&self.pools), secrets))
         });
-        let (client, peer) = (self.new_client(to), self.dialer.peer(to));
+        let client = self.new_client(to);
+        let peer = self.dialer.peer(to);
         let epoch = peer.lock().pool_epoch;
         let pool = Pool {
             client,
@@ -146,7 +147,8 @@ impl HttpTransport {
     }
 
     fn new_client(&self, to: Address) -> awc::Client {
-        let (dialer, connect_timeout) = (self.dialer.clone(), self.connect_timeout.clone());
+        let dialer = self.dialer.clone();
+        let connect_timeout = self.connect_timeout.clone();
         client_over(async move || dialer.open_for_calls(to, connect_timeout(to)).await)
     }
 }
@@ -214,7 +216,8 @@ impl Pool {
         progress.record_received();
         let length = declared_length(response.headers());
         let capacity = length.unwrap_or(0).min(max_bytes).min(PRESIZE_MAX_BYTES);
-        let (status, mut bytes) = (response.status(), BytesMut::with_capacity(capacity));
+        let status = response.status();
+        let mut bytes = BytesMut::with_capacity(capacity);
         while let Some(chunk) = response.next().await {
             let chunk = chunk.map_err(|error| CallError::BrokenOff(error.to_string()))?;
             if chunk.len() > max_bytes - bytes.len() {
@@ -262,7 +265,8 @@ impl PeerTransport for HttpTransport {
         body: Bytes,
         timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
-        let (mut pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
+        let mut pool = self.pool(to);
+        let url = format!("http://{to}{}", path(call));
         // A repair page holds at least one slot, however large that is, and a report whole clocks.
         let max_bytes = match call {
             Call::Join | Call::Report | Call::Inspect => usize::MAX,
@@ -271,7 +275,8 @@ impl PeerTransport for HttpTransport {
         let pooled = pool.slots.take(&self.slots);
         let transient = pooled.is_none().then(|| {
             // This pool ends with the call, and closes its connection.
-            (pool.client, pool.slots) = (self.new_client(to), Rc::default());
+            pool.client = self.new_client(to);
+            pool.slots = Rc::default();
             tokio::time::timeout((self.connect_timeout)(to), self.slots.clone().transient())
         });
         Box::pin(async move {
@@ -413,7 +418,8 @@ mod tests {
             }
             let transport =
                 HttpTransport::new(Dialer::default(), 1).with_connect_timeout(move |_| patience);
-            let (to, limit) = (Address::try_from(to).unwrap(), Duration::from_secs(30));
+            let to = Address::try_from(to).unwrap();
+            let limit = Duration::from_secs(30);
             let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit.into());
             let error = call.await.unwrap_err();
             assert!(!error.may_have_acted(), "{error}");
@@ -511,7 +517,8 @@ mod tests {
     #[actix_rt::test]
     async fn a_call_to_a_silent_peer_times_out() {
         let (_peer, to) = listening().await;
-        let (transport, timeout) = (HttpTransport::new(Dialer::default(), 1), TIMEOUT / 20);
+        let transport = HttpTransport::new(Dialer::default(), 1);
+        let timeout = TIMEOUT / 20;
         let call = transport.call(to, Call::Forward, Bytes::new(), timeout.into());
         assert_eq!(call.await, Err(CallError::TimedOut(timeout)));
     }

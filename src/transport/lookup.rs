@@ -128,7 +128,9 @@ impl Resolver {
 
     fn start_lookup(&self, name: &str, state: &watch::Sender<NameState>) {
         state.send_modify(|state| state.is_in_flight = true);
-        let (lookup, name, results) = (self.lookup.clone(), name.to_owned(), state.clone());
+        let lookup = self.lookup.clone();
+        let name = name.to_owned();
+        let results = state.clone();
         let thread = std::thread::Builder::new().name("lookup".to_owned());
         let started = thread.spawn(move || {
             let result = lookup(&name);

@@ -105,7 +105,8 @@ mod tests {
 
     /// Runs `work`, stalls, and returns the time until the call is given up.
     async fn given_up_after(work: impl AsyncFnOnce(&Progress)) -> Duration {
-        let (start, progress) = (Instant::now(), Progress::starting());
+        let start = Instant::now();
+        let progress = Progress::starting();
         let stalling = async {
             work(&progress).await;
             pending::<Result<(), _>>().await

@@ -49,12 +49,14 @@ struct UsedEntry {
 impl<S> Stream<S> {
     /// Returns a connection in plaintext.
     pub fn plain(socket: S) -> Self {
-        let (io, entry) = (Io::Plain(socket), None);
+        let io = Io::Plain(socket);
+        let entry = None;
         Self { io, entry }
     }
 
     pub(super) fn tls(stream: impl Into<TlsStream<S>>) -> Self {
-        let (io, entry) = (Io::Tls(Box::new(stream.into())), None);
+        let io = Io::Tls(Box::new(stream.into()));
+        let entry = None;
         Self { io, entry }
     }
 

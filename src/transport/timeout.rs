@@ -80,7 +80,8 @@ mod tests {
     async fn a_call_in_progress_follows_its_timeout() {
         for (changed_s, ends_s) in [(1, 3), (5, 5), (20, 20)] {
             let (sender, receiver) = watch::channel(Duration::from_secs(10));
-            let (start, changed) = (Instant::now(), Duration::from_secs(changed_s));
+            let start = Instant::now();
+            let changed = Duration::from_secs(changed_s);
             let work = async {
                 sleep(Duration::from_secs(3)).await;
                 sender.send_replace(changed);

@@ -222,7 +222,8 @@ mod tests {
 
     #[tokio::test]
     async fn both_ends_learn_why_a_secret_is_refused() {
-        let (a, b) = (generate(), generate());
+        let a = generate();
+        let b = generate();
         let dialling = Reloaded::fixed(list(&[&a, &b, "none"]));
         for (accepting, mismatch, refusal) in [
             (
@@ -263,10 +264,12 @@ mod tests {
     /// Guards against a removed secret that still gives access through an open connection.
     #[tokio::test(start_paused = true)]
     async fn a_connection_ends_only_when_the_entry_of_its_dialling_node_is_removed() {
-        let (a, b) = (generate(), generate());
+        let a = generate();
+        let b = generate();
         let (change, accepting) = Reloaded::replaceable(list(&[&b, "none", &a]));
         let (near, far) = meet(&Reloaded::fixed(list(&[&a])), &accepting).await;
-        let (mut near, mut far) = (near.unwrap(), far.unwrap());
+        let mut near = near.unwrap();
+        let mut far = far.unwrap();
         change.send_replace(Arc::new(list(&[&a])));
         near.write_u8(7).await.unwrap();
         assert_eq!(far.read_u8().await.unwrap(), 7);
@@ -281,13 +284,15 @@ mod tests {
 
     #[tokio::test]
     async fn an_encrypted_link_changes_threads_notices_a_new_first_entry_and_can_be_reset() {
-        let (a, b) = (generate(), generate());
+        let a = generate();
+        let b = generate();
         let (change, secrets) = Reloaded::replaceable(list(&[&a, &b]));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let near = TcpStream::connect(listener.local_addr().unwrap()).await;
         let near = connect(near.unwrap(), &secrets, Purpose::Link);
         let (near, far) = tokio::join!(near, accept(listener.accept().await.unwrap().0, &secrets));
-        let (mut near, mut far) = (Box::new(near.unwrap()), far.unwrap());
+        let mut near = Box::new(near.unwrap());
+        let mut far = far.unwrap();
         near.write_u8(7).await.unwrap();
         far.move_to_this_thread().unwrap();
         assert_eq!(far.read_u8().await.unwrap(), 7);
@@ -308,7 +313,8 @@ mod tests {
         let near = TcpStream::connect(listener.local_addr().unwrap()).await;
         let near = connect(near.unwrap(), &secrets, Purpose::Link);
         let (near, far) = tokio::join!(near, accept(listener.accept().await.unwrap().0, &secrets));
-        let (mut near, mut far) = (near.unwrap(), far.unwrap());
+        let mut near = near.unwrap();
+        let mut far = far.unwrap();
         near.write_all(b"abc").await.unwrap();
         near.flush().await.unwrap();
         for expected in *b"abc" {

@@ -49,8 +49,10 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (links, metrics) = (StartedLinks::default(), Metrics::new());
-        let (started, (repair_fetched, repairs)) = (links.clone(), probe());
+        let links = StartedLinks::default();
+        let metrics = Metrics::new();
+        let started = links.clone();
+        let (repair_fetched, repairs) = probe();
         let parts = BroadcasterParts {
             start_link: Rc::new(move |peer, first| start_link_probe(peer, first, &started)),
             cadence: CadenceRules {
@@ -320,7 +322,8 @@ fn a_request_for_a_large_write_goes_to_the_link_of_its_sender_or_finds_nothing()
     in_virtual_time(async {
         let broadcaster = Fixture::with_peers(&[2]).await;
         let read_by = |peer| {
-            let (from, id) = (address(peer), put("k", 1).id());
+            let from = address(peer);
+            let id = put("k", 1).id();
             let request = WriteRequest { from, id };
             broadcaster
                 .actor

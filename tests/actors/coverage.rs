@@ -41,7 +41,8 @@ fn handled_messages(code: &str) -> BTreeSet<&str> {
 /// not count.
 fn constructs(code: &str, message: &str) -> bool {
     code.match_indices(message).any(|(start, _)| {
-        let (before, after) = (&code[..start], &code[start + message.len()..]);
+        let before = &code[..start];
+        let after = &code[start + message.len()..];
         let is_suffix = before.ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == ':');
         let is_type_or_pattern = before.ends_with("-> ") || before.ends_with("let ");
         let is_literal = after.starts_with(" {") || after.starts_with('(');
@@ -61,13 +62,15 @@ fn calls_builder(code: &str, builders: &str, message: &str) -> bool {
 #[test]
 fn every_message_that_an_actor_handles_is_sent_by_its_tests() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (sources, tests) = (root.join("src/actors"), root.join("tests/actors"));
+    let sources = root.join("src/actors");
+    let tests = root.join("tests/actors");
     let actors = module_names(&sources);
     assert!(!actors.is_empty(), "no actors found");
     let builders = module_code(&tests, "builders");
     let mut untested = Vec::new();
     for actor in actors {
-        let (source, tests) = (module_code(&sources, &actor), module_code(&tests, &actor));
+        let source = module_code(&sources, &actor);
+        let tests = module_code(&tests, &actor);
         let handled = handled_messages(&source);
         assert!(!handled.is_empty(), "no handlers found for {actor}");
         let is_sent = |it: &str| constructs(&tests, it) || calls_builder(&tests, &builders, it);

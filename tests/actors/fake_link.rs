@@ -107,7 +107,8 @@ pub(crate) fn hello(from: NodeIdentity) -> Hello {
 
 /// Returns a heartbeat in a cluster of nodes 1 and 2. Tests tell heartbeats apart by `wall_ms`.
 pub(crate) fn heartbeat(from: NodeIdentity, wall_ms: u64) -> Heartbeat {
-    let (members, map) = ([member(1), member(2)], ShardMap::unsharded());
+    let members = [member(1), member(2)];
+    let map = ShardMap::unsharded();
     Heartbeat {
         from,
         cluster: Arc::new(ClusterState::new(

@@ -123,7 +123,8 @@ impl PeerTransport for FakeTransport {
             response,
         };
         self.pending.borrow_mut().push(call);
-        let (sent_at, received_at) = (Instant::now(), self.last_response_bytes.clone());
+        let sent_at = Instant::now();
+        let received_at = self.last_response_bytes.clone();
         let last_progress = move || received_at.get().map_or(sent_at, |at| at.max(sent_at));
         Box::pin(timeout.watch(last_progress, async {
             match receiver.await {
@@ -143,10 +144,8 @@ impl PeerTransport for FakeTransport {
         &self,
         stream: Box<dyn LinkStream>,
     ) -> LocalBoxFuture<'static, Result<Box<dyn LinkStream>, HandshakeError>> {
-        let (time, mismatch) = (
-            self.securing_time.get(),
-            self.secret_mismatch.borrow().clone(),
-        );
+        let time = self.securing_time.get();
+        let mismatch = self.secret_mismatch.borrow().clone();
         Box::pin(async move {
             if !time.is_zero() {
                 tokio::time::sleep(time).await;

@@ -108,9 +108,11 @@ impl Fixture {
         let (repair_fetched, repairs) = probe();
         let (receive_heartbeat, heartbeats) = probe();
         let (liveness_reported, liveness) = probe();
-        let ((to_view, at_view), (to_causality, at_causality)) = (probe(), probe());
+        let (to_view, at_view) = probe();
+        let (to_causality, at_causality) = probe();
         let (link_idle, idle) = probe();
-        let (transport, metrics) = (Rc::new(FakeTransport::default()), Metrics::new());
+        let transport = Rc::new(FakeTransport::default());
+        let metrics = Metrics::new();
         let own = EnvelopeIdentity::new(None, address(1));
         let sender = Rc::new(OwnIdentity(own, RefCell::default()));
         let executions = Received::<Execution>::default();

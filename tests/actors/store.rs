@@ -172,7 +172,8 @@ impl Fixture {
             coverage: Dependencies::default(),
         });
         let response = self.actor.ask(|sender| {
-            let (mut reply, now) = (ClientReply::new(sender), at(now_ms));
+            let mut reply = ClientReply::new(sender);
+            let now = at(now_ms);
             reply.record_admission(
                 Admission {
                     now,

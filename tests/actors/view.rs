@@ -76,10 +76,8 @@ impl Setup {
         let members: Vec<Member> = (1..=self.size).map(member).collect();
         let view: Vec<Address> = (1..=self.size).map(address).collect();
         let cluster = ClusterState::new(member(1), generation(1), &members, self.map);
-        let (state, rng) = (
-            (cluster, self.previous_identity),
-            ChaCha8Rng::seed_from_u64(1),
-        );
+        let state = (cluster, self.previous_identity);
+        let rng = ChaCha8Rng::seed_from_u64(1);
         Membership::new(self.config, identity(1), &view, state, rng, 0)
     }
 }
@@ -115,7 +113,8 @@ impl Fixture {
         let (view_changed, changes) = probe();
         let (peer_reported, reports) = probe();
         let metrics = Metrics::new();
-        let (uptime, wall) = (Uptime::starting(), SetClock::default());
+        let uptime = Uptime::starting();
+        let wall = SetClock::default();
         wall.set(WALL_MS);
         let parts = ViewParts {
             membership: setup.membership(),

@@ -48,7 +48,8 @@ fn resolves(page: &Path, link: &str) -> bool {
 
 #[test]
 fn every_relative_link_leads_to_a_file_and_a_heading() {
-    let (mut checked, mut broken) = (0, Vec::new());
+    let mut checked = 0;
+    let mut broken = Vec::new();
     for page in pages(Path::new(ROOT)) {
         for rest in prose(&page).split("](").skip(1) {
             let link = rest.split(')').next().unwrap_or_default();

@@ -29,7 +29,8 @@ proptest! {
     fn merge_is_the_pointwise_maximum_and_meet_the_pointwise_minimum(
         a in any_clock(), b in any_clock(),
     ) {
-        let (upper, lower) = (merged(&a, &b), a.meet(&b));
+        let upper = merged(&a, &b);
+        let lower = a.meet(&b);
         for (writer, _) in a.iter().chain(b.iter()).chain(upper.iter()).chain(lower.iter()) {
             prop_assert_eq!(upper.get(&writer), a.get(&writer).max(b.get(&writer)));
             prop_assert_eq!(lower.get(&writer), a.get(&writer).min(b.get(&writer)));

@@ -53,7 +53,8 @@ fn initial_state() -> ClusterState {
 
 /// Returns the state of a node that has made `decision` and knows of no other.
 fn state_after(decision: Decision) -> ClusterState {
-    let (mut state, about) = (initial_state(), member(decision.about));
+    let mut state = initial_state();
+    let about = member(decision.about);
     match decision.kind {
         Kind::Forget => {
             let forget = ForgetDecision {

@@ -69,7 +69,8 @@ fn encode(frames: &[Frame]) -> Vec<u8> {
 
 /// Decodes `bytes`, which arrive `piece` at a time. Returns the frames before the first error.
 fn decode(bytes: &[u8], piece: usize) -> (Vec<Frame>, Option<WireError>) {
-    let (mut decoder, mut frames) = (FrameDecoder::default(), Vec::new());
+    let mut decoder = FrameDecoder::default();
+    let mut frames = Vec::new();
     for piece in bytes.chunks(piece) {
         decoder.extend(piece);
         loop {

@@ -15,7 +15,8 @@ use self::cluster::{Cluster, NodeState, OBSERVER, WRITERS, any_steps, empty_node
 /// Returns the batches of all nodes, interleaved. The batches of one node stay in order, as they do
 /// on a real connection.
 fn interleaved_batches(cluster: &Cluster, choices: &[Index]) -> Vec<WriteBatch> {
-    let (mut batches, mut sent) = (Vec::new(), [0; WRITERS]);
+    let mut batches = Vec::new();
+    let mut sent = [0; WRITERS];
     for (round, choice) in choices.iter().cycle().enumerate() {
         let unsent = (0..WRITERS).filter(|n| sent[*n] < cluster.logs[*n].len());
         let unsent: Vec<usize> = unsent.collect();

@@ -95,7 +95,8 @@ proptest! {
     fn the_state_of_a_link_matches_the_model(history in any_history()) {
         let mut link = Link::new(RULES, 0);
         let mut responses = Responses::default();
-        let (mut now, mut generations) = (0, 0);
+        let mut now = 0;
+        let mut generations = 0;
         for (gap, event) in history {
             for at in [now, now + gap / 2, now + gap - 1, now + gap] {
                 let state = link.state(at);
@@ -138,7 +139,8 @@ proptest! {
     fn a_flapping_link_allows_repairs_after_five_seconds(gaps in vec(500_u64..1_030, 1..30)) {
         let mut link = Link::new(RULES, 0);
         link.record_connection(generation(0), 0, 0);
-        let (mut now, mut first) = (0, None);
+        let mut now = 0;
+        let mut first = None;
         for gap in gaps {
             now += gap;
             link.record_connection(generation(0), 0, now);

@@ -13,7 +13,8 @@ use crate::strategies::member;
 /// members, and has stopped waiting for others.
 fn any_cluster() -> impl Strategy<Value = ClusterState> {
     vec((0..4_u8, 1..5_u64, 0..4_u8), 0..6).prop_map(|events| {
-        let (own, generation) = (member(0), Generation::new(1, 0));
+        let own = member(0);
+        let generation = Generation::new(1, 0);
         let with_view =
             |view: &[_]| ClusterState::new(own, generation, view, ShardMap::unsharded());
         let mut cluster = with_view(&[own, member(1)]);

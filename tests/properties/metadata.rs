@@ -64,7 +64,8 @@ proptest! {
     fn observing_a_version_adds_the_write_and_all_its_dependencies(
         before in any_metadata(), write in any_write(),
     ) {
-        let (mut after, id) = (before.clone(), write.id());
+        let mut after = before.clone();
+        let id = write.id();
         after.observe(&write.version);
         for deps in [&before.deps, &write.version.deps] {
             prop_assert!(after.deps.base >= deps.base && after.deps.clock.dominates(&deps.clock));
@@ -77,7 +78,8 @@ proptest! {
     fn pruning_drops_exactly_the_stable_entries_and_the_base_stands_for_them(
         before in any_metadata(), stable in vec((any_member(), any_timestamp()), 0..4),
     ) {
-        let (mut after, stable) = (before.clone(), Watermark::from_iter(stable));
+        let mut after = before.clone();
+        let stable = Watermark::from_iter(stable);
         after.prune(&stable, |_, _| false);
         for (writer, timestamp) in before.deps.clock.iter() {
             if timestamp <= stable.get(&writer.member) {

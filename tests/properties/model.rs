@@ -26,7 +26,8 @@ fn run(faults: faults::Faults, required: &[&str]) {
     let first = setting("CAUSET_MODEL_FIRST").unwrap_or(0);
     let runs = setting("CAUSET_MODEL_RUNS").unwrap_or(RUNS);
     let seeds = only.map_or(first..first + runs, |seed| seed..seed + 1);
-    let (mut failures, mut counts) = (BTreeMap::new(), BTreeMap::new());
+    let mut failures = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for seed in seeds.clone() {
         let mut world = World::new(seed, faults, only.is_some());
         world.run();

@@ -51,7 +51,8 @@ proptest! {
     #[test]
     fn an_outbox_respects_its_limits_and_keeps_writes_in_order(steps in vec(any_step(), 1..30)) {
         let mut outbox = Outbox::new(LIMITS);
-        let (mut queued, mut in_flight) = (Vec::new(), Vec::<Vec<Write>>::new());
+        let mut queued = Vec::new();
+        let mut in_flight = Vec::<Vec<Write>>::new();
         let mut latest = [Timestamp::ZERO; 2];
         for step in steps {
             match step {

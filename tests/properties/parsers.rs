@@ -49,7 +49,8 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(messages);
 
 /// Returns member `n` of an unsharded cluster of members 0 and 1.
 fn replica(n: u8) -> Replica {
-    let (own, generation) = (member(n), Generation::new(1_000, 7 + 2 * u64::from(n)));
+    let own = member(n);
+    let generation = Generation::new(1_000, 7 + 2 * u64::from(n));
     let members = [member(0), member(1)];
     let cluster = ClusterState::new(own, generation, &members, ShardMap::unsharded());
     Replica::new(own, generation, Arc::new(cluster), CONFIG, 0)
@@ -217,7 +218,8 @@ fn extreme_heartbeat() -> impl Strategy<Value = Vec<u8>> {
         let mut heartbeat: Heartbeat = wire::decode(&MESSAGES[0]).unwrap();
         heartbeat.raw_wall_ms = raw_wall_ms;
         let report = Arc::make_mut(&mut heartbeat.report);
-        (report.wall_ms, report.closed_timestamp) = (wall_ms, closed);
+        report.wall_ms = wall_ms;
+        report.closed_timestamp = closed;
         report.watermark = [(member(0), watermark)].into_iter().collect();
         for state in &mut report.range_states {
             state.coverage.watermark = report.watermark.clone();

@@ -50,7 +50,8 @@ proptest! {
     fn a_parked_request_leaves_exactly_when_its_write_arrives_or_its_deadline_passes(
         steps in vec(any_lot_step(), 1..60),
     ) {
-        let (mut lot, mut now) = (ParkingLot::new(LOT_SIZE), 0);
+        let mut lot = ParkingLot::new(LOT_SIZE);
+        let mut now = 0;
         let mut model: Vec<(Millis, usize, AwaitedWrite)> = Vec::new();
         for (request, step) in steps.into_iter().enumerate() {
             match step {
@@ -85,7 +86,8 @@ proptest! {
         mut writes in vec(any_write(), 1..12), closed in any_timestamp(),
     ) {
         let limits = BufferLimits { writes: 5, bytes: 2_500 };
-        let (mut buffer, mut model) = (CausalBuffer::new(limits), Vec::new());
+        let mut buffer = CausalBuffer::new(limits);
+        let mut model = Vec::new();
         writes.sort_by_key(Write::id);
         for write in writes {
             let fits = model.len() < limits.writes

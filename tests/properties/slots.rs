@@ -37,7 +37,8 @@ proptest! {
 
     #[test]
     fn combinations_match_the_model(a in any_runs(), b in any_runs()) {
-        let ((a, model_a), (b, model_b)) = (set_and_model(a), set_and_model(b));
+        let (a, model_a) = set_and_model(a);
+        let (b, model_b) = set_and_model(b);
         prop_assert_eq!(a.union(&b), SlotSet::from_iter(&model_a | &model_b));
         prop_assert_eq!(a.intersection(&b), SlotSet::from_iter(&model_a & &model_b));
         prop_assert_eq!(a.difference(&b), SlotSet::from_iter(&model_a - &model_b));

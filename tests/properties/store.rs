@@ -55,7 +55,8 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let node = |_| {
-            let (mut store, clock) = (Store::default(), VectorClock::default());
+            let mut store = Store::default();
+            let clock = VectorClock::default();
             store.start_change_log(0);
             Node { store, clock }
         };
@@ -164,7 +165,8 @@ proptest! {
 
     #[test]
     fn replaying_the_change_log_reproduces_a_store(steps in vec(any_step(), 1..30)) {
-        let (mut cluster, mut copy) = (Cluster::new(), Store::default());
+        let mut cluster = Cluster::new();
+        let mut copy = Store::default();
         for step in steps {
             cluster.run(step);
             let store = &mut cluster.nodes[0].store;

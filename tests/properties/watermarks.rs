@@ -35,7 +35,8 @@ proptest! {
 
     #[test]
     fn combinations_match_the_map(mut a in any_map(), b in any_map()) {
-        let (mut ours, theirs) = (Watermark::from(a.clone()), Watermark::from(b.clone()));
+        let mut ours = Watermark::from(a.clone());
+        let theirs = Watermark::from(b.clone());
         prop_assert_eq!(ours == theirs, a == b);
         prop_assert_eq!(ours.dominates(&theirs), a.dominates(&b));
         prop_assert_eq!(ours.meet(&theirs), a.meet(&b).into());

@@ -164,7 +164,8 @@ impl Cluster {
 
     /// Blocks the link between two nodes in both directions.
     pub(crate) fn block_link(&self, one: usize, other: usize) {
-        let (one, other) = (self.addresses[one], self.addresses[other]);
+        let one = self.addresses[one];
+        let other = self.addresses[other];
         self.network.block(one, other);
         self.network.block(other, one);
     }
@@ -206,7 +207,8 @@ impl Cluster {
         requests: Vec<TestRequest>,
     ) -> Vec<(u16, serde_json::Value)> {
         let limits = Settings::new(self.addresses[at], Vec::new()).limits;
-        let (router, shared) = (self.nodes[at].router(), SharedState::new(limits, 0));
+        let router = self.nodes[at].router();
+        let shared = SharedState::new(limits, 0);
         let app = App::new().configure(|config| http::configure(config, router, shared));
         let app = init_service(app).await;
         let send = async |request: TestRequest| {

@@ -141,10 +141,8 @@ fn a_killed_node_leaves_the_views_and_catches_up_in_time() {
 fn an_isolated_node_leaves_the_views_and_converges_in_time_once_its_links_have_settled() {
     for round_trip_ms in ROUND_TRIPS_MS {
         run(async move {
-            let (cluster, extra_ms) = (
-                Cluster::steady(3, round_trip_ms, 6).await,
-                10 * round_trip_ms,
-            );
+            let cluster = Cluster::steady(3, round_trip_ms, 6).await;
+            let extra_ms = 10 * round_trip_ms;
             cluster.isolate(C);
             put(&cluster, A, "a", "1").await;
             put(&cluster, C, "c", "2").await;

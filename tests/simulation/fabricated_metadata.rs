@@ -41,7 +41,8 @@ fn a_fabricated_dependency_is_reported_lost_once_and_then_dropped_from_the_metad
     for writer in [MEMBER, NON_MEMBER] {
         run(async move {
             let (cluster, _) = with_keys(2).await;
-            let (first, second) = (&keys_of(&cluster, 0)[0], &keys_of(&cluster, 1)[0]);
+            let first = &keys_of(&cluster, 0)[0];
+            let second = &keys_of(&cluster, 1)[0];
             let metadata = fabricated(&cluster, writer, 1_000);
             cluster
                 .send_simple(0, KvsMethod::Put, first, &metadata)

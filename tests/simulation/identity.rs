@@ -145,7 +145,8 @@ fn a_forwarded_write_that_reaches_the_wrong_node_moves_on_to_the_next_owner() {
 fn every_call_checks_the_protocol_version_and_then_the_envelope() {
     run(async {
         let cluster = named(&[Some("prod")]).await;
-        let (handle, own) = (cluster.nodes[0].handle(), cluster.addresses[0]);
+        let handle = cluster.nodes[0].handle();
+        let own = cluster.addresses[0];
         let other = "10.10.9.9:8090".parse().unwrap();
         let foreign = EnvelopeIdentity::new(Some("staging"), other).seal(own, b"");
         let old = wire::PROTOCOL - 1;

@@ -12,7 +12,8 @@ const B: usize = 1;
 const C: usize = 2;
 
 fn connections(cluster: &Cluster, one: usize, other: usize) -> u64 {
-    let (one, other) = (cluster.addresses[one], cluster.addresses[other]);
+    let one = cluster.addresses[one];
+    let other = cluster.addresses[other];
     cluster.network.connections_between(one, other)
 }
 
@@ -50,7 +51,8 @@ fn a_half_open_connection_is_replaced_and_its_writes_arrive() {
     for round_trip_ms in [0, 300] {
         run(async move {
             let cluster = Cluster::steady(2, round_trip_ms, 1).await;
-            let (a, b) = (cluster.addresses[A], cluster.addresses[B]);
+            let a = cluster.addresses[A];
+            let b = cluster.addresses[B];
             cluster.network.black_hole_connections(a, b);
             let bound_ms = 5_000 + 10 * round_trip_ms;
             futures::join!(
@@ -70,7 +72,8 @@ fn a_reset_connection_is_replaced_and_the_write_in_flight_arrives() {
         let cluster = Cluster::steady(2, 100, 2).await;
         cluster.put(A, "k", "1", &mut Metadata::default()).await;
         sleep(Duration::from_millis(10)).await;
-        let (a, b) = (cluster.addresses[A], cluster.addresses[B]);
+        let a = cluster.addresses[A];
+        let b = cluster.addresses[B];
         cluster.network.reset_connections(a, b);
         until(6_000, "the write", async || cluster.has(B, "k").await).await;
         cluster.until_steady(6_000).await;
@@ -97,7 +100,8 @@ fn a_node_that_returns_from_a_power_cut_replaces_the_half_open_connections() {
 fn a_one_way_partition_separates_two_nodes_until_it_heals() {
     run(async {
         let cluster = Cluster::steady(2, 0, 4).await;
-        let (a, b) = (cluster.addresses[A], cluster.addresses[B]);
+        let a = cluster.addresses[A];
+        let b = cluster.addresses[B];
         cluster.network.block(a, b);
         cluster.put(A, "a", "1", &mut Metadata::default()).await;
         until(5_000, "each is alone", async || {
@@ -118,7 +122,8 @@ fn views_stay_full_and_writes_are_relayed_while_a_third_node_hears_both() {
     for is_one_way in [false, true] {
         run(async move {
             let cluster = Cluster::steady(3, 0, 5).await;
-            let (a, b) = (cluster.addresses[A], cluster.addresses[B]);
+            let a = cluster.addresses[A];
+            let b = cluster.addresses[B];
             cluster.network.block(a, b);
             if !is_one_way {
                 cluster.network.block(b, a);

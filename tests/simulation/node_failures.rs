@@ -259,7 +259,8 @@ fn a_request_that_one_owner_cannot_satisfy_is_served_by_an_owner_that_can() {
         let map: ShardMap = cluster.nodes[2].handle().topology().map.clone();
         let own = map.shard_of_node(cluster.addresses[2]);
         let is_owned = |key: &String| Some(map.shard_of(&Key::new(key).unwrap())) == own;
-        let (key, mut metadata) = (keys.find(is_owned).unwrap(), Metadata::default());
+        let key = keys.find(is_owned).unwrap();
+        let mut metadata = Metadata::default();
         cluster.put(2, &key, "written", &mut metadata).await;
         let (status, _) = cluster
             .send_simple(1, KvsMethod::Get, &key, &metadata.to_json())

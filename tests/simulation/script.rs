@@ -23,10 +23,12 @@ impl Script {
     /// Begins when a cluster of `nodes` has formed.
     pub(crate) fn new(nodes: u8) -> Self {
         let mut plan = Plan::from_seed(1);
-        (plan.faults, plan.operations) = (Vec::new(), Vec::new());
+        plan.faults = Vec::new();
+        plan.operations = Vec::new();
         plan.network = NetworkConditions::RELIABLE;
         let cluster = &mut plan.cluster;
-        (cluster.nodes, cluster.small_limits) = (nodes, false);
+        cluster.nodes = nodes;
+        cluster.small_limits = false;
         (cluster.starts_ms, cluster.skews_ms) = (0..nodes).map(|_| (0, 0)).unzip();
         cluster.outages.small_pages = true;
         Self {

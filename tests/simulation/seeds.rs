@@ -270,7 +270,8 @@ fn the_same_plan_gives_the_same_events_twice() {
         distant,
     ] {
         let plan = plan.with_watchers();
-        let (first, again) = (run(&plan, paused), run(&plan, paused));
+        let first = run(&plan, paused);
+        let again = run(&plan, paused);
         assert_eq!(again.events, first.events);
         assert_eq!(again.counts, first.counts);
     }

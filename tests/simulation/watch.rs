@@ -21,7 +21,8 @@ use crate::cluster::{Cluster, run, until};
 /// # Panics
 /// If a watch that has a cursor is reset.
 async fn catch_up(cluster: &Cluster, at: usize, cursor: Cursor) -> (Vec<KeyChange>, Cursor) {
-    let (is_start, mut all) = (cursor.is_start(), Vec::new());
+    let is_start = cursor.is_start();
+    let mut all = Vec::new();
     let request = WatchRequest {
         cursor,
         wait_ms: Some(5_000),
@@ -120,7 +121,8 @@ fn polls_that_arrive_twice_cause_no_gap() {
             duplicate_permille: 300,
             ..NetworkConditions::RELIABLE
         });
-        let (router, query) = (cluster.nodes[0].router(), WatchQuery::default());
+        let router = cluster.nodes[0].router();
+        let query = WatchQuery::default();
         let seen = RefCell::new(BTreeSet::new());
         let follow = async {
             let mut request = WatchRequest::default();

@@ -157,7 +157,8 @@ impl Cluster {
     /// Like [`Cluster::await_watermarks`], among these nodes only.
     #[track_caller]
     pub(crate) fn await_watermarks_of(&self, nodes: &[usize]) {
-        let (present, names) = (timestamp_in(1), self.names_of(nodes));
+        let present = timestamp_in(1);
+        let names = self.names_of(nodes);
         eventually(2 * TIMEOUT, &format!("watermarks pass {present}"), || {
             nodes.iter().try_for_each(|&node| {
                 let watermarks = self[node].digest()["floors"].take();

@@ -13,7 +13,8 @@ pub(crate) type Contents = BTreeMap<String, Value>;
 /// Lists all keys and values through `replica`. Fails if a request is refused, or if a response
 /// reports a lost write.
 fn list(replica: &Replica, metadata: &Metadata) -> Result<Contents, String> {
-    let (mut contents, mut after) = (Contents::new(), String::new());
+    let mut contents = Contents::new();
+    let mut after = String::new();
     loop {
         let target = format!("/kvs?limit=1000&values=true&after={after}");
         let body = format!(r#"{{"causal-metadata":{}}}"#, metadata.text());

@@ -75,7 +75,8 @@ impl Credentials {
 
     /// Returns the settings for the secret, TLS and tokens together.
     pub(crate) fn settings(&self) -> Vec<(&str, &str)> {
-        let (secret, tls) = (self.secret_settings(), self.tls_settings());
+        let secret = self.secret_settings();
+        let tls = self.tls_settings();
         [secret, tls, self.token_settings()].concat()
     }
 
@@ -84,7 +85,8 @@ impl Credentials {
     }
 
     pub(crate) fn tls_settings(&self) -> Vec<(&str, &str)> {
-        let (cert, key) = (&self.cert_file, &self.key_file);
+        let cert = &self.cert_file;
+        let key = &self.key_file;
         vec![("tls-cert-file", cert), ("tls-key-file", key)]
     }
 

@@ -118,7 +118,8 @@ impl Shared {
 
     fn next_faults(&self) -> Vec<Fault> {
         let mut log = self.log.lock().unwrap();
-        let (always, in_turn) = (&self.faults.always, &self.faults.in_turn);
+        let always = &self.faults.always;
+        let in_turn = &self.faults.in_turn;
         let turn = in_turn.get(log.requests).or(in_turn.last());
         log.requests += 1;
         always.iter().chain(turn).copied().collect()

@@ -80,7 +80,8 @@ impl Load {
                 .each_ref()
                 .map(|it| it.load(Ordering::SeqCst))
         };
-        let (earlier, has_failed) = (rounds(), || self.thread.iter().all(JoinHandle::is_finished));
+        let earlier = rounds();
+        let has_failed = || self.thread.iter().all(JoinHandle::is_finished);
         until(4 * TIMEOUT, &format!("{step}: the clients proceed"), || {
             let mut pairs = rounds().into_iter().zip(earlier);
             has_failed() || pairs.all(|(now, earlier)| now >= earlier + 2)

@@ -42,7 +42,8 @@ pub(crate) fn launched_by(launcher: &[String], command: Command) -> Command {
     let Some((program, arguments)) = launcher.split_first() else {
         return command;
     };
-    let (mut outer, variables) = (Command::new(program), command.get_envs());
+    let mut outer = Command::new(program);
+    let variables = command.get_envs();
     outer.env_clear().stdin(Stdio::null()).args(arguments);
     outer.envs(variables.filter_map(|(name, value)| Some((name, value?))));
     outer.arg(command.get_program()).args(command.get_args());
@@ -132,7 +133,8 @@ impl Process {
         slots::LIGHT.take_slot();
         raise_descriptor_limit();
         let new_file = || NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a file");
-        let (stdout, stderr) = (new_file(), new_file());
+        let stdout = new_file();
+        let stderr = new_file();
         command.stdout(pipe.unwrap_or_else(|| stdout.reopen().unwrap().into()));
         command.stderr(stderr.reopen().unwrap());
         Self {
@@ -251,7 +253,8 @@ impl Finished {
     /// Returns the number that precedes `words` in the standard output, as in "12 refused".
     #[track_caller]
     pub(crate) fn number_before(&self, words: &str) -> u64 {
-        let (text, words) = (&self.stdout, format!(" {words}"));
+        let text = &self.stdout;
+        let words = format!(" {words}");
         let before = text.split_once(&words).map(|(before, _)| before);
         let before = before.unwrap_or_else(|| panic!("no{words} in\n{text}"));
         let start = before.trim_end_matches(|c: char| c.is_ascii_digit()).len();

@@ -125,7 +125,8 @@ impl Proxy {
     /// Cuts `replica` off from all other replicas, which still reach each other. Needs Linux and
     /// `ss`. A proxy can isolate only one process in its lifetime.
     pub(crate) fn isolate(&self, replica: &Replica) {
-        let (port, pid) = (replica.address().port(), replica.pid());
+        let port = replica.address().port();
+        let pid = replica.pid();
         *self.isolated.lock().expect("no relay panics") = Some(Endpoint { port, pid });
     }
 

@@ -509,7 +509,8 @@ impl Drop for Replica {
     fn drop(&mut self) {
         // A running process prints its own log when it is dropped.
         if std::thread::panicking() && !self.earlier_log.is_empty() {
-            let (name, log) = (self.name(), &self.earlier_log);
+            let name = self.name();
+            let log = &self.earlier_log;
             eprintln!("--- log of {name} before its last exit\n{log}---");
         }
     }

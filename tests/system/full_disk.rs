@@ -54,7 +54,8 @@ fn deleting_keys_makes_room_on_a_full_disk_even_after_a_restart() {
     let Some(volume) = Volume::mount("tmpfs", "size=80m") else {
         return;
     };
-    let (directory, value) = (volume.path("data"), value_of(500_000));
+    let directory = volume.path("data");
+    let value = value_of(500_000);
     let mut replica = persistent(&directory).start();
     let count = put_until_refused(&replica, &value);
     replica.kill();
@@ -75,7 +76,8 @@ fn deleting_keys_makes_room_on_a_full_disk_even_after_a_restart() {
 #[test]
 fn the_log_shrinks_after_deletes_without_further_writes() {
     let dir = temp_dir();
-    let (directory, value) = (path_in(&dir, "data"), value_of(200_000));
+    let directory = path_in(&dir, "data");
+    let value = value_of(200_000);
     let replica = persistent(&directory).start();
     for n in 0..80 {
         replica.create(&format!("k{n}"), &value);
@@ -89,7 +91,8 @@ fn a_disk_that_another_program_has_filled_takes_deletes_and_is_compacted() {
     let Some(volume) = Volume::mount("tmpfs", "size=96m") else {
         return;
     };
-    let (directory, value) = (volume.path("data"), value_of(200_000));
+    let directory = volume.path("data");
+    let value = value_of(200_000);
     let mut replica = persistent(&directory).start();
     for n in 0..20 {
         replica.create(&format!("old{n}"), &value);
@@ -165,7 +168,8 @@ fn a_replica_survives_more_replicated_values_than_fit_and_catches_up_after_their
     let small = persistent(&volume.path("data"));
     let cluster = Cluster::spawn(vec![Replica::builder(), small]);
     cluster.await_ready();
-    let (first, value) = (cluster[0].create("first", "1"), value_of(500_000));
+    let first = cluster[0].create("first", "1");
+    let value = value_of(500_000);
     for n in 0..24 {
         cluster[0].create(&format!("k{n}"), &value);
     }

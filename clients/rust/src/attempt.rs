@@ -326,7 +326,8 @@ impl Attempt<'_> {
             self.route.gateway_failed();
         }
         if is_cacheable && response.age_s > 0 {
-            let (status, age_s) = (response.status.as_u16(), response.age_s);
+            let status = response.status.as_u16();
+            let age_s = response.age_s;
             return Err(Setback::Transient {
                 write: Fate::DidNotHappen,
                 reason: format!("{status} from a cache, {age_s} s old"),

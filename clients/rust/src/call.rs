@@ -80,7 +80,8 @@ impl Caller {
 
     /// Executes a job, with retries, within the deadline.
     pub(crate) async fn call<J: Job>(&self, job: &J) -> Result<J::Output, Error> {
-        let (cluster, deadline) = (&*self.cluster, Instant::now() + self.deadline);
+        let cluster = &*self.cluster;
+        let deadline = Instant::now() + self.deadline;
         let mut failures = Failures::new(
             cluster,
             job.kind(),

@@ -107,7 +107,8 @@ impl Cluster {
 
     /// Returns for each node whether it has lately failed to respond.
     pub(crate) fn silent_nodes(&self) -> Vec<bool> {
-        let (selector, now) = (lock(&self.selector), Instant::now());
+        let selector = lock(&self.selector);
+        let now = Instant::now();
         let is_silent = |(index, node): (usize, &Node)| {
             node.is_silent.load(Ordering::Relaxed) && selector.is_avoided(index, now)
         };
@@ -141,7 +142,8 @@ impl Cluster {
         let Some(source) = &self.access_token else {
             return self.send_once(node, request, idle_limit, limits).await;
         };
-        let (mut bearer, mut rejected) = (source.current(), Vec::new());
+        let mut bearer = source.current();
+        let mut rejected = Vec::new();
         loop {
             let mut request = request.clone();
             let headers = request.headers_mut();

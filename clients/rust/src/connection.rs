@@ -85,7 +85,8 @@ impl Connection {
     pub async fn over(socket: Socket) -> Result<Self, Failure> {
         let opened = http1::handshake(TokioIo::new(socket.stream)).await;
         let (sender, open) = opened.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
-        let (open, traffic) = (Some(open), socket.traffic);
+        let open = Some(open);
+        let traffic = socket.traffic;
         Ok(Self {
             sender,
             driver: Driver { open, traffic },
@@ -170,7 +171,8 @@ impl Driver {
 
     /// Drives the connection until `work` ends. Returns `None` if `limits` end it first.
     async fn run<T>(&mut self, limits: Limits, work: impl Future<Output = T>) -> Option<T> {
-        let (mut work, traffic) = (pin!(work), Arc::clone(&self.traffic));
+        let mut work = pin!(work);
+        let traffic = Arc::clone(&self.traffic);
         let driven = poll_fn(|context| {
             self.poll(context);
             work.as_mut().poll(context)

@@ -112,7 +112,8 @@ impl<'a> Failures<'a> {
 
     /// A call that can do without a write does not wait again for the nodes that had it.
     fn skips(&self, node: usize) -> bool {
-        let (failures, mut all) = (&self.nodes[node], self.nodes.iter());
+        let failures = &self.nodes[node];
+        let mut all = self.nodes.iter();
         (self.silent_before.as_ref()).is_some_and(|silent| silent[node] || failures.was_unreachable)
             && failures.response.is_none()
             && all.any(|it| it.response.as_deref().is_some_and(is_unsatisfied))
@@ -176,7 +177,8 @@ impl<'a> Failures<'a> {
         self.write = self.write.max(setback.write());
         let failures = &mut self.nodes[node];
         if !matches!(setback, Setback::NoResponse(_)) {
-            (failures.foreign, failures.upgrade) = (None, None);
+            failures.foreign = None;
+            failures.upgrade = None;
         }
         let response = match setback {
             Setback::Unsendable(reason) => {
@@ -203,7 +205,8 @@ impl<'a> Failures<'a> {
             }
             Setback::Denied(refusal) => {
                 failures.response = Some(format!("{} {}", refusal.status, refusal.reason));
-                (failures.exclusion, failures.silence) = (Some(Exclusion::Denied(refusal)), None);
+                failures.exclusion = Some(Exclusion::Denied(refusal));
+                failures.silence = None;
                 return Ok(());
             }
             Setback::NoResponse(failure) if failure.kind == FailureKind::Tls => {
@@ -225,7 +228,8 @@ impl<'a> Failures<'a> {
                 reason
             }
         };
-        (failures.response, failures.silence) = (Some(response), None);
+        failures.response = Some(response);
+        failures.silence = None;
         self.cluster.failed(node);
         Ok(())
     }
@@ -252,7 +256,8 @@ impl<'a> Failures<'a> {
         let Some((index, exclusion)) = decisive.filter(|_| !self.is_in_doubt()) else {
             return self.no_answer();
         };
-        let (node, write) = (self.cluster.address(index).to_string(), self.fate());
+        let node = self.cluster.address(index).to_string();
+        let write = self.fate();
         match exclusion {
             Exclusion::Full(refusal) => self.refused(index, refusal),
             Exclusion::Denied(refusal) if self.blames_credentials() => Error::Denied {
@@ -286,7 +291,8 @@ impl<'a> Failures<'a> {
 
     /// Prefers the nodes that a 503 names, because they include those that the session lacks.
     fn needs_upgrade(&self) -> Option<Error> {
-        let (mut status, mut nodes) = (405, Vec::new());
+        let mut status = 405;
+        let mut nodes = Vec::new();
         for (node, failures) in self.nodes.iter().enumerate() {
             match &failures.upgrade {
                 Some(Upgrade::Responder) => nodes.push(self.cluster.address(node).to_string()),

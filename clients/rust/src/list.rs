@@ -81,11 +81,13 @@ impl Keys {
 }
 
 pub(crate) async fn count(caller: &Caller, prefix: &str) -> Result<u64, Error> {
-    let (mut total, mut after) = (0, Some(String::new()));
+    let mut total = 0;
+    let mut after = Some(String::new());
     while let Some(key) = after {
         let query = [("prefix", prefix), ("after", &key), ("count", "true")];
         let counted = caller.call(&Operation::list(&query)).await?.body;
-        (total, after) = (total + counted.count, counted.after);
+        total = total + counted.count;
+        after = counted.after;
     }
     Ok(total)
 }

@@ -277,7 +277,8 @@ mod tests {
 
     #[test]
     fn only_a_recent_report_without_unreachable_replicas_makes_the_copy_current() {
-        let (mut contents, now) = (Contents::default(), Instant::now());
+        let mut contents = Contents::default();
+        let now = Instant::now();
         contents.apply(SYNCED, now);
         assert!(contents.is_current(now + CURRENT_FOR / 2));
         assert!(!contents.is_current(now + CURRENT_FOR));

@@ -52,9 +52,11 @@ impl Limits {
         traffic: &Traffic,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let (mut checked, mut shared) = (Instant::now(), traffic.shared_progress());
+        let mut checked = Instant::now();
+        let mut shared = traffic.shared_progress();
         let mut patience = Patience::new(self, checked);
-        let (mut work, mut timer) = (pin!(work), pin!(sleep_until(checked)));
+        let mut work = pin!(work);
+        let mut timer = pin!(sleep_until(checked));
         poll_fn(|context| {
             let polled = work.as_mut().poll(context);
             let (sent, received) = traffic.take();
@@ -157,7 +159,8 @@ mod tests {
             deadline: start + Duration::from_secs(60),
             has_alternative,
         };
-        let (mut patience, mut now) = (Patience::new(limits, start), start);
+        let mut patience = Patience::new(limits, start);
+        let mut now = start;
         patience.sent(sent, now);
         while now + Duration::from_secs(1) < patience.expires() {
             now += Duration::from_secs(1);
@@ -183,7 +186,8 @@ mod tests {
     /// Runs `work` on one connection that buffers ten bytes, under the timer of another, idle
     /// connection to the same node. Returns false if that timer ends first.
     async fn outlasts_timer(work: impl AsyncFnOnce(Metered<DuplexStream>, DuplexStream)) -> bool {
-        let (progress, (client, node)) = (Some(NodeProgress::default()), duplex(10));
+        let progress = Some(NodeProgress::default());
+        let (client, node) = duplex(10);
         let (client, _) = Metered::new(client, progress.clone());
         let (_, idle) = Metered::new((), progress);
         let watched = Limits::until_stalled(STEP).watch(&idle, work(client, node));

@@ -189,7 +189,8 @@ pub(crate) fn needed_upgrade(received: &RawResponse, method: &Method) -> Option<
         return None;
     }
     let body: ResponseBody = serde_json::from_slice(&received.body).ok()?;
-    let (error, nodes) = (body.error?, body.nodes);
+    let error = body.error?;
+    let nodes = body.nodes;
     match (error.as_str(), method == Method::PATCH) {
         ("Method not allowed", true) => Some(Upgrade::Responder),
         (LEVEL_BLOCKED, _) | (OWNERS_OUTDATED, true) => Some(Upgrade::Others { error, nodes }),

@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn only_a_put_or_a_token_too_large_for_the_header_uses_the_body() {
-        let (route, huge) = (Route::default(), HEADER_MAX_BYTES);
+        let route = Route::default();
+        let huge = HEADER_MAX_BYTES;
         assert_eq!(packed(&route, &Method::GET, &[]), (None, vec![]));
         assert_eq!(packed(&route, &Method::GET, &[9, 5]), (None, vec![5, 9]));
         assert_eq!(packed(&route, &Method::PUT, &[9, 5]), (Some(9), vec![5]));
@@ -180,7 +181,8 @@ mod tests {
 
     #[test]
     fn each_rejection_shrinks_the_header_until_the_body_takes_over() {
-        let (mut route, sizes) = (Route::default(), [100; 6]);
+        let mut route = Route::default();
+        let sizes = [100; 6];
         let mut counts = Vec::new();
         for _ in 0..5 {
             let envelope = route.pack(&Method::GET, &tokens(&sizes));

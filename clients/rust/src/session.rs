@@ -213,13 +213,16 @@ impl Session {
                 "the prefix is empty, which would delete all keys".to_owned(),
             ));
         }
-        let (mut keys, mut deleted) = (self.list(prefix).page_size(BATCH_MAX), 0);
+        let mut keys = self.list(prefix).page_size(BATCH_MAX);
+        let mut deleted = 0;
         loop {
-            let (mut batch, mut size) = (self.batch().unordered(), 0);
+            let mut batch = self.batch().unordered();
+            let mut size = 0;
             while size < BATCH_MAX
                 && let Some(key) = keys.next().await?
             {
-                (batch, size) = (batch.delete(&key), size + 1);
+                batch = batch.delete(&key);
+                size = size + 1;
             }
             if size == 0 {
                 return Ok(deleted);

@@ -89,7 +89,8 @@ impl Watch {
 
     /// Leaves the values out of the events.
     pub fn without_values(mut self) -> Self {
-        (self.subscription.values, self.next) = (false, None);
+        self.subscription.values = false;
+        self.next = None;
         self
     }
 
@@ -107,8 +108,10 @@ impl Watch {
     /// Starts again with [`Event::Reset`], without the cursor and the session's dependencies. Use
     /// it after an error for which [`Error::is_unsatisfied`] holds. Keys may return to older states.
     pub fn restart(&mut self) {
-        (self.subscription.cursor, self.subscription.is_detached) = (None, true);
-        (self.next, self.has_failed) = (None, false);
+        self.subscription.cursor = None;
+        self.subscription.is_detached = true;
+        self.next = None;
+        self.has_failed = false;
     }
 
     /// Returns the position after the last event returned, as opaque text for [`Watch::after`].
@@ -141,12 +144,14 @@ impl Watch {
 
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Result<Event, Error>> {
         let next = self.next.get_or_insert_with(|| {
-            let (caller, subscription) = (self.caller.clone(), self.subscription.clone());
+            let caller = self.caller.clone();
+            let subscription = self.subscription.clone();
             let follower = Follower::start(caller, subscription, self.interruption.clone());
             Box::pin(async { advance(Box::new(follower.await?)).await })
         });
         let result = ready!(next.as_mut().poll(context));
-        (self.next, self.has_failed) = (None, result.is_err());
+        self.next = None;
+        self.has_failed = result.is_err();
         let (event, follower) = result?;
         self.subscription.cursor = follower.cursor().map(str::to_owned);
         self.next = Some(Box::pin(advance(follower)));

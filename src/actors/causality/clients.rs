@@ -190,7 +190,8 @@ impl Causality {
             write: write.clone(),
             previous_timestamp,
         };
-        let (edges, recipients) = (&self.parts.edges, self.shard_peers.clone());
+        let edges = &self.parts.edges;
+        let recipients = self.shard_peers.clone();
         edges
             .apply_local_write
             .tell(ApplyLocalWrite { write, reply });

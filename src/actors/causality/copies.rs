@@ -14,7 +14,8 @@ impl Causality {
     pub(super) fn update_copy_waiters(&mut self) {
         let replica = &self.replica;
         self.copy_waiters.retain(|waiter| {
-            let (mut copies, mut is_awaited) = (usize::MAX, false);
+            let mut copies = usize::MAX;
+            let mut is_awaited = false;
             for (key, id) in &waiter.writes {
                 let (count, owners) = replica.count_copies(key, id);
                 copies = copies.min(count);
@@ -36,7 +37,8 @@ impl Handler<Mail<AwaitCopies>> for Causality {
     fn handle(&mut self, mail: Mail<AwaitCopies>, _: &mut Context<Self>) {
         self.copy_waiters.push(mail.open());
         self.update_copy_waiters();
-        let (edges, recipients) = (&self.parts.edges, self.shard_peers.clone());
+        let edges = &self.parts.edges;
+        let recipients = self.shard_peers.clone();
         edges.expedite_pushes.tell(ExpeditePushes { recipients });
     }
 }

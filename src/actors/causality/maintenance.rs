@@ -90,12 +90,11 @@ impl Causality {
     /// Updates the replication lag of the peers that get this node's writes, and drops the series
     /// of those that no longer do.
     fn update_lag_gauges(&mut self, wall_ms: u64) {
-        let (peers, now) = (self.shard_peers.iter().copied(), self.now());
+        let peers = self.shard_peers.iter().copied();
+        let now = self.now();
         let lags_ms = (self.replica).measure_lags(peers.map(Member::new), wall_ms, now);
-        let (gauge, series) = (
-            &self.parts.metrics.replication_lag,
-            &mut self.reported.lag_series,
-        );
+        let gauge = &self.parts.metrics.replication_lag;
+        let series = &mut self.reported.lag_series;
         for former in series.iter().filter(|peer| !lags_ms.contains_key(peer)) {
             let _ = gauge.remove_label_values(&[&former.to_string()]);
         }
@@ -111,7 +110,8 @@ impl Causality {
     fn check_tombstone_limit(&mut self) {
         let now = self.now();
         let is_blocked = self.tombstones_full && self.replica.held_back_by().is_some();
-        let (metrics, edges) = (&self.parts.metrics, &self.parts.edges);
+        let metrics = &self.parts.metrics;
+        let edges = &self.parts.edges;
         metrics.tombstones_at_limit.set(i64::from(is_blocked));
         self.tombstones_blocked_since =
             is_blocked.then(|| self.tombstones_blocked_since.unwrap_or(now));
@@ -149,7 +149,8 @@ impl Causality {
     /// Updates the gauges that show how far this node is with its copy, and logs each silent member
     /// for which the copy or a pending shard map begins to wait.
     pub(super) fn update_copy_gauges(&mut self) {
-        let (metrics, replica) = (&self.parts.metrics, &self.replica);
+        let metrics = &self.parts.metrics;
+        let replica = &self.replica;
         metrics
             .slots_assigned
             .set(as_gauge(replica.range_states().slots().len()));
@@ -168,7 +169,8 @@ impl Causality {
     /// Updates the gauges for the active shard map's number, its shard count, and this node's
     /// shard.
     pub(super) fn update_map_gauges(&self) {
-        let (map, metrics) = (self.replica.cluster().active_map(), &self.parts.metrics);
+        let map = self.replica.cluster().active_map();
+        let metrics = &self.parts.metrics;
         metrics.map_epoch.set(as_gauge(map.id().epoch()));
         metrics.shards.set(i64::from(map.shard_count()));
         metrics.shard.reset();

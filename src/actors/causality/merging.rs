@@ -16,7 +16,8 @@ impl Causality {
     /// `has_merged` is true if a merge has just completed. This function then schedules a
     /// checkpoint.
     pub(super) fn report_merge(&mut self, has_merged: bool) {
-        let (metrics, is_pending) = (&self.parts.metrics, self.replica.pending_merge().is_some());
+        let metrics = &self.parts.metrics;
+        let is_pending = self.replica.pending_merge().is_some();
         if is_pending && metrics.merge_pending.get() == 0 {
             log::info!("merging data that has returned; all owners will be compared in full");
         }
@@ -33,7 +34,8 @@ impl Causality {
     /// Reports the peers that have applied the same writes as this node but hold different values.
     /// Logs each new such peer, and updates the gauge that lists them.
     pub(super) fn report_differences(&mut self) {
-        let (metrics, differing) = (&self.parts.metrics, self.replica.differing_peers());
+        let metrics = &self.parts.metrics;
+        let differing = self.replica.differing_peers();
         let gauge = &metrics.replica_differs;
         for peer in differing.difference(&self.differing_peers) {
             log::error!("{peer} has applied the same writes but holds other values; repairing");

@@ -53,7 +53,8 @@ impl Causality {
 
     /// Writes or answers a checked patch and passes the turn on, or repeats an outdated check.
     fn finish_patch(&mut self, PatchChecked { check, verdict }: PatchChecked) {
-        let (key, wall) = (check.pending.key.clone(), self.wall_time());
+        let key = check.pending.key.clone();
+        let wall = self.wall_time();
         let is_outdated = self.is_outdated(&check);
         let pending = check.pending;
         let mut next = match (verdict, self.patch_refusal(&pending)) {

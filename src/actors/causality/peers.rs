@@ -77,7 +77,8 @@ impl Causality {
     }
 
     pub(super) fn update_buffer_gauges(&self) {
-        let (buffer, metrics) = (self.replica.buffer(), &self.parts.metrics);
+        let buffer = self.replica.buffer();
+        let metrics = &self.parts.metrics;
         metrics.buffer_writes.set(as_gauge(buffer.writes()));
         metrics.buffer_bytes.set(as_gauge(buffer.bytes()));
     }

@@ -106,7 +106,8 @@ impl Causality {
 
     /// Takes the node down if its disk has begun to hang. Call it every `period_ms`.
     pub(super) fn check_disk(&mut self, period_ms: Millis) {
-        let (was_hung, now) = (self.is_disk_hung(), self.now());
+        let was_hung = self.is_disk_hung();
+        let now = self.now();
         if let Some(schedule) = &mut self.persistence {
             schedule.tick(period_ms, now);
         }

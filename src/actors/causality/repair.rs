@@ -149,7 +149,8 @@ impl Handler<Mail<ExportSnapshot>> for Causality {
         let ExportSnapshot { reply } = mail.open();
         // During a repair, one slot may hold a write whose causes in another have not arrived.
         if self.status_refusal().is_none() && !self.replica.is_repairing() {
-            let (slots, now) = (self.replica.owned_slots(), self.expiry_time());
+            let slots = self.replica.owned_slots();
+            let now = self.expiry_time();
             self.parts.edges.read_snapshot.tell(ReadSnapshot {
                 slots,
                 now,
@@ -173,7 +174,8 @@ impl Handler<Mail<ReadDigest>> for Causality {
             probed_members: self.replica.cluster().probed_members().collect(),
             summary: StoreSummary::default(),
         };
-        let (reply, now) = (mail.open().reply, self.expiry_time());
+        let reply = mail.open().reply;
+        let now = self.expiry_time();
         let read = ReadSummary { report, now, reply };
         self.parts.edges.read_summary.tell(read);
     }

@@ -81,7 +81,8 @@ impl Causality {
             return;
         }
         reported.insert(peer, ahead);
-        let (peer, metrics) = (peer.to_string(), &self.parts.metrics);
+        let peer = peer.to_string();
+        let metrics = &self.parts.metrics;
         let seconds = metrics.clock_ahead.with_label_values(&[&peer]);
         let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]);
         let ahead_ms = as_gauge(ahead);

@@ -25,7 +25,8 @@ impl Causality {
     }
 
     pub(super) fn advance_feeds(&self, wall: WallTime) {
-        let (progress, uptime) = (self.feed_progress(wall), self.now());
+        let progress = self.feed_progress(wall);
+        let uptime = self.now();
         let edge = &self.parts.edges.advance_feeds;
         edge.tell(AdvanceFeeds { progress, uptime });
     }

@@ -57,7 +57,8 @@ impl PeerLink {
         from: Address,
         id: WriteId,
     ) -> impl Future<Output = Option<Write>> + use<> {
-        let (peer, request) = (self.peer, WriteRequest { from, id });
+        let peer = self.peer;
+        let request = WriteRequest { from, id };
         let call = self.call(Call::Write, &request, large_write::decode);
         async move {
             call.await.unwrap_or_else(|error| {
@@ -95,7 +96,8 @@ impl PeerLink {
     /// Ends the repairs whose responses a long outage has made unusable, so that `Causality` can
     /// ask another peer without waiting for their timeouts.
     pub(super) fn cancel_outdated_repairs(&mut self, ctx: &mut Context<Self>) {
-        let (now, pending) = (self.now(), std::mem::take(&mut self.pending_repairs));
+        let now = self.now();
+        let pending = std::mem::take(&mut self.pending_repairs);
         let (outdated, usable): (BTreeMap<_, _>, _) = (pending.into_iter())
             .partition(|(_, (sent_at, _))| self.link.had_long_outage_since(*sent_at, now));
         self.pending_repairs = usable;

@@ -257,7 +257,8 @@ mod tests {
 
     /// Returns the bytes that are available, with `$` for the end of the session.
     fn receive(carrier: &mut Carrier) -> io::Result<String> {
-        let (context, mut text) = (&mut Context::from_waker(Waker::noop()), String::new());
+        let context = &mut Context::from_waker(Waker::noop());
+        let mut text = String::new();
         while !text.ends_with('$') {
             let mut byte = [b'$'];
             let read = carrier.poll_read(context, &mut ReadBuf::new(&mut byte))?;
@@ -308,7 +309,8 @@ mod tests {
 
     #[test]
     fn the_end_of_the_old_connection_may_overtake_the_start_of_the_new_one() {
-        let ((mut dialling, accepting), [near, far]) = (session(), connection(100));
+        let (mut dialling, accepting) = session();
+        let [near, far] = connection(100);
         dialling.move_to(near);
         drop(accepting);
         assert_eq!(receive(&mut dialling).unwrap(), "");
@@ -320,7 +322,8 @@ mod tests {
     #[test]
     fn the_session_ends_if_the_old_connection_does_not_match_the_peers_number() {
         for (total, expected) in [(1_u64, None), (3, Some("$"))] {
-            let ((mut dialling, mut accepting), [near, far]) = (session(), connection(100));
+            let (mut dialling, mut accepting) = session();
+            let [near, far] = connection(100);
             send(&mut accepting, b"ab");
             assert_eq!(receive(&mut dialling).unwrap(), "ab");
             drop(accepting);

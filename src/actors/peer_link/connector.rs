@@ -160,15 +160,18 @@ impl Connector {
     pub(super) fn offer_only(&mut self, versions: VersionRange) -> bool {
         let has_changed = std::mem::replace(&mut self.versions, versions) != versions;
         if has_changed {
-            (self.outbound, self.inbound) = (None, None);
+            self.outbound = None;
+            self.inbound = None;
         }
         has_changed
     }
 
     /// Abandons all attempts.
     pub(super) fn cancel(&mut self) {
-        (self.patient, self.quick) = (None, None);
-        (self.outbound, self.inbound) = (None, None);
+        self.patient = None;
+        self.quick = None;
+        self.outbound = None;
+        self.inbound = None;
     }
 
     /// True if no attempt and no pause is in progress.
@@ -192,7 +195,8 @@ impl Connector {
         let opened = take_ready(&mut self.patient, context);
         match opened.or_else(|| take_ready(&mut self.quick, context)) {
             Some(Ok(stream)) => {
-                (self.patient, self.quick) = (None, None);
+                self.patient = None;
+                self.quick = None;
                 self.outbound = Some(self.introduce(stream, generation));
             }
             Some(Err(error)) => return Some(Err(HandshakeError::Io(error).into())),
@@ -210,7 +214,8 @@ impl Connector {
     }
 
     fn introduce(&self, stream: Box<dyn LinkStream>, generation: Generation) -> Handshake {
-        let (peer, transport) = (self.peer, self.transport.clone());
+        let peer = self.peer;
+        let transport = self.transport.clone();
         let hello = self.hello(generation);
         Box::pin(async move {
             let handshake = async {

@@ -74,7 +74,8 @@ impl PeerLink {
     }
 
     fn perform(&self, effect: LinkEffect, connection: &mut LinkConnection) -> Result<(), Ending> {
-        let (peer, edges) = (self.peer, &self.parts.edges);
+        let peer = self.peer;
+        let edges = &self.parts.edges;
         match effect {
             LinkEffect::Heartbeat(heartbeat) => {
                 self.reporter

@@ -31,7 +31,8 @@ impl Store {
     }
 
     fn check_patch(&self, check: &mut CheckPatch) -> Result<PatchPlan, ClientOutcome> {
-        let (now, pending) = (check.pending.reply.now(), &mut *check.pending);
+        let now = check.pending.reply.now();
+        let pending = &mut *check.pending;
         if let Some(conflict) = self.conflict(&pending.key, pending.if_unchanged, now) {
             return Err(conflict);
         }
@@ -106,7 +107,8 @@ impl Handler<Mail<CheckCondition>> for Store {
 
     fn handle(&mut self, mail: Mail<CheckCondition>, _: &mut Context<Self>) {
         let check = mail.open();
-        let (write, now) = (&check.write, check.now);
+        let write = &check.write;
+        let now = check.now;
         let absence = || {
             let state = self.read(&write.key, now, Detail::Outline);
             let exists = state.as_ref().is_some_and(|it| it.value_at(now).is_some());

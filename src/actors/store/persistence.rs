@@ -79,7 +79,8 @@ impl Store {
             return;
         };
         let awaiting = std::mem::take(&mut self.awaiting_persist);
-        let (report, level) = (checkpoint.report.clone(), checkpoint.level);
+        let report = checkpoint.report.clone();
+        let level = checkpoint.level;
         let started_at = Instant::now();
         let outcome = disk.persist(PersistBatch {
             changes: self.versions.take_changes(),

@@ -75,7 +75,8 @@ impl Store {
     fn pulse(&mut self, ctx: &mut Context<Self>) {
         self.watching.feeds.pulse();
         self.serve_feeds();
-        let (feeds, metrics) = (&self.watching.feeds, &self.parts.metrics);
+        let feeds = &self.watching.feeds;
+        let metrics = &self.parts.metrics;
         metrics.feeds.set(as_gauge(feeds.count()));
         metrics.feed_backlog.set(as_gauge(feeds.longest_backlog()));
         self.watching.is_active = false;

@@ -81,7 +81,8 @@ impl Counter {
 
     /// Returns the number in `value`, if the increments so far can explain it.
     fn possible_count(&self, value: &MergedValue) -> Result<u64, Finding> {
-        let (acknowledged, open) = (self.acknowledged, self.possible - self.acknowledged);
+        let acknowledged = self.acknowledged;
+        let open = self.possible - self.acknowledged;
         match value {
             MergedValue::Absent => Ok(0),
             MergedValue::Count(count) if *count <= self.possible => Ok(*count),

@@ -77,7 +77,8 @@ impl Set {
                 past.join(&self.members[number].causes);
             }
         }
-        let (seen, mut findings) = (past.set(self.slot), Vec::new());
+        let seen = past.set(self.slot);
+        let mut findings = Vec::new();
         for number in shown.intersection(&seen.removed) {
             let name = &self.members[number].name;
             let text = format!("returned {name} to a session that has seen its removal");

@@ -71,7 +71,8 @@ impl<'a> ProgressLine<'a> {
     }
 
     fn describe(&self, requests: u64) -> String {
-        let (settings, seconds) = (self.settings, self.phase.1.elapsed().as_secs());
+        let settings = self.settings;
+        let seconds = self.phase.1.elapsed().as_secs();
         let timed = |name: &str, length: Duration| {
             let requests = pluralize(requests, "request");
             format!(

@@ -86,7 +86,8 @@ pub(super) fn text(settings: &Settings, statistics: &Statistics, colours: Colour
         text += &table(statistics).text(colours);
         text.push('\n');
     }
-    let (requests, seconds) = (statistics.requests(), statistics.elapsed.as_secs_f64());
+    let requests = statistics.requests();
+    let seconds = statistics.elapsed.as_secs_f64();
     let _ = writeln!(
         text,
         "{} in {seconds:.1} s, {:.0} per second: {} succeeded, {} refused, {} failed",
@@ -190,7 +191,8 @@ fn format_latency(micros: u64) -> String {
         1_000..1_000_000 => (micros, "ms"),
         _ => (micros / 1_000, "s"),
     };
-    let (whole, fraction) = (thousandths / 1_000, thousandths % 1_000);
+    let whole = thousandths / 1_000;
+    let fraction = thousandths % 1_000;
     match whole {
         0..10 => format!("{whole}.{:02} {unit}", fraction / 10),
         10..100 => format!("{whole}.{} {unit}", fraction / 100),

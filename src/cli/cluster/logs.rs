@@ -48,7 +48,9 @@ impl LogMerger {
 
     /// Prints each line that the replica at `address` writes to `stderr`, until that pipe closes.
     pub(super) fn follow(&self, address: Address, stderr: ChildStderr) {
-        let (sink, format, reader) = (self.sink.clone(), self.format, self.readers.0.clone());
+        let sink = self.sink.clone();
+        let format = self.format;
+        let reader = self.readers.0.clone();
         actix_rt::spawn(async move {
             let mut stderr = BufReader::new(stderr);
             while let Some(line) = next_line(&mut stderr).await {

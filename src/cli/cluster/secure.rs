@@ -91,7 +91,8 @@ impl Credentials {
 
     /// Returns the credentials with which this command reaches the replicas.
     pub(super) fn of_admin(&self) -> Result<admin::Credentials, String> {
-        let (token_file, ca_file) = (self.files.admin_token.path(), self.files.authority.path());
+        let token_file = self.files.admin_token.path();
+        let ca_file = self.files.authority.path();
         let token = TokenSource::file(token_file).map_err(|error| error.to_string())?;
         let trust = TlsConnector::new(Some(ca_file)).map_err(|error| error.to_string())?;
         let credentials = admin::Credentials::default().with_trust(trust);

@@ -96,7 +96,9 @@ fn curl(plan: &ClusterPlan) -> &'static str {
 fn write_and_read(plan: &ClusterPlan) -> String {
     let first = plan.addresses[0];
     let second = plan.addresses.get(1).unwrap_or(&first);
-    let (curl, writer, reader) = (curl(plan), plan.url(first), plan.url(*second));
+    let curl = curl(plan);
+    let writer = plan.url(first);
+    let reader = plan.url(*second);
     let terminal = match plan.credentials {
         Some(_) => "the same terminal",
         None => "a second terminal",
@@ -116,7 +118,9 @@ received, so it reads its own write at any replica:
 /// Returns shell commands that pause the replica `last`, so that it misses a write. The commands
 /// then show that `last` refuses a read that depends on the missed write.
 fn fall_behind(plan: &ClusterPlan, writer: Address, last: Address, pid: u32) -> String {
-    let (curl, writer, paused) = (curl(plan), plan.url(writer), plan.url(last));
+    let curl = curl(plan);
+    let writer = plan.url(writer);
+    let paused = plan.url(last);
     format!(
         r#"
 Next, wait until {last} has that write, pause it, write again, resume it, and read three times:

@@ -134,7 +134,8 @@ fn add<'a>(batch: Batch<'a>, write: &InputWrite) -> Result<Batch<'a>, Error> {
 
 /// Returns `None` unless the write has exactly one kind of change.
 fn add_change<'a>(batch: Batch<'a>, write: &InputWrite) -> Option<Batch<'a>> {
-    let (key, set) = (&write.key, (&write.add, &write.remove));
+    let key = &write.key;
+    let set = (&write.add, &write.remove);
     Some(
         match (
             &write.value,
@@ -188,7 +189,8 @@ fn result_line(result: &WriteResult, as_json: bool) -> String {
         ""
     };
     let error = result.error.as_ref().map(|text| format!("{text}{doubt}"));
-    let (key, status) = (&result.key, result.status);
+    let key = &result.key;
+    let status = result.status;
     if as_json {
         let version = result.version.as_ref().and_then(version_json);
         return json_line(&Line {

@@ -63,10 +63,8 @@ impl Invocation {
         &self,
         work: impl AsyncFnOnce(&Self) -> Result<(), KeyError>,
     ) -> Result<(), KeyError> {
-        let (work, slow) = (
-            pin!(work(self)),
-            pin!(tokio::time::sleep(SLOW_NOTICE_AFTER)),
-        );
+        let work = pin!(work(self));
+        let slow = pin!(tokio::time::sleep(SLOW_NOTICE_AFTER));
         let result = match select(work, slow).await {
             Either::Left((result, _)) => result,
             Either::Right(((), work)) => {

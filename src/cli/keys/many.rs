@@ -20,7 +20,8 @@ pub(super) async fn get(
         match entry {
             Some(entry) if as_json => invocation.print(&JsonLine::of_entry(key, entry).text())?,
             Some(entry) => {
-                let (key, value) = (escape::key(key), escape::json(entry.value.get()));
+                let key = escape::key(key);
+                let value = escape::json(entry.value.get());
                 invocation.print(&format!("{key}\t{value}\n"))?;
             }
             None => absent = absent.or(Some(key)),

@@ -107,7 +107,8 @@ fn write(path: &Path, base: &str, session: &Session) -> io::Result<()> {
     let lock = File::open(directory)?;
     lock.lock()?;
     // A damaged file is overwritten, because this command does not depend on its contents.
-    let (current, known) = (read(path).unwrap_or_default(), tokens(base));
+    let current = read(path).unwrap_or_default();
+    let known = tokens(base);
     for token in tokens(&current).difference(&known) {
         let _ = session.restore(token);
     }

@@ -66,7 +66,8 @@ pub(in crate::cli) fn run(args: &WatchArgs, variables: &Variables) -> ExitCode {
         return fail(FAILED, &format_args!("cannot handle signals: {error}"));
     }
     args.common.run(variables, async |invocation| {
-        let (printing, closed) = (pin!(args.follow(invocation)), pin!(output::closed()));
+        let printing = pin!(args.follow(invocation));
+        let closed = pin!(output::closed());
         match select(printing, closed).await {
             Either::Left((result, _)) => result,
             Either::Right(((), _)) => Err(OutputError::Closed.into()),
@@ -84,7 +85,8 @@ impl WatchArgs {
         let mut notices = Notices::new(watch.cursor().is_some());
         loop {
             let mut next = Some(next_event(&mut watch, &mut notices).await);
-            let (mut batch, mut notice) = (String::new(), None);
+            let mut batch = String::new();
+            let mut notice = None;
             while let Some(Ok(event)) = next.take_if(|next| next.is_ok()) {
                 batch += &self.line(&event, watch.cursor())?;
                 notice = notices.after(&event);

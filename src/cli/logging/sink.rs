@@ -66,7 +66,8 @@ impl LogSink {
             backlog: Mutex::default(),
             changed: Condvar::new(),
         });
-        let (thread, shared) = (std::thread::Builder::new(), queue.clone());
+        let thread = std::thread::Builder::new();
+        let shared = queue.clone();
         let write = move || shared.write_forever(output, format);
         thread.name("log".to_owned()).spawn(write)?;
         Ok(Self { queue: Some(queue) })
@@ -84,7 +85,8 @@ impl LogSink {
             self.push_within(line, usize::MAX);
         }
         if let Some(queue) = &self.queue {
-            let (backlog, changed) = (queue.lock(), &queue.changed);
+            let backlog = queue.lock();
+            let changed = &queue.changed;
             let is_busy = |it: &mut Backlog| it.is_writing || !it.entries.is_empty();
             drop(changed.wait_timeout_while(backlog, FINISH_TIMEOUT, is_busy));
         }
@@ -182,7 +184,8 @@ mod tests {
         sink.finish(Some("last\n".to_owned()));
 
         let lines = BufReader::new(reader).lines().map(Result::unwrap);
-        let (mut written, mut dropped) = (0, 0);
+        let mut written = 0;
+        let mut dropped = 0;
         for line in lines.take_while(|line| line != "last") {
             match line.strip_suffix(" log lines were dropped") {
                 Some(count) => dropped += count["causet: ".len()..].parse::<usize>().unwrap(),

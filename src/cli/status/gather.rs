@@ -102,13 +102,15 @@ impl ReportSource for DirectSource<'_> {
     type Error = AdminError;
 
     async fn selected(&self) -> Result<(ClusterStatus, Gauges), AdminError> {
-        let (client, node) = (self.client, self.node);
+        let client = self.client;
+        let node = self.node;
         let (status, gauges) = tokio::join!(client.status(node), client.gauges(node));
         Ok((status?, gauges.unwrap_or_default()))
     }
 
     async fn report(&self, member: Address, timeout: Duration) -> Option<NodeReport> {
-        let (client, node) = (self.client.with_timeout(timeout), self.endpoint(member));
+        let client = self.client.with_timeout(timeout);
+        let node = self.endpoint(member);
         let (status, readiness, digest, gauges) = tokio::join!(
             client.status(&node),
             client.readiness(&node),

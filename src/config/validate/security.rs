@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_certificate_needs_its_key_and_a_cluster_with_tokens_needs_a_secret() {
-        let (tokens, view) = (("tokens-file", "tokens"), ("view", "10.0.0.2:1"));
+        let tokens = ("tokens-file", "tokens");
+        let view = ("view", "10.0.0.2:1");
         for (flags, needed) in [
             (&[("tls-cert-file", "cert")][..], "--tls-key-file"),
             (&[("tls-key-file", "key")], "--tls-cert-file"),

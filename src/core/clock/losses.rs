@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_base_from_before_an_empty_start_is_lost_until_older_data_returns() {
-        let (mut history, base) = (since(900), Timestamp::from_ms(500));
+        let mut history = since(900);
+        let base = Timestamp::from_ms(500);
         assert!(history.is_base_lost(base) && !history.is_base_lost(Timestamp::ZERO));
         history.merge(HistoryBounds::default());
         assert!(history.is_base_lost(base), "an empty replica adds nothing");

@@ -98,7 +98,8 @@ impl RangeState {
     /// `bootstrapped` flags must be equal. Each vector clock must also cover the other clock's
     /// writes, ignoring writers that cannot have written to its own slots.
     fn can_unite_with(&self, other: &Self) -> bool {
-        let (ours, theirs) = (&self.coverage, &other.coverage);
+        let ours = &self.coverage;
+        let theirs = &other.coverage;
         (&ours.watermark, &self.gc_horizon, self.bootstrapped)
             == (&theirs.watermark, &other.gc_horizon, other.bootstrapped)
             && ours.clock.covers_clock(&theirs.clock, &self.slots)
@@ -267,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_watermark_does_not_prove_that_a_write_was_applied() {
-        let (mut one, mut other) = (RangeState::new(slots(&[1])), RangeState::new(slots(&[1])));
+        let mut one = RangeState::new(slots(&[1]));
+        let mut other = RangeState::new(slots(&[1]));
         let write = write_id(1, 7);
         other.gc_horizon.raise(member(1), write.timestamp);
         assert!(!one.includes(&other));
@@ -281,10 +283,8 @@ mod tests {
     fn slots_from_different_shards_unite_unless_one_lacks_a_writer_of_its_own() {
         let of_shard = |shard: u16| {
             let range = format!("{shard}/2").parse().unwrap();
-            let (mut range_state, mut write) = (
-                RangeState::new(SlotSet::of_range(range)),
-                write_id(shard + 1, 7),
-            );
+            let mut range_state = RangeState::new(SlotSet::of_range(range));
+            let mut write = write_id(shard + 1, 7);
             write.writer.range = range;
             range_state
                 .coverage
@@ -299,7 +299,8 @@ mod tests {
             clocks.collect::<Vec<_>>()
         };
         assert_eq!(united(vec![of_shard(0), of_shard(1)]), [2]);
-        let (mut older, unsharded) = (of_shard(0), write_id(3, 5));
+        let mut older = of_shard(0);
+        let unsharded = write_id(3, 5);
         older
             .coverage
             .clock
@@ -309,7 +310,8 @@ mod tests {
 
     #[test]
     fn slots_move_between_collections_with_their_state() {
-        let (mut owned, mut handoff) = (RangeStates::default(), RangeStates::default());
+        let mut owned = RangeStates::default();
+        let mut handoff = RangeStates::default();
         owned.add_slots(&slots(&[1, 2]));
         owned.mark_bootstrapped(&slots(&[1, 2]));
         owned.add_slots(&slots(&[2, 3]));

@@ -349,7 +349,8 @@ mod tests {
 
     #[test]
     fn an_unresolved_clock_proves_nothing_and_cannot_be_shown_to_be_covered() {
-        let (sent, larger) = (clock(&[(1, 5)], 5), clock(&[(1, 5), (2, 5)], 5));
+        let sent = clock(&[(1, 5)], 5);
+        let larger = clock(&[(1, 5), (2, 5)], 5);
         let mut unresolved = received(&sent);
         assert!(!unresolved.covers(&write_id(1, 5)));
         assert!(!larger.covers_clock(&unresolved, &SlotSet::all()));
@@ -361,7 +362,8 @@ mod tests {
     #[test]
     fn replicas_that_made_entries_stable_at_different_moments_derive_each_others_part() {
         let entries = [(1, 3), (2, 5), (3, 9)];
-        let (early, late) = (clock(&entries, 5), clock(&entries, 3));
+        let early = clock(&entries, 5);
+        let late = clock(&entries, 3);
         for (own, peer) in [(&early, &late), (&late, &early)] {
             let derived = own.derive_stable_of(&received(peer)).unwrap();
             assert_eq!(derived.entries(), peer.stable().entries());
@@ -373,7 +375,8 @@ mod tests {
     #[test]
     fn writers_of_other_shard_ranges_are_ignored_and_can_be_dropped() {
         let [own, other] = ["0/2", "1/2"].map(|range| range.parse::<ShardRange>().unwrap());
-        let (mut foreign, mut writer) = (VectorClock::default(), writer(1));
+        let mut foreign = VectorClock::default();
+        let mut writer = writer(1);
         writer.range = other;
         foreign.raise(writer, Timestamp::from_ms(5));
         foreign.stabilize(|_, _| true);

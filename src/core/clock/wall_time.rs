@@ -147,7 +147,8 @@ impl ClockVote {
         let (own_before, in_use_before) = self.last.unwrap_or((own, own));
         if own.abs_diff(own_before) > self.max_drift_ms.max(PENDING_MAX_MS) {
             self.samples.clear();
-            (self.verdict, self.pending_until) = (None, Some(now + PENDING_MAX_MS));
+            self.verdict = None;
+            self.pending_until = Some(now + PENDING_MAX_MS);
         }
         let verdict = self.verdict.unwrap_or_else(|| self.vote(own));
         let awaits_peers = self.samples.len() + 1 < self.members;
@@ -161,7 +162,8 @@ impl ClockVote {
         self.pending_until = self
             .pending_until
             .filter(|_| support == TimeSupport::Pending);
-        (self.verdict, self.last) = (Some(verdict), Some((own, in_use)));
+        self.verdict = Some(verdict);
+        self.last = Some((own, in_use));
         WallTime {
             ms: now.saturating_add_signed(in_use),
             raw_ms,
@@ -278,7 +280,8 @@ mod tests {
 
     #[test]
     fn clocks_that_jump_together_are_trusted() {
-        let (mut vote, later) = (confirmed(), EPOCH_MS + DAY_MS);
+        let mut vote = confirmed();
+        let later = EPOCH_MS + DAY_MS;
         assert_eq!(read(&mut vote, later, 10).1, TimeSupport::Pending);
         record_peers(&mut vote, &[later], 20);
         assert_eq!(read(&mut vote, later, 20), (later, TimeSupport::Majority));
@@ -298,7 +301,8 @@ mod tests {
 
     #[test]
     fn delayed_heartbeats_do_not_set_the_time_back_but_corrected_clocks_do() {
-        let (mut vote, earlier) = (confirmed(), EPOCH_MS - 2 * DRIFT_MS);
+        let mut vote = confirmed();
+        let earlier = EPOCH_MS - 2 * DRIFT_MS;
         record_peers(&mut vote, &[earlier; 2], 200_000);
         assert_eq!(read(&mut vote, EPOCH_MS, 200_000).0, EPOCH_MS);
         record_peers(&mut vote, &[earlier; 2], 201_000);

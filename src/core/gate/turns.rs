@@ -110,8 +110,8 @@ mod tests {
 
     #[test]
     fn the_patches_of_one_key_get_their_turns_in_order_and_other_keys_do_not_wait() {
-        let ([one, other], mut turns) =
-            (["a", "b"].map(|it| Key::new(it).unwrap()), Turns::default());
+        let [one, other] = ["a", "b"].map(|it| Key::new(it).unwrap());
+        let mut turns = Turns::default();
         let joined =
             [(&one, 1), (&one, 2), (&other, 3), (&one, 4)].map(|(key, n)| turns.join(key, n));
         assert_eq!(

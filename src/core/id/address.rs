@@ -49,7 +49,8 @@ impl Address {
 
     /// Reverses [`to_parts`](Self::to_parts). Returns `None` if no valid address has these parts.
     pub(super) fn from_parts(parts: (u64, u64, u32, u16)) -> Option<Self> {
-        let (high, low) = ((parts.0, parts.1), parts.2);
+        let high = (parts.0, parts.1);
+        let low = parts.2;
         let port = NonZeroU16::new(parts.3)?;
         let address = Self { high, low, port };
         match address.socket() {
@@ -163,7 +164,8 @@ impl fmt::Display for Address {
         }
         // The same output as the standard library's, but faster. Each entry of client metadata
         // prints an address.
-        let (mut text, mut length) = ([0; "255.255.255.255:65535".len()], 0);
+        let mut text = [0; "255.255.255.255:65535".len()];
+        let mut length = 0;
         let mut push = |number: u16, end: &[u8]| {
             for byte in itoa::Buffer::new()
                 .format(number)

@@ -43,7 +43,8 @@ impl HostId {
                 .fold(0, |number, letter| number << 8 | u64::from(letter))
         };
         let hash = xxh3_64(name.as_bytes());
-        let (half, rest) = (hash >> 32, hash & 0xffff_ffff);
+        let half = hash >> 32;
+        let rest = hash & 0xffff_ffff;
         // The last field is zero in an IPv6 address, so it must not be zero here.
         let last = u32::try_from(rest).unwrap_or_default() | 1;
         Some(Self(letters(0), letters(8) & !0xffff_ffff | half, last))

@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn a_new_timestamp_is_above_all_seen_ones_and_not_below_the_wall_clock() {
-        let (early, late) = (Timestamp::from_ms(5), Timestamp::from_ms(9));
+        let early = Timestamp::from_ms(5);
+        let late = Timestamp::from_ms(9);
         assert_eq!(early.tick(late, 7), late.next());
         assert_eq!(late.tick(early, 7), late.next());
         assert_eq!(early.tick(Timestamp::ZERO, 7), Timestamp::from_ms(7));

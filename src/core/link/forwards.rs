@@ -117,7 +117,8 @@ mod tests {
 
     /// Returns a PUT of a value of this size, or a GET.
     fn request(value_bytes: Option<usize>) -> LinkRequest {
-        let (key, ttl_ms) = (Key::new("k").unwrap(), None);
+        let key = Key::new("k").unwrap();
+        let ttl_ms = None;
         let operation = match value_bytes.map(value) {
             Some(value) => KvsOperation::Put { key, value, ttl_ms },
             None => KvsOperation::Get { key },
@@ -129,7 +130,8 @@ mod tests {
     }
 
     fn found(bytes: usize) -> ForwardResponse {
-        let (value, ttl_ms) = (value(bytes), None);
+        let value = value(bytes);
+        let ttl_ms = None;
         ForwardResponse::Kvs(KvsResponse {
             outcome: KvsOutcome::Found(StoredValue { value, ttl_ms }),
             metadata: Metadata::default(),
@@ -170,7 +172,8 @@ mod tests {
 
     #[test]
     fn both_ends_keep_to_the_window() {
-        let (mut sender, mut owner) = (Forwards::new(8), Forwards::new(8));
+        let mut sender = Forwards::new(8);
+        let mut owner = Forwards::new(8);
         while let Some(id) = sender.begin(&request(None)) {
             owner.receive(&frame(id, request(None))).unwrap();
         }
@@ -184,7 +187,8 @@ mod tests {
 
     #[test]
     fn a_repeated_request_or_response_and_a_request_that_may_wait_are_violations() {
-        let (mut forwards, mut waiting) = (Forwards::new(8), request(None));
+        let mut forwards = Forwards::new(8);
+        let mut waiting = request(None);
         let id = forwards.begin(&waiting).unwrap();
         for frame in [frame(id, request(None)), ForwardFrame::Response(id, None)] {
             assert_eq!(forwards.receive(&frame), Ok(()));

@@ -178,15 +178,18 @@ impl Outbox {
     fn take_batch(&mut self, first: Write, arriving: ArrivingWrites) -> (WriteBatch, usize) {
         let room = self.limits.bytes - self.in_flight_bytes;
         let bytes_max = self.limits.batch_bytes.min(PUSH_MAX_BYTES).min(room);
-        let (mut bytes, mut last) = (first.weight(), first.id());
+        let mut bytes = first.weight();
+        let mut last = first.id();
         let mut writes = vec![first];
         while let Some(next) = self.waiting.front() {
-            let (id, weight) = (next.write.id(), next.write.weight());
+            let id = next.write.id();
+            let weight = next.write.weight();
             let follows = id.writer == last.writer && next.previous_timestamp == last.timestamp;
             if !follows || writes.len() >= self.limits.batch_writes || bytes + weight > bytes_max {
                 break;
             }
-            (bytes, last) = (bytes + weight, id);
+            bytes = bytes + weight;
+            last = id;
             writes.extend(self.waiting.pop_front().map(|pushed| pushed.write));
         }
         let batch = WriteBatch {
@@ -340,7 +343,8 @@ mod tests {
 
     #[test]
     fn a_large_write_is_announced_and_kept_until_it_is_acknowledged() {
-        let (mut outbox, write) = (outbox(), large_write(1, 2));
+        let mut outbox = outbox();
+        let write = large_write(1, 2);
         let large = PushedWrite {
             write: write.clone(),
             ..pushed(1, 2, 1)
@@ -405,7 +409,8 @@ mod tests {
             assert!(outbox.is_holding());
             outbox
         };
-        let (mut awaited, mut half_full) = (holding(), holding());
+        let mut awaited = holding();
+        let mut half_full = holding();
         awaited.expedite();
         half_full.push(pushed(1, 3, 2), 0).unwrap();
         assert!(!awaited.is_holding() && !half_full.is_holding());

@@ -27,7 +27,8 @@ impl RoundTrip {
         let mut sorted = self.samples;
         let sorted = &mut sorted[..self.recorded.min(SAMPLES)];
         sorted.sort_unstable();
-        (self.least_us, self.median_us) = (sorted[0], sorted[(sorted.len() - 1) / 2]);
+        self.least_us = sorted[0];
+        self.median_us = sorted[(sorted.len() - 1) / 2];
     }
 
     /// Returns the typical round trip; 0 before the first sample.

@@ -312,7 +312,8 @@ impl LinkSession {
         // Clocks that run at slightly different rates can make a very short round trip negative.
         let sample_us = frame.echo_us.map(|echo| now_us.saturating_sub(echo));
         link.record_heartbeat(heartbeat.from.generation, frame.stride, sample_us);
-        (self.unechoed_us, self.peer_queued) = (Some((frame.sent_at_us, now_us)), frame.queued);
+        self.unechoed_us = Some((frame.sent_at_us, now_us));
+        self.peer_queued = frame.queued;
         // The replica must know of the delayed writes before it reads a report that names them.
         self.collect_effects();
         self.effects.push_back(LinkEffect::Heartbeat(heartbeat));
@@ -431,7 +432,8 @@ mod tests {
 
     #[test]
     fn the_cluster_state_and_the_report_are_sent_once_and_apply_to_later_heartbeats() {
-        let (mut one, mut other) = (End::new(1), End::new(2));
+        let mut one = End::new(1);
+        let mut other = End::new(2);
         let heartbeat = LinkEffect::Heartbeat(one.heartbeat.clone());
         let first = other.receive(&one.beat(0), 0).unwrap();
         assert_eq!(
@@ -444,8 +446,10 @@ mod tests {
     #[test]
     fn an_idle_heartbeat_does_not_grow_with_the_cluster() {
         let size = |nodes: u16| {
-            let (mut end, members) = (End::new(1), (1..=nodes).map(member).collect::<Vec<_>>());
-            let (generation, map) = (writer(1).generation, ShardMap::unsharded());
+            let mut end = End::new(1);
+            let members = (1..=nodes).map(member).collect::<Vec<_>>();
+            let generation = writer(1).generation;
+            let map = ShardMap::unsharded();
             end.heartbeat.cluster =
                 Arc::new(ClusterState::new(member(1), generation, &members, map));
             let uniform = members.iter().map(|it| (*it, Timestamp::from_ms(9)));
@@ -460,7 +464,8 @@ mod tests {
 
     #[test]
     fn the_round_trip_excludes_the_time_for_which_the_peer_held_the_heartbeat() {
-        let (mut one, mut other) = (End::new(1), End::new(2));
+        let mut one = End::new(1);
+        let mut other = End::new(2);
         other.receive(&one.beat(1_000), 7_000_000).unwrap();
         one.receive(&other.beat(7_200_000), 241_000).unwrap();
         assert_eq!(one.link.round_trip().median_us(), 40_000);
@@ -468,7 +473,8 @@ mod tests {
 
     #[test]
     fn a_heartbeat_that_overtakes_queued_writes_names_them_first() {
-        let (mut one, mut other) = (End::new(1), End::new(2));
+        let mut one = End::new(1);
+        let mut other = End::new(2);
         for ms in 1..=2_000 {
             let pushed = PushedWrite {
                 write: write_after(1, ms, &[]),

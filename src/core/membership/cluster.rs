@@ -339,7 +339,8 @@ mod tests {
 
     #[test]
     fn merging_adds_unknown_members_with_their_generations() {
-        let (mut one, mut other) = (cluster(1), cluster(2));
+        let mut one = cluster(1);
+        let mut other = cluster(2);
         other.record_generation(member(7), generation(3_000));
         one.merge(&other);
         assert!(one.is_member(member(7)) && one.agrees_with(&other));
@@ -348,7 +349,8 @@ mod tests {
 
     #[test]
     fn two_sides_that_have_forgotten_each_other_merge_and_both_renew() {
-        let (mut one, mut four) = (cluster(1), cluster(4));
+        let mut one = cluster(1);
+        let mut four = cluster(4);
         one.forget(member(4), decision(1));
         four.forget(member(1), decision(4));
         one.merge(&four);
@@ -363,7 +365,8 @@ mod tests {
 
     #[test]
     fn a_decision_concerns_only_the_member_that_it_names() {
-        let (mut here, mut there) = (cluster(1), cluster(2));
+        let mut here = cluster(1);
+        let mut there = cluster(2);
         for side in [&mut here, &mut there] {
             side.forget(member(4), decision(1));
         }
@@ -483,7 +486,8 @@ mod tests {
         let mut cluster = cluster(1);
         let [earlier, later] = [1, 2].map(|wall_ms| {
             let author = member(1);
-            let (nodes, origin) = ((1..=4).map(member), MapOrigin { author, wall_ms });
+            let nodes = (1..=4).map(member);
+            let origin = MapOrigin { author, wall_ms };
             ShardMap::unsharded().resharded(nodes, 2, origin).unwrap()
         });
         cluster.merge_map(&later);

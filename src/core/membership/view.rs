@@ -245,7 +245,8 @@ impl Membership {
         now: Millis,
         wall_ms: u64,
     ) -> (AddOutcome, Vec<MembershipEffect>) {
-        let (member, generation) = (Member::new(address), self.generation_of(address));
+        let member = Member::new(address);
+        let generation = self.generation_of(address);
         if self.is_in_view(address) {
             // The new mark overrides an earlier removal that has not reached this node yet.
             self.cluster

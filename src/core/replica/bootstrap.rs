@@ -130,7 +130,8 @@ impl Replica {
 
     /// Records the silent members that may have any of the `missing` slots, and returns those slots.
     fn await_silent_members(&mut self, missing: &SlotSet, now: Millis) -> SlotSet {
-        let (cluster, mut withheld) = (self.cluster.clone(), SlotSet::empty());
+        let cluster = self.cluster.clone();
+        let mut withheld = SlotSet::empty();
         for member in cluster.members().chain(cluster.away_members()) {
             if member == self.own || self.reachable_peer(member, now).is_some() {
                 continue;

@@ -88,7 +88,8 @@ impl CatchUp {
             let peer = self.peers.entry(member).or_default();
             peer.update(replica, member, now);
         }
-        let (mut awaited, is_complete) = (self.awaited(replica, now), replica.has_complete_copy());
+        let mut awaited = self.awaited(replica, now);
+        let is_complete = replica.has_complete_copy();
         if !is_complete {
             awaited.extend(&replica.bootstrap.awaited);
         }

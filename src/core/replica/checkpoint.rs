@@ -85,7 +85,8 @@ impl Replica {
         replica.stable = checkpoint.stable.clone();
         replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
         replica.merge_marks = checkpoint.merge_marks;
-        (replica.level, replica.persisted_level) = (checkpoint.level, checkpoint.level);
+        replica.level = checkpoint.level;
+        replica.persisted_level = checkpoint.level;
         replica.persisted_report = Some(checkpoint.report.clone());
         replica.record_ended_run(checkpoint.generation);
         replica
@@ -180,8 +181,9 @@ mod tests {
 
     #[test]
     fn a_replica_that_gains_slots_does_not_report_its_persisted_ready_flag() {
-        let (own, generation, members) =
-            (member(1), Generation::new(1_000, 0), [member(2), member(3)]);
+        let own = member(1);
+        let generation = Generation::new(1_000, 0);
+        let members = [member(2), member(3)];
         let map = ShardMap::initial(members, 1).unwrap();
         let mut cluster = ClusterState::new(own, generation, &members, map.clone());
         let mut replica = Replica::new(own, generation, Arc::new(cluster.clone()), CONFIG, 0);
@@ -210,10 +212,8 @@ mod tests {
     fn a_resumed_replica_covers_its_persisted_writes_and_reuses_no_write_id() {
         let generation = Generation::new(1_000, 0);
         let mut replica = single_node(generation);
-        let (seen, checkpoint) = (
-            write(&mut replica),
-            replica.checkpoint(ServingStatus::Serving, 20),
-        );
+        let seen = write(&mut replica);
+        let checkpoint = replica.checkpoint(ServingStatus::Serving, 20);
         let lost = write(&mut replica);
         // The wall clock was set back during the restart.
         let next = generation.successor(3, 0);

@@ -378,7 +378,8 @@ mod tests {
 
     #[test]
     fn a_client_that_saw_a_key_expire_does_not_see_it_at_a_slower_clock() {
-        let (own, generation) = (member(1), writer(1).generation);
+        let own = member(1);
+        let generation = writer(1).generation;
         let cluster = ClusterState::new(own, generation, &[], ShardMap::unsharded());
         let replica = Replica::new(own, generation, Arc::new(cluster), CONFIG, 0);
         let mut version = Version::clone(&write_after(1, 5, &[]).version);
@@ -419,7 +420,8 @@ mod tests {
 
     #[test]
     fn a_write_is_later_than_all_that_its_client_has_seen_whatever_the_wall_clock_shows() {
-        let (mut replica, seen) = (replica(1, &[2]), write_id(2, 9_000));
+        let mut replica = replica(1, &[2]);
+        let seen = write_id(2, 9_000);
         let (first, before_first) = put(&mut replica, &observing(&[seen]), 10);
         assert!(first.id() > seen && before_first == Timestamp::ZERO);
         assert_eq!(first.version.deps, observing(&[seen]).deps);
@@ -429,7 +431,8 @@ mod tests {
 
     #[test]
     fn a_write_is_above_the_closed_timestamps_even_if_the_wall_clock_is_behind() {
-        let (mut closer, mut slow) = (replica(1, &[2]), replica(2, &[1]));
+        let mut closer = replica(1, &[2]);
+        let mut slow = replica(2, &[1]);
         closer.tick(0, wall(500));
         slow.receive_heartbeat(heartbeat(&closer, 500), 0);
         for replica in [&mut closer, &mut slow] {
@@ -460,7 +463,8 @@ mod tests {
 
     #[test]
     fn a_dependency_in_another_shard_range_is_not_checked_and_passes_through() {
-        let (replica, key) = (replica(1, &[2]), Key::placeholder());
+        let replica = replica(1, &[2]);
+        let key = Key::placeholder();
         for range in ["0/2", "1/2"] {
             let mut dependency = write_id(2, 5);
             dependency.writer.range = range.parse().unwrap();
@@ -476,7 +480,8 @@ mod tests {
 
     #[test]
     fn a_request_waits_until_the_watermark_reaches_its_base() {
-        let (mut replica, mut metadata) = (bootstrapped(1, &[]), Metadata::default());
+        let mut replica = bootstrapped(1, &[]);
+        let mut metadata = Metadata::default();
         Arc::make_mut(&mut metadata.deps).base = Timestamp::from_ms(50);
         for (now, is_met) in [(49, false), (50, true)] {
             replica.tick(now, wall(now));
@@ -490,7 +495,8 @@ mod tests {
 
     #[test]
     fn a_lost_dependency_is_reported_once_and_is_not_passed_on_by_a_write() {
-        let (mut replica, lost) = (bootstrapped(1, &[]), write_id(2, 30));
+        let mut replica = bootstrapped(1, &[]);
+        let lost = write_id(2, 30);
         let metadata = observing(&[lost]);
         replica.tick(20, wall(20));
         assert!(replica.admit(RequestScope::Any, &metadata).is_err());
@@ -527,7 +533,8 @@ mod tests {
 
     /// Returns two replicas that got their first watermarks at 10 ms.
     fn started_pair() -> (Replica, Replica) {
-        let (mut replica, mut peer) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+        let mut replica = bootstrapped(1, &[2]);
+        let mut peer = bootstrapped(2, &[1]);
         for _ in 0..2 {
             exchange_progress(&mut replica, &mut peer, 10);
         }
@@ -537,7 +544,8 @@ mod tests {
     #[test]
     fn a_write_is_not_lost_before_all_owners_have_the_writes_that_precede_it() {
         let (mut replica, mut behind) = started_pair();
-        let (survivor, sent) = (write_after(3, 20, &[]), observing(&[write_id(3, 30)]));
+        let survivor = write_after(3, 20, &[]);
+        let sent = observing(&[write_id(3, 30)]);
         replica.deliver(batch(0, vec![survivor]));
         for _ in 0..3 {
             exchange_progress(&mut replica, &mut behind, 40);
@@ -555,14 +563,16 @@ mod tests {
     #[test]
     fn a_write_that_survives_in_other_slots_is_not_lost_before_all_owners_have_it() {
         let (mut replica, mut behind) = started_pair();
-        let (id, key) = (write_id(3, 30), Key::placeholder());
+        let id = write_id(3, 30);
+        let key = Key::placeholder();
         // A repair had reached all other slots when its source died.
         let mut copied = replica.range_states.iter().next().unwrap().clone();
         let unreached = SlotSet::between(slot_of(&key), slot_of(&key));
         copied.slots = copied.slots.difference(&unreached);
         copied.coverage.clock.raise(id.writer, id.timestamp);
         replica.range_states.merge(&copied);
-        let (scope, sent) = (RequestScope::Key(&key), observing(&[id]));
+        let scope = RequestScope::Key(&key);
+        let sent = observing(&[id]);
         for _ in 0..3 {
             exchange_progress(&mut replica, &mut behind, 40);
             assert!(replica.admit(scope, &sent).is_err());
@@ -588,7 +598,8 @@ mod tests {
             replica.tick(10, wall(10));
             replica
         });
-        let (before_reshard, mut in_own_range) = (write_id(9, 30), write_id(9, 30));
+        let before_reshard = write_id(9, 30);
+        let mut in_own_range = write_id(9, 30);
         in_own_range.writer.range = replicas[0].writer().unwrap().range;
         // The second round raises the watermarks to 40 ms, and the third the GC horizons.
         for expected in [[false, false], [true, false], [true, true]] {
@@ -610,7 +621,8 @@ mod tests {
 
     #[test]
     fn a_timestamp_that_the_replica_has_reached_is_not_skewed() {
-        let (mut replica, metadata) = (replica(1, &[2]), observing(&[write_id(2, 900)]));
+        let mut replica = replica(1, &[2]);
+        let metadata = observing(&[write_id(2, 900)]);
         assert_eq!(replica.skew_ms(&metadata, 100), 800);
         replica.deliver(batch(0, vec![write_after(2, 900, &[])]));
         assert_eq!(replica.skew_ms(&metadata, 100), 0);
@@ -618,7 +630,8 @@ mod tests {
 
     #[test]
     fn the_write_counter_of_a_key_changes_with_local_and_pushed_writes() {
-        let (mut replica, pushed) = (replica(1, &[2]), write_after(2, 5, &[]));
+        let mut replica = replica(1, &[2]);
+        let pushed = write_after(2, 5, &[]);
         let keys = [Key::placeholder(), pushed.key.clone()];
         let counters = |replica: &Replica| keys.each_ref().map(|key| replica.write_counter(key));
         let initial = counters(&replica);

@@ -51,7 +51,8 @@ impl Replica {
                     range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(id))
                 })
         };
-        let (mut copies, mut total) = (1, 1);
+        let mut copies = 1;
+        let mut total = 1;
         for owner in owners {
             copies += usize::from(has_copy(&owner));
             total += 1;
@@ -68,7 +69,8 @@ mod tests {
 
     #[test]
     fn a_copy_counts_once_its_owner_has_acknowledged_the_push_or_reported_the_write() {
-        let (mut origin, mut third) = (replica(1, &[2, 3]), replica(3, &[1, 2]));
+        let mut origin = replica(1, &[2, 3]);
+        let mut third = replica(3, &[1, 2]);
         let write = write_after(1, 5, &[]);
         let count = |replica: &Replica| replica.count_copies(&write.key, &write.id());
         origin.record_push_ack(member(2), writer(1), Timestamp::from_ms(4));
@@ -84,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_lacks_a_slot_of_the_writers_range_acknowledges_no_write() {
-        let (mut peer, write) = (replica(2, &[1]), write_after(1, 5, &[]));
+        let mut peer = replica(2, &[1]);
+        let write = write_after(1, 5, &[]);
         let slot = slot_of(&write.key);
         (peer.range_states).remove_slots(&SlotSet::between(slot, slot));
         peer.deliver(batch(0, vec![write]));

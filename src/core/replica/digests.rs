@@ -48,7 +48,8 @@ impl Comparisons {
     /// Discards this replica's digest. A repair may change values without changing a vector clock,
     /// which makes the digest outdated.
     pub(super) fn discard_own_digest(&mut self) {
-        (self.scope, self.own) = (None, None);
+        self.scope = None;
+        self.own = None;
     }
 
     pub(super) fn mark_repaired(&mut self, peer: Member) {

@@ -233,13 +233,16 @@ impl Replica {
     /// Returns the slots whose owners the pending map changes, and none of whose owners in that map
     /// is up. No node would serve them if the map became active.
     pub(super) fn stranded_slots(&self) -> SlotSet {
-        let (active, pending) = (self.cluster.active_map(), self.cluster.newest_map());
-        let (mut moving, mut served) = (SlotSet::empty(), SlotSet::empty());
+        let active = self.cluster.active_map();
+        let pending = self.cluster.newest_map();
+        let mut moving = SlotSet::empty();
+        let mut served = SlotSet::empty();
         if active.id() == pending.id() {
             return moving;
         }
         for member in self.cluster.known_members() {
-            let (before, after) = (active.slots_of(member), pending.slots_of(member));
+            let before = active.slots_of(member);
+            let after = pending.slots_of(member);
             moving = moving
                 .union(&before.difference(&after))
                 .union(&after.difference(&before));
@@ -316,8 +319,10 @@ mod tests {
 
     #[test]
     fn a_map_is_activated_once_all_members_that_are_up_have_their_slots() {
-        let (mut one, mut other) = (bootstrapped(1, &[2]), replica(2, &[1]));
-        let (both, mut cluster) = ([1, 2].map(member), ClusterState::clone(one.cluster()));
+        let mut one = bootstrapped(1, &[2]);
+        let mut other = replica(2, &[1]);
+        let both = [1, 2].map(member);
+        let mut cluster = ClusterState::clone(one.cluster());
         let origin = MapOrigin {
             author: member(1),
             wall_ms: 1,
@@ -339,7 +344,8 @@ mod tests {
 
     #[test]
     fn tombstones_are_collected_only_up_to_the_watermark_of_every_member() {
-        let (mut one, mut other) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+        let mut one = bootstrapped(1, &[2]);
+        let mut other = bootstrapped(2, &[1]);
         other.tick(10, wall(10));
         one.receive_heartbeat(heartbeat(&other, 10), 10);
         one.tick(10, wall(10));

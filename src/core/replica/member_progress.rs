@@ -89,7 +89,8 @@ impl Replica {
 
     /// Returns the silent members for which this node's copy or the pending shard map waits.
     pub fn awaited_members(&self) -> BTreeSet<Member> {
-        let (pending, stranded) = (self.cluster.newest_map(), self.stranded_slots());
+        let pending = self.cluster.newest_map();
+        let stranded = self.stranded_slots();
         let owners = pending.nodes().filter(|_| !stranded.is_empty());
         let owners = owners.filter(|it| pending.slots_of(*it).intersects(&stranded));
         owners
@@ -100,7 +101,8 @@ impl Replica {
     /// Returns how far each member is in switching to the newest shard map, sorted by address. The
     /// list includes the members that are away, and this node even if it was forgotten.
     pub fn member_progress(&self) -> Vec<MemberProgress> {
-        let (awaited, newest) = (self.awaited_members(), self.cluster.newest_map().id());
+        let awaited = self.awaited_members();
+        let newest = self.cluster.newest_map().id();
         let progress_of = |member: Member| {
             let reports = self.stability.peer(member, &self.cluster);
             let (map, ready) = if member == self.own {
@@ -151,7 +153,8 @@ mod tests {
 
     #[test]
     fn a_write_is_replicated_everywhere_once_all_peers_that_are_up_report_it() {
-        let (mut replica, mut peer) = (with_up(&[1, 2]), bootstrapped(2, &[1, 3]));
+        let mut replica = with_up(&[1, 2]);
+        let mut peer = bootstrapped(2, &[1, 3]);
         let push = batch(0, vec![write_after(3, 5, &[])]);
         replica.deliver(push.clone());
         replica.receive_heartbeat(heartbeat(&peer, 10), 10);

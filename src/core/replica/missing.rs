@@ -49,7 +49,8 @@ impl Replica {
         (peer, theirs): (Member, &RangeState),
         now: Millis,
     ) -> bool {
-        let (clock, reported) = (&own.coverage.clock, &theirs.coverage.clock);
+        let clock = &own.coverage.clock;
+        let reported = &theirs.coverage.clock;
         let slots = own.slots.intersection(&theirs.slots);
         let delayed = self.delayed_writers(own, now);
         let is_coming = |writer: Writer| {

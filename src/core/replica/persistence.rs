@@ -147,7 +147,8 @@ impl PersistSchedule {
 
     /// Records the room that the disk has after the checkpoint in progress.
     pub fn set_room(&mut self, room: DiskRoom) {
-        (self.room, self.promised_in_progress) = (room, 0);
+        self.room = room;
+        self.promised_in_progress = 0;
     }
 
     /// Records that data has changed. Returns true if the caller must schedule a call of
@@ -188,7 +189,9 @@ impl PersistSchedule {
         if !(is_due || sync && self.is_unsynced) {
             return None;
         }
-        (self.changes, self.started_at, self.in_progress) = (Changes::None, now, Some(sync));
+        self.changes = Changes::None;
+        self.started_at = now;
+        self.in_progress = Some(sync);
         self.promised_in_progress = std::mem::take(&mut self.promised);
         Some(sync)
     }
@@ -212,7 +215,8 @@ impl PersistSchedule {
     /// checkpoint began.
     pub fn finish(&mut self) -> (bool, bool) {
         let synced = self.in_progress.take().unwrap_or_default();
-        (self.is_unsynced, self.waited_ms) = (!synced, 0);
+        self.is_unsynced = !synced;
+        self.waited_ms = 0;
         if synced {
             self.synced_at = self.started_at;
         }

@@ -73,7 +73,8 @@ impl Replica {
     /// group does so only if it has the writer's previous write and is not waiting for a
     /// dependency. The write is added to `ready` when the group that contains its key records it.
     fn try_apply(&mut self, pushed: &PushedWrite, ready: &mut Vec<Write>) -> bool {
-        let (id, previous) = (pushed.write.id(), pushed.previous());
+        let id = pushed.write.id();
+        let previous = pushed.previous();
         let range_slots = self.slots_of(id.writer.range);
         let slot = slot_of(&pushed.write.key);
         let mut is_done = true;
@@ -118,7 +119,8 @@ pub(super) fn awaited_causes(
     range_state: &RangeState,
     write: &Write,
 ) -> impl Iterator<Item = WriteId> {
-    let (range, slot) = (write.id().writer.range, patched_slot(range_state, write));
+    let range = write.id().writer.range;
+    let slot = patched_slot(range_state, write);
     let counts = move |it: ShardRange| it == range || slot.is_some_and(|slot| it.contains(slot));
     let causes = write.version.deps.clock.iter();
     let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });

@@ -163,7 +163,8 @@ impl Replica {
         let purposes = [Purpose::Bootstrap, Purpose::CatchUp, Purpose::Compare];
         purposes.into_iter().find_map(|purpose| {
             let sources = peers.iter().filter_map(|reports| {
-                let (peer, slots) = (reports.latest.from.member, self.due(purpose, reports, now));
+                let peer = reports.latest.from.member;
+                let slots = self.due(purpose, reports, now);
                 let source = Source {
                     peer,
                     purpose,

@@ -171,14 +171,16 @@ mod tests {
 
     /// Returns node 2 and the ID of a write that it has made.
     fn peer_with_a_write() -> (Replica, WriteId) {
-        let (mut peer, key) = (bootstrapped(2, &[1, 3, 4]), Key::new("k").unwrap());
+        let mut peer = bootstrapped(2, &[1, 3, 4]);
+        let key = Key::new("k").unwrap();
         let written = peer.write(key, Content::Tombstone, &Metadata::default(), 50);
         (peer, written.unwrap().0.id())
     }
 
     #[test]
     fn a_request_waits_only_if_every_missing_write_has_a_steady_link() {
-        let (mut replica, missing) = (connected(), [write_id(2, 5), write_id(3, 5)]);
+        let mut replica = connected();
+        let missing = [write_id(2, 5), write_id(3, 5)];
         assert_eq!(wait_ms(&replica, &missing), Some(FLOOR_MS));
         for contact in [
             Contact::Pending,
@@ -210,7 +212,8 @@ mod tests {
 
     #[test]
     fn only_writers_of_the_current_generation_push() {
-        let (replica, mut id) = (connected(), write_id(2, 5));
+        let replica = connected();
+        let mut id = write_id(2, 5);
         id.writer.generation = writer(2).generation.next();
         assert_eq!(wait_ms(&replica, &[id]), Some(FLOOR_MS), "after a reshard");
         id.writer.generation = Generation::new(1, 0);
@@ -228,7 +231,8 @@ mod tests {
     #[test]
     fn a_far_node_of_another_shard_does_not_lengthen_the_wait() {
         let map = ShardMap::initial((1..=4).map(member), 2).unwrap();
-        let (own, generation) = (member(1), writer(1).generation);
+        let own = member(1);
+        let generation = writer(1).generation;
         let cluster = ClusterState::new(own, generation, &[2, 3, 4].map(member), map);
         let mut replica = Replica::new(own, generation, Arc::new(cluster), CONFIG, 0);
         set_link(&mut replica, 2, Contact::Steady, 600);
@@ -241,7 +245,8 @@ mod tests {
         let mut replica = connected();
         replica.deliver(batch(0, vec![write_after(2, 7, &[write_id(3, 6)])]));
         replica.deliver(batch(0, vec![write_after(3, 6, &[write_id(4, 5)])]));
-        let (buffered, behind_it) = (write_id(2, 7), write_id(2, 8));
+        let buffered = write_id(2, 7);
+        let behind_it = write_id(2, 8);
         for id in [buffered, behind_it] {
             set_link(&mut replica, 4, Contact::Steady, 20);
             assert_eq!(wait_ms(&replica, &[id]), Some(FLOOR_MS + 80));
@@ -281,7 +286,8 @@ mod tests {
 
     #[test]
     fn a_write_is_lost_once_two_heartbeats_have_listed_it() {
-        let (mut replica, (peer, id)) = (connected(), peer_with_a_write());
+        let mut replica = connected();
+        let (peer, id) = peer_with_a_write();
         replica.receive_heartbeat(heartbeat(&bootstrapped(2, &[1, 3, 4]), 40), 20);
         replica.receive_heartbeat(heartbeat(&peer, 50), 21);
         assert_eq!(wait_ms(&replica, &[id]), Some(FLOOR_MS));
@@ -292,7 +298,8 @@ mod tests {
 
     #[test]
     fn a_write_that_the_link_reports_as_delayed_is_not_lost() {
-        let (mut replica, (peer, id)) = (connected(), peer_with_a_write());
+        let mut replica = connected();
+        let (peer, id) = peer_with_a_write();
         for now in [20, 21] {
             replica.receive_heartbeat(heartbeat(&peer, 50), now);
         }
@@ -306,7 +313,8 @@ mod tests {
 
     #[test]
     fn no_request_waits_for_a_write_at_a_timestamp_that_its_writer_has_closed() {
-        let (mut replica, mut peer) = (connected(), bootstrapped(2, &[1, 3, 4]));
+        let mut replica = connected();
+        let mut peer = bootstrapped(2, &[1, 3, 4]);
         peer.tick(20, wall(100));
         for now in [20, 21] {
             replica.receive_heartbeat(heartbeat(&peer, 100), now);

@@ -125,7 +125,9 @@ impl StabilityTracker {
     /// membership state changes or this node gains slots.
     pub fn reset_agreement(&mut self) {
         for reports in self.peers.values_mut() {
-            (reports.agreed, reports.target, reports.covered_upto) = (None, None, Timestamp::ZERO);
+            reports.agreed = None;
+            reports.target = None;
+            reports.covered_upto = Timestamp::ZERO;
             reports.agreed_cluster = None;
         }
     }
@@ -297,7 +299,8 @@ mod tests {
     /// Returns the time in milliseconds to which member 1 may raise its watermark. Member 1 has the
     /// closed timestamp 1,000 ms, and has applied member 2's writes up to `applied_ms`.
     fn bound(tracker: &mut StabilityTracker, peers: &[u16], applied_ms: u64) -> u64 {
-        let (own, replica) = ((member(1), at(1_000)), replica(1, peers));
+        let own = (member(1), at(1_000));
+        let replica = replica(1, peers);
         tracker
             .closed_and_covered(own, &applied(applied_ms), replica.cluster())
             .ms()
@@ -363,7 +366,8 @@ mod tests {
 
     #[test]
     fn an_unchanged_membership_state_is_compared_again_after_the_own_one_has_changed() {
-        let (mut tracker, heartbeat) = (StabilityTracker::default(), heartbeat(2, 100, 0));
+        let mut tracker = StabilityTracker::default();
+        let heartbeat = heartbeat(2, 100, 0);
         tracker.record_heartbeat(heartbeat.clone(), 0, true);
         assert!(tracker.agrees(&heartbeat, &heartbeat.cluster));
         tracker.reset_agreement();
@@ -372,7 +376,8 @@ mod tests {
 
     #[test]
     fn the_stable_watermark_is_the_least_watermark_and_never_decreases() {
-        let (mut tracker, replica) = (StabilityTracker::default(), replica(1, &[2, 3]));
+        let mut tracker = StabilityTracker::default();
+        let replica = replica(1, &[2, 3]);
         let stable = |tracker: &mut StabilityTracker| {
             tracker
                 .stable(

@@ -163,7 +163,8 @@ impl Replica {
         let fetch = fetch.filter(|fetch| fetch.may_continue)?;
         let fetch = self.stable_clocks.fetch.insert(fetch);
         fetch.may_continue = false;
-        let (id, skip) = (fetch.id, fetch.entries.len());
+        let id = fetch.id;
+        let skip = fetch.entries.len();
         Some((fetch.from, RepairQuery::StableClock { id, skip }))
     }
 

@@ -217,7 +217,8 @@ mod tests {
     fn a_snapshot_must_cover_the_writes_of_every_report() {
         let all = SlotSet::all();
         let with = |n, writes: &[(u16, u64)]| report(n, &all, &[state(&all, writes)]);
-        let (one, two) = (with(1, &[(1, 9), (2, 4)]), with(2, &[(1, 8), (2, 5)]));
+        let one = with(1, &[(1, 9), (2, 4)]);
+        let two = with(2, &[(1, 8), (2, 5)]);
         let mut survey = survey_of(1, &one);
         survey.merge(member(2).address(), &survey_of(2, &two));
         assert_eq!(survey.missing_at(&one), [member(2)].into());
@@ -238,8 +239,10 @@ mod tests {
 
     #[test]
     fn a_write_is_required_only_in_the_slots_in_which_some_node_has_it() {
-        let (low, high) = (SlotSet::between(0, 9), SlotSet::between(10, 19));
-        let (owned, handoff) = (state(&low, &[(3, 9)]), state(&high, &[(3, 7)]));
+        let low = SlotSet::between(0, 9);
+        let high = SlotSet::between(10, 19);
+        let owned = state(&low, &[(3, 9)]);
+        let handoff = state(&high, &[(3, 7)]);
         let survey = survey_of(1, &report(1, &low, &[owned, handoff]));
         let missing = |ms| survey.missing_at(&report(2, &high, &[state(&high, &[(3, ms)])]));
         assert!(missing(7).is_empty());
@@ -249,7 +252,8 @@ mod tests {
     #[test]
     fn a_member_that_only_a_peer_knows_must_respond_too() {
         let mut peer = report(2, &SlotSet::all(), &[]);
-        (peer.members.all, peer.members.up) = (addresses(&[2, 3, 4, 5]), addresses(&[2, 3, 5]));
+        peer.members.all = addresses(&[2, 3, 4, 5]);
+        peer.members.up = addresses(&[2, 3, 5]);
         peer.members.forgotten = addresses(&[1, 6]);
         let mut survey = survey_of(1, &report(1, &SlotSet::all(), &[]));
         survey.record(member(2).address(), &peer);

@@ -116,7 +116,8 @@ impl Replica {
 
     /// Returns the other members that own this node's shard under the active map.
     pub(super) fn other_owners(&self) -> impl Iterator<Item = Member> {
-        let (map, range) = (self.cluster.active_map(), self.writer.map(|it| it.range));
+        let map = self.cluster.active_map();
+        let range = self.writer.map(|it| it.range);
         let is_owner =
             move |it: &Member| range.is_some_and(|range| map.is_owner(*it, range.shard()));
         self.other_members().filter(is_owner)

@@ -514,7 +514,8 @@ mod tests {
     #[test]
     fn adding_a_member_keeps_the_shard_count() {
         let map = initial(&[1, 2, 3, 4], 2);
-        let (node, s1) = (member(9), ShardId(1));
+        let node = member(9);
+        let s1 = ShardId(1);
         let next = map.with_member(node, s1, origin(9)).unwrap();
         assert_eq!(assignment(&next), [nodes(&[1, 3]), nodes(&[2, 4, 9])]);
         assert!(next.id() > map.id() && next.shard_count() == map.shard_count());

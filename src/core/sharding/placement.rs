@@ -44,13 +44,15 @@ pub fn slot_of_hash(hash: u64) -> Slot {
 /// Think of each shard as an ordered list of slots. When a shard is added, every existing shard
 /// gives up the tail of its list, and the concatenated tails form the list of the new shard.
 pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
-    let (mut shard, mut position) = (0, u32::from(slot));
+    let mut shard = 0;
+    let mut position = u32::from(slot);
     for new in 1..shards {
         let retained = shard_size(new + 1, shard);
         if position >= retained {
             let moved_before =
                 total_size_of_first(new, shard) - total_size_of_first(new + 1, shard);
-            (shard, position) = (new, moved_before + position - retained);
+            shard = new;
+            position = moved_before + position - retained;
         }
     }
     ShardId(shard)
@@ -64,7 +66,8 @@ pub(super) fn runs_of_shards(shards: u32) -> Vec<Vec<(Slot, Slot)>> {
         let mut tails = Vec::new();
         for (shard, list) in (0..).zip(&mut lists) {
             let moved = shard_size(new, shard) - shard_size(new + 1, shard);
-            let (mut moved, at) = (Slot::try_from(moved).unwrap_or(SLOTS), tails.len());
+            let mut moved = Slot::try_from(moved).unwrap_or(SLOTS);
+            let at = tails.len();
             while moved > 0
                 && let Some((first, last)) = list.pop()
             {
@@ -117,7 +120,8 @@ mod tests {
     fn shard_sizes_differ_by_at_most_one_slot() {
         for shards in (1..40).chain([127, 128, 129, 300, 1_024]) {
             let sizes = sizes(shards);
-            let (least, most) = (sizes.iter().min(), sizes.iter().max());
+            let least = sizes.iter().min();
+            let most = sizes.iter().max();
             assert!(most.unwrap() - least.unwrap() <= 1, "{shards}: {sizes:?}");
         }
     }
@@ -126,7 +130,8 @@ mod tests {
     fn adding_a_shard_moves_slots_only_to_the_new_shard() {
         for shards in (1..40).chain([127, 128, 129, 300]) {
             for slot in 0..SLOTS {
-                let (before, after) = (shard_of(slot, shards), shard_of(slot, shards + 1));
+                let before = shard_of(slot, shards);
+                let after = shard_of(slot, shards + 1);
                 assert!(after == before || after == ShardId(shards), "{slot}");
             }
         }

@@ -93,9 +93,12 @@ impl SlotSet {
     /// Returns the slots for which `is_included` holds. Its arguments tell whether this set and
     /// `other` contain the slot.
     fn combine(&self, other: &Self, is_included: impl Fn(bool, bool) -> bool) -> Self {
-        let (mut ours, mut theirs, mut bounds) = (0, 0, Vec::new());
+        let mut ours = 0;
+        let mut theirs = 0;
+        let mut bounds = Vec::new();
         loop {
-            let (our, their) = (self.bounds.get(ours), other.bounds.get(theirs));
+            let our = self.bounds.get(ours);
+            let their = other.bounds.get(theirs);
             let Some(bound) = our.into_iter().chain(their).min() else {
                 let bounds = bounds.into();
                 return Self { bounds };
@@ -233,7 +236,8 @@ mod tests {
 
     #[test]
     fn set_operations_split_and_join_runs() {
-        let (low, high) = (SlotSet::between(60, 130), SlotSet::between(128, 200));
+        let low = SlotSet::between(60, 130);
+        let high = SlotSet::between(128, 200);
         assert_eq!(low.intersection(&high).runs(), [(128, 130)]);
         assert_eq!(low.union(&high).runs(), [(60, 200)]);
         assert_eq!(low.difference(&high).runs(), [(60, 127)]);

@@ -68,9 +68,11 @@ struct Tally {
 impl Tally {
     fn count(&mut self, hash: u64, is_added: bool) {
         if is_added {
-            (self.count, self.hash) = (self.count + 1, self.hash.wrapping_add(hash));
+            self.count = self.count + 1;
+            self.hash = self.hash.wrapping_add(hash);
         } else {
-            (self.count, self.hash) = (self.count - 1, self.hash.wrapping_sub(hash));
+            self.count = self.count - 1;
+            self.hash = self.hash.wrapping_sub(hash);
         }
     }
 }
@@ -234,7 +236,8 @@ impl KeyCells {
     }
 
     fn count_in_group(&mut self, cell: &Cell, is_added: bool) {
-        let (value_type, until) = (cell.name.value_type(), cell.live_until());
+        let value_type = cell.name.value_type();
+        let until = cell.live_until();
         let mut groups = self.groups.iter();
         let found = groups.position(|it| (it.value_type, it.until) == (value_type, until));
         let index = found.unwrap_or_else(|| {

@@ -74,7 +74,8 @@ pub struct MalformedChanges;
 impl StoreChanges {
     fn append(&mut self, change: &ChangeRef) {
         const ENCODABLE: &str = "a change is serializable and far smaller than 4 GiB";
-        let (start, mut bytes) = (self.bytes.len(), std::mem::take(&mut self.bytes));
+        let start = self.bytes.len();
+        let mut bytes = std::mem::take(&mut self.bytes);
         bytes.extend([0; LENGTH_BYTES]);
         bytes = postcard::to_io(change, bytes).expect(ENCODABLE);
         let length = u32::try_from(bytes.len() - start - LENGTH_BYTES).expect(ENCODABLE);

@@ -95,14 +95,16 @@ impl Journal {
     /// Appends a version if the journal runs. `has_cells` tells whether its key has any.
     pub(super) fn record(&mut self, write: &Write, has_cells: bool) {
         if self.is_running() {
-            let (write, replaced) = (write.clone(), has_cells.then(Box::default));
+            let write = write.clone();
+            let replaced = has_cells.then(Box::default);
             self.push(Applied { write, replaced });
         }
     }
 
     /// Appends a patch to a journal that runs, with the cell that each of its changes finds.
     pub(super) fn record_patch(&mut self, write: &Write, replaced: Box<[Option<Arc<Cell>>]>) {
-        let (write, replaced) = (write.clone(), Some(replaced));
+        let write = write.clone();
+        let replaced = Some(replaced);
         self.push(Applied { write, replaced });
     }
 
@@ -120,7 +122,8 @@ impl Journal {
     /// Invalidates all positions. A repair needs this, because it skips superseded writes.
     pub(super) fn invalidate(&mut self) {
         self.start = self.end() + 1;
-        (self.writes, self.bytes) = (VecDeque::new(), 0);
+        self.writes = VecDeque::new();
+        self.bytes = 0;
     }
 
     /// Returns the present position, if the journal runs.
@@ -171,7 +174,8 @@ impl Store {
         // A change must keep its ID even if it is stable, to replace the entry of the earlier part.
         let stable = &Watermark::default();
         let reader = PartReader { stable, ..reader };
-        let (mut changes, mut budget) = (Versions::default(), PageBudget::new(usize::MAX));
+        let mut changes = Versions::default();
+        let mut budget = PageBudget::new(usize::MAX);
         for (key, writes) in by_key {
             let covered = writes.iter().filter(|it| is_covered(it));
             let Some(newest) = covered.map(|it| &it.write).max_by_key(|it| it.id()) else {
@@ -218,7 +222,8 @@ impl Store {
             deps.merge(&version.deps);
             deps.clock.raise(version.id.writer, version.id.timestamp);
         }
-        let (id, detail) = (newest.id(), reader.selection.detail());
+        let id = newest.id();
+        let detail = reader.selection.detail();
         let content = (self.merged((&newest.key, &cells), id, reader.now, detail)).content;
         let deps = Arc::new(deps);
         Some(Version { id, deps, content })

@@ -133,7 +133,8 @@ impl Ledger {
     }
 
     fn place_of(&mut self, tombstone: &Cell) -> (&mut TombstoneQueue, GcOrder) {
-        let (id, name) = (tombstone.id, Box::new(tombstone.name.clone()));
+        let id = tombstone.id;
+        let name = Box::new(tombstone.name.clone());
         let absent_from = tombstone.deadline.unwrap_or_default().max(id.timestamp);
         let queue = match tombstone.content {
             CellContent::Expired => &mut self.expired,

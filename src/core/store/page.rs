@@ -129,7 +129,9 @@ impl Store {
     /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
     /// `limits` allows.
     pub fn read_page(&self, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
-        let (mut page, mut bytes, mut examined) = (RepairPage::default(), 0, 0);
+        let mut page = RepairPage::default();
+        let mut bytes = 0;
+        let mut examined = 0;
         for query in queries {
             let mut part = RepairPart {
                 collected: query
@@ -142,7 +144,8 @@ impl Store {
                 full: query.full,
             };
             part.full |= part.has_collected_beyond(&query.peer_clock, &query.range_state.slots);
-            let (complete_upto, mut last) = (query.complete_upto(), None);
+            let complete_upto = query.complete_upto();
+            let mut last = None;
             for slot in query.range_state.slots.iter() {
                 if bytes >= limits.bytes || examined >= limits.versions_max() {
                     break;
@@ -155,7 +158,8 @@ impl Store {
                     let since = if part.full { None } else { Some(complete_upto) };
                     let (cells, weight) =
                         self.read_cells(slot, (&query.peer_clock, since), &mut page);
-                    (examined, bytes) = (examined + cells, bytes + weight);
+                    examined = examined + cells;
+                    bytes = bytes + weight;
                 }
             }
             if let Some(last) = last {
@@ -183,7 +187,8 @@ impl Store {
         if self.slots[usize::from(slot)].versions.is_empty() {
             return 0;
         }
-        let (mut bytes, first) = (0, page.writes.len());
+        let mut bytes = 0;
+        let first = page.writes.len();
         for record in self.slots[usize::from(slot)].versions.records() {
             if !peer_clock.covers(&record.id()) {
                 let write = self.write_of(record);
@@ -206,7 +211,8 @@ impl Store {
         (peer_clock, complete_upto): (&VectorClock, Option<Timestamp>),
         page: &mut RepairPage,
     ) -> (usize, usize) {
-        let (mut examined, mut bytes) = (0, 0);
+        let mut examined = 0;
+        let mut bytes = 0;
         let keys = self.slots[usize::from(slot)].cells.iter();
         for (key, cells) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
             let wanted = (cells.iter())
@@ -250,7 +256,8 @@ impl Store {
         peer: &RangeState,
         (retained, listed): (&[WriteId], &ListedCells),
     ) {
-        let (data, clock) = (&self.slots[usize::from(slot)], &peer.coverage.clock);
+        let data = &self.slots[usize::from(slot)];
+        let clock = &peer.coverage.clock;
         let is_deleted =
             |it: &&Record| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
         let records = data.versions.records().filter(is_deleted);

@@ -101,7 +101,8 @@ impl Selection {
             Self::Keys { keys, .. } => return keys.binary_search(key).is_ok(),
             Self::Page(query, order) => (query, order),
         };
-        let (key, after) = (key.as_bytes(), query.after.as_bytes());
+        let key = key.as_bytes();
+        let after = query.after.as_bytes();
         key.starts_with(query.prefix.as_bytes())
             && (after.is_empty() || order.compare(after, key).is_lt())
             && end.is_none_or(|end| order.compare(key, end.as_bytes()).is_le())
@@ -209,7 +210,8 @@ impl PartReader<'_> {
         } else {
             observed.observe(version);
         }
-        let (value, absent_from) = (version.value_at(self.now), version.absent_from());
+        let value = version.value_at(self.now);
+        let absent_from = version.absent_from();
         observed.timestamp = observed.timestamp.max(version.changed_at(self.now));
         let needs_id = !is_stable || matches!(self.selection, Selection::Keys { .. });
         if value.is_some() || !is_stable {
@@ -254,15 +256,18 @@ impl Store {
         order: KeyOrder,
     ) -> Result<Versions, ReadError> {
         let (keys, is_exact) = self.listed_keys(query, order).ok_or(ReadError::NoIndex)?;
-        let (mut page, mut budget) = (Versions::default(), PageBudget::new(query.limit));
-        let (stable_upto, mut last) = (reader.stable.lowest(), None::<&Key>);
+        let mut page = Versions::default();
+        let mut budget = PageBudget::new(query.limit);
+        let stable_upto = reader.stable.lowest();
+        let mut last = None::<&Key>;
         for key in keys {
             if budget.is_spent() {
                 page.end = last.cloned();
                 break;
             }
             last = Some(key);
-            let (slot, count) = (slot_of(key), page.entries.len());
+            let slot = slot_of(key);
+            let count = page.entries.len();
             let data = &self.slots[usize::from(slot)];
             // If every version in the slot is a stable value without a deadline, the key exists and
             // adds no dependency. That saves the lookup.

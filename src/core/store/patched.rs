@@ -65,7 +65,8 @@ impl Store {
     /// Applies a patch that a client has made at this replica. Returns the key's
     /// [outline](Detail::Outline) afterwards.
     pub fn apply_local_patch(&mut self, write: Write, now: Timestamp) -> Version {
-        let (key, id) = (write.key.clone(), write.id());
+        let key = write.key.clone();
+        let id = write.id();
         self.apply(write);
         self.merged((&key, &self.cells_or_none(&key)), id, now, Detail::Outline)
     }

@@ -59,7 +59,8 @@ impl StoreSnapshot {
     /// Returns one line of JSON for each key with a value, grouped into chunks. No chunk is empty,
     /// and all but the last have at least `bytes` bytes.
     pub fn lines(self, bytes: usize) -> impl Iterator<Item = String> {
-        let (mut slot_data, now) = (self.slots.into_iter(), self.now);
+        let mut slot_data = self.slots.into_iter();
+        let now = self.now;
         std::iter::from_fn(move || {
             let mut lines = String::new();
             while lines.len() < bytes

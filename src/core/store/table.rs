@@ -140,7 +140,8 @@ impl Record {
 
     fn replace(&mut self, new: Self) {
         self.value.replace(new.value);
-        (self.timestamp, self.origin) = (new.timestamp, new.origin);
+        self.timestamp = new.timestamp;
+        self.origin = new.origin;
     }
 
     fn content(&self) -> Content {
@@ -348,7 +349,8 @@ impl VersionTable {
         has_tombstones: bool,
         is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
     ) -> (usize, usize) {
-        let (mut entries, mut in_tombstones) = (0, 0);
+        let mut entries = 0;
+        let mut in_tombstones = 0;
         for stable in (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps)) {
             entries += stable.deps.len();
             // Reading the record costs a cache miss, which most slots can skip.

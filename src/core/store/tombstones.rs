@@ -71,7 +71,8 @@ impl Store {
             && let Some((order, key)) = queue(&self.ledger).first_key_value()
             && order.0 <= upto
         {
-            let ((absent_from, id, cell), key) = (order.clone(), key.clone());
+            let (absent_from, id, cell) = order.clone();
+            let key = key.clone();
             self.collected.raise(id.writer, id.timestamp);
             match cell {
                 Some(name) => self.remove_cell(&key, &name),

@@ -148,7 +148,8 @@ impl Feed {
     }
 
     pub(super) fn reset(&mut self, reason: ResetReason) {
-        (self.phase, self.due) = (Phase::Reset(reason), DueKeys::default());
+        self.phase = Phase::Reset(reason);
+        self.due = DueKeys::default();
     }
 
     /// Returns the next batch and its cost.
@@ -266,7 +267,8 @@ impl BatchBuilder<'_> {
             // After a repair, the store can have collected tombstones above the stable watermark.
             let base = self.stable.highest().max(self.collected_upto);
             self.batch.sent.writes.base = base;
-            (metadata.timestamp, Arc::make_mut(&mut metadata.deps).base) = (base, base);
+            metadata.timestamp = base;
+            Arc::make_mut(&mut metadata.deps).base = base;
         }
         metadata.read_token = token_at(key, version, self.now);
         let shown = value.filter(|_| self.values);

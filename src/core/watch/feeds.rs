@@ -224,7 +224,8 @@ impl Feeds {
             let subscription = self.subscriptions.get_mut(id);
             let own = subscription.filter(|it| it.reader.is_none_or(|owner| owner == reader));
             if let Some(subscription) = own {
-                (subscription.reader, subscription.is_wanted) = (Some(reader), true);
+                subscription.reader = Some(reader);
+                subscription.is_wanted = true;
                 subscription.enqueue_if_ready(*id, &mut self.readers);
             } else {
                 enqueue(*id, Some(reader), &mut self.readers);
@@ -242,7 +243,8 @@ impl Feeds {
 
     /// Returns updates of the reader's wanted feeds, as many as fit into one response.
     pub fn take_updates(&mut self, reader: ReaderId, store: &Store) -> Vec<(FeedId, FeedUpdate)> {
-        let (mut updates, mut total_cost) = (Vec::new(), 0);
+        let mut updates = Vec::new();
+        let mut total_cost = 0;
         while total_cost < RESPONSE_COST_MAX
             && let Some(id) = (self.readers.get_mut(&reader)).and_then(|it| it.ready.pop_front())
         {

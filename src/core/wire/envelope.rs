@@ -109,7 +109,9 @@ impl EnvelopeIdentity {
         let (MESSAGE, mut fields) = Fields::of(bytes)? else {
             return Err(malformed("a rejection in place of a message"));
         };
-        let (cluster, sender, receiver) = (fields.take()?, fields.take()?, fields.take()?);
+        let cluster = fields.take()?;
+        let sender = fields.take()?;
+        let receiver = fields.take()?;
         if receiver == self.address.as_bytes() && !conflict(cluster, self.cluster.as_bytes()) {
             return Ok(OpenedPacket::Accepted(fields.0));
         }
@@ -155,7 +157,8 @@ impl Rejection {
     /// Returns why the message was rejected. If both the cluster and the receiver were wrong, the
     /// reason is the cluster.
     pub fn reason(&self) -> RejectionReason {
-        let (sender, reached) = (&self.sender.cluster, &self.reached.cluster);
+        let sender = &self.sender.cluster;
+        let reached = &self.reached.cluster;
         if conflict(sender.as_bytes(), reached.as_bytes()) {
             RejectionReason::Cluster
         } else {
@@ -198,7 +201,8 @@ impl Rejection {
 
 impl std::fmt::Display for Rejection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (sender, reached) = (&self.sender.address, &self.reached.address);
+        let sender = &self.sender.address;
+        let reached = &self.reached.address;
         match self.reason() {
             RejectionReason::Cluster => write!(
                 f,
@@ -309,7 +313,8 @@ mod tests {
     #[test]
     fn a_message_is_accepted_only_by_its_receiver_in_a_matching_cluster() {
         use RejectionReason::{Cluster, Receiver};
-        let (prod, staging) = (Some("prod"), Some("staging"));
+        let prod = Some("prod");
+        let staging = Some("staging");
         for (from, at, to, expected) in [
             (prod, prod, 2, None),
             (None, None, 2, None),
@@ -328,7 +333,8 @@ mod tests {
 
     #[test]
     fn a_rejection_round_trips_and_is_not_accepted_as_a_message() {
-        let (sender, reached) = (node(Some("prod"), 1), node(Some("staging"), 2));
+        let sender = node(Some("prod"), 1);
+        let reached = node(Some("staging"), 2);
         let rejection = rejection(&sender, 2, &reached).unwrap();
         let bytes = rejection.encode();
         assert_eq!(Rejection::decode(&bytes), Ok(rejection));
@@ -337,7 +343,8 @@ mod tests {
 
     #[test]
     fn long_cluster_names_stay_distinct_and_fit_the_envelope() {
-        let (one, other) = ("ä".repeat(500) + "1", "ä".repeat(500) + "2");
+        let one = "ä".repeat(500) + "1";
+        let other = "ä".repeat(500) + "2";
         let sender = node(Some(&one), 1);
         assert!(sender.seal(address(2), b"").len() <= ENVELOPE_MAX_BYTES);
         assert_eq!(rejection(&sender, 2, &node(Some(&one), 2)), None);
@@ -346,7 +353,8 @@ mod tests {
 
     #[test]
     fn other_versions_truncated_packets_and_unprintable_names_are_errors() {
-        let (sender, reached) = (node(Some("prod"), 1), node(Some("staging"), 2));
+        let sender = node(Some("prod"), 1);
+        let reached = node(Some("staging"), 2);
         let old = [PROTOCOL - 1, 0, 0];
         assert_eq!(reached.open(&old), Err(WireError::Version(Some(old[0]))));
         let returned = rejection(&sender, 2, &reached).unwrap().encode();

@@ -191,8 +191,10 @@ fn has_few_brackets(json: &str) -> bool {
 
 /// Returns the nesting depth of arrays and objects in a JSON text. A scalar has depth 0.
 fn nesting(json: &str) -> usize {
-    let (mut depth, mut deepest) = (0_usize, 0);
-    let (mut in_string, mut escaped) = (false, false);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut in_string = false;
+    let mut escaped = false;
     for byte in json.bytes() {
         if in_string {
             in_string = escaped || byte != b'"';

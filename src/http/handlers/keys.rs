@@ -159,7 +159,8 @@ fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
 }
 
 fn with_preferences(request: &Request<'_>, mut parsed: KvsRequest) -> KvsRequest {
-    let (replicas, wait_ms) = (request.preferred_replicas(), request.preferred_wait_ms());
+    let replicas = request.preferred_replicas();
+    let wait_ms = request.preferred_wait_ms();
     parsed.wait = wait_ms.map(Wait::Stated);
     parsed.write_concern = request.router().write_concern(replicas, wait_ms);
     parsed
@@ -275,7 +276,8 @@ fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> Http
     let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
     let mut response = match stored.map(|stored| &stored.value) {
         Some(value) if value.size() > CHUNK_BYTES => {
-            let (head, mut tail) = (["{", start, r#","value":"#].concat(), String::new());
+            let head = ["{", start, r#","value":"#].concat();
+            let mut tail = String::new();
             push_tail(&mut tail, (served, wanted), ttl_ms, &metadata);
             let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
             response::json_text(status, SharedBody::new(parts))

@@ -28,10 +28,8 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
     let metadata = request.metadata(body.metadata)?;
     let (query, wanted) =
         parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
-    let (context, with_header) = (
-        request.context(metadata).await?,
-        request.has_metadata_header(),
-    );
+    let context = request.context(metadata).await?;
+    let with_header = request.has_metadata_header();
     let Wanted::Page(order) = wanted else {
         let served = request.router().count(&query, &context).await?;
         let count = &served.response;
@@ -76,7 +74,9 @@ fn push_after(body: &mut String, after: Option<&Key>) {
 fn parse_query(query: &str) -> Result<(ListQuery, Wanted), String> {
     let mut parameters = target::parameters(query)?;
     let mut flag = |name| (parameters.remove(name)).map_or(Ok(false), |it| target::flag(name, &it));
-    let (values, is_reversed, is_count) = (flag("values")?, flag("reverse")?, flag("count")?);
+    let values = flag("values")?;
+    let is_reversed = flag("reverse")?;
+    let is_count = flag("count")?;
     let limit = parameters.remove("limit");
     let wanted = match (is_count, is_reversed) {
         (false, false) => Wanted::Page(KeyOrder::Ascending),

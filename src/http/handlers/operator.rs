@@ -62,7 +62,8 @@ pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpRespon
 
 /// Updates the gauges that are measured only when they are read.
 pub(super) async fn measure(request: &Request<'_>) {
-    let (metrics, shared) = (request.handle().metrics(), request.shared());
+    let metrics = request.handle().metrics();
+    let shared = request.shared();
     metrics.measure_process().await;
     crate::http::credential_metrics::report(&shared.security, metrics);
     if let Some(connections) = &shared.connections {
@@ -156,7 +157,8 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     }
     let wants_report = request.http.query_string() == "report";
     let head = json!({ "report": export.report, "snapshot": export.is_consistent });
-    let (report, snapshot) = (wants_report.then(|| format!("{head}\n")), export.snapshot);
+    let report = wants_report.then(|| format!("{head}\n"));
+    let snapshot = export.snapshot;
     // The last line holds the key count, so that the reader can detect a truncated export.
     let end = format!("{{\"end\":{}}}\n", snapshot.keys());
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
@@ -172,7 +174,8 @@ fn while_granted<I: Iterator<Item = String>>(
     request: &Request<'_>,
     chunks: I,
 ) -> impl Iterator<Item = Result<Bytes, &'static str>> + use<I> {
-    let (caller, security) = (request.caller.clone(), request.shared().security.clone());
+    let caller = request.caller.clone();
+    let security = request.shared().security.clone();
     let sender = request.sender_name();
     chunks.map(move |chunk| {
         if caller.refreshed(&security).may(Grants::may_administer) {

@@ -75,7 +75,8 @@ fn fields(json: &RawValue) -> Result<Patch, String> {
 }
 
 fn set_members(add: Option<&RawValue>, remove: Option<&RawValue>) -> Result<Patch, String> {
-    let (added, removed) = (strings("add", add)?, strings("remove", remove)?);
+    let added = strings("add", add)?;
+    let removed = strings("remove", remove)?;
     if let Some(member) = added.intersection(&removed).next() {
         return Err(format!(
             "{} is both in add and in remove",

@@ -26,7 +26,8 @@ pub(in crate::http) async fn call(
         }
         Err(PeerError::Malformed(error)) => {
             if request.shared().malformed_call_log.allows(request.sender()) {
-                let (name, sender) = (call.name(), request.sender_name());
+                let name = call.name();
+                let sender = request.sender_name();
                 log::warn!("rejected an invalid {name} message from {sender}: {error}");
             }
             Err(ApiError::MalformedPeerMessage(error.to_string()))

@@ -44,7 +44,8 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
 
 /// Returns a function that tells whether the request's token may still read `prefix`.
 fn grant_check(request: &Request<'_>, prefix: String) -> impl Fn() -> bool + use<> {
-    let (caller, security) = (request.caller.clone(), request.shared().security.clone());
+    let caller = request.caller.clone();
+    let security = request.shared().security.clone();
     let sender = request.sender_name();
     move || {
         let is_granted = caller.refreshed(&security).may(|it| it.may_read(&prefix));

@@ -41,10 +41,12 @@ fn render_change(change: KeyChange, cursor: &str) -> impl Iterator<Item = Bytes>
     let head = format!("event: {name}\nid: {cursor}\ndata: {{\"key\":{key}{member}");
     let tail = format!(",\"causal-metadata\":{}}}\n\n", change.metadata.to_json());
     let mut rest = value.map(Bytes::from_owner).unwrap_or_default();
-    let (mut head, mut tail) = (head.into_bytes(), Some(tail));
+    let mut head = head.into_bytes();
+    let mut tail = Some(tail);
     std::iter::from_fn(move || {
         tail.as_ref()?;
-        let (mut piece, part) = (std::mem::take(&mut head), rest.len().min(CHUNK_BYTES));
+        let mut piece = std::mem::take(&mut head);
+        let part = rest.len().min(CHUNK_BYTES);
         let on_one_line = |byte| {
             if matches!(byte, b'\n' | b'\r') {
                 b' '
@@ -73,7 +75,8 @@ mod tests {
             state: KeyState::Present(Value::new(value)),
             metadata: Metadata::default(),
         };
-        let (event, cursor) = (WatchEvent::Changes(vec![change]), "c".to_owned());
+        let event = WatchEvent::Changes(vec![change]);
+        let cursor = "c".to_owned();
         render(WatchUpdate { event, cursor }).collect()
     }
 

@@ -95,10 +95,8 @@ impl ChainEntry {
 
     /// Describes the period of validity, if the Unix time `now` lies outside it.
     pub(super) fn why_invalid_at(&self, now: u64) -> Option<String> {
-        let (start, end) = (
-            self.fields.validity.not_before,
-            self.fields.validity.not_after,
-        );
+        let start = self.fields.validity.not_before;
+        let end = self.fields.validity.not_after;
         if now > self.expiry() {
             Some(format!("this certificate expired at {end}; replace it"))
         } else if now < start.to_unix_duration().as_secs() {

@@ -72,7 +72,8 @@ fn pieces(line: &str) -> impl Iterator<Item = Piece<'_>> {
 
 /// Returns all blocks of `file`, and at least one. Fails if any block is incomplete.
 pub(super) fn blocks(file: &TextFile) -> Result<Vec<Block<'_>>, FileError> {
-    let (mut blocks, mut open) = (Vec::new(), None::<Block<'_>>);
+    let mut blocks = Vec::new();
+    let mut open = None::<Block<'_>>;
     for (line, text) in file.lines() {
         for piece in pieces(text) {
             match (piece, &mut open) {

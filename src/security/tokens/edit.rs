@@ -45,7 +45,8 @@ pub fn add_and_deliver<T>(
     deliver: impl FnOnce(&str) -> Result<T, String>,
 ) -> Result<T, FileError> {
     let text = format!("{TOKEN_PREFIX}{}", hex::encode(crypto::random_bytes()));
-    let (name, hash) = (name.to_owned(), crypto::sha256(text.as_bytes()));
+    let name = name.to_owned();
+    let hash = crypto::sha256(text.as_bytes());
     let token = Token { name, grants, hash };
     let line = checked_line(&token).map_err(|cause| file.error(cause))?;
     let locked = LockedFile::open(file, true)?;
@@ -109,7 +110,8 @@ impl LockedFile {
         let mut options = File::options();
         options.read(true).write(true).create(creates).mode(0o600);
         let failure = |error| source.error(format!("cannot edit the file: {error}"));
-        let (file, mut bytes) = (options.open(source.path()).map_err(failure)?, Vec::new());
+        let file = options.open(source.path()).map_err(failure)?;
+        let mut bytes = Vec::new();
         lock(&file)
             .and_then(|()| (&file).take(FILE_MAX_BYTES).read_to_end(&mut bytes))
             .map_err(failure)?;
@@ -139,7 +141,8 @@ impl LockedFile {
             Some(_) => line_break,
         };
         let (first, rest) = line.split_at(1);
-        let (staged, end) = (format!("{lead}#{rest}{line_break}"), text.len() as u64);
+        let staged = format!("{lead}#{rest}{line_break}");
+        let end = text.len() as u64;
         if end + staged.len() as u64 > FILE_MAX_BYTES {
             let cause = "it would be too large for a node; delete the lines of removed tokens";
             return Err(io::Error::other(cause));

@@ -55,7 +55,8 @@ pub(super) fn parse(line: &str) -> Result<Token, String> {
         grants.push(grant);
         rest = after;
     };
-    let (name, grants) = (name.to_owned(), Grants::from_iter(grants));
+    let name = name.to_owned();
+    let grants = Grants::from_iter(grants);
     grants.check()?;
     Ok(Token { name, grants, hash })
 }
@@ -95,7 +96,8 @@ fn parse_prefix(text: &str) -> Result<(String, &str), &'static str> {
 }
 
 fn parse_hash(text: &str) -> Result<TokenHash, &'static str> {
-    let ((digits, rest), mut hash) = (split_word(text), TokenHash::default());
+    let (digits, rest) = split_word(text);
+    let mut hash = TokenHash::default();
     hex::decode_to_slice(digits, &mut hash)
         .map_err(|_| "the hash is not 64 hexadecimal digits; the line may be cut off")?;
     match rest.trim_start().chars().next() {

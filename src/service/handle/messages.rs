@@ -64,7 +64,8 @@ impl NodeHandle {
         metadata: Metadata,
         wait: Option<Wait>,
     ) -> Result<(oneshot::Receiver<ClientResponse>, oneshot::Receiver<()>), ServiceError> {
-        let ((sender, response), (signal, persisted)) = (oneshot::channel(), oneshot::channel());
+        let (sender, response) = oneshot::channel();
+        let (signal, persisted) = oneshot::channel();
         let request = ClientRequest {
             operation: Operation::Write(write),
             metadata,

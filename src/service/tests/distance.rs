@@ -82,7 +82,8 @@ async fn a_write_from_a_far_sender_waits_longer_for_the_link_to_that_sender() {
 
 #[actix_rt::test]
 async fn the_wait_for_a_new_map_follows_the_farthest_peer() {
-    let (node, started) = (Fixture::new(), Instant::now());
+    let node = Fixture::new();
+    let started = Instant::now();
     node.actors().set_round_trips(&[(2, 600)]);
     node.handle().await_map_after(first_map().id()).await;
     assert!(started.elapsed() >= Duration::from_millis(FORWARD_TIMEOUT_MS + 8 * 600));

@@ -154,7 +154,8 @@ async fn a_newer_map_in_a_response_is_adopted_and_used_for_the_retry() {
 
 #[actix_rt::test]
 async fn a_write_to_an_owner_that_becomes_unreachable_ends_after_the_connect_timeout() {
-    let (node, started) = (Fixture::new(), Instant::now());
+    let node = Fixture::new();
+    let started = Instant::now();
     let fail_owner = || node.actors().set_unreachable(&[2]);
     let result = with_event(node.router.kvs(put(REMOTE)), fail_owner).await;
     assert_eq!(result, Err(ServiceError::ForwardUnanswered));

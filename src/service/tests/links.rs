@@ -45,7 +45,8 @@ async fn only_a_read_is_repeated_after_its_connection_has_ended() {
 
 #[actix_rt::test]
 async fn the_owner_abandons_a_request_that_its_actors_do_not_answer_in_time() {
-    let (node, started) = (Fixture::new(), Instant::now());
+    let node = Fixture::new();
+    let started = Instant::now();
     assert_eq!(receive(&node, put(LOCAL)).await, ForwardResponse::Abandoned);
     assert!(started.elapsed() >= Duration::from_millis(FORWARD_TIMEOUT_MS));
     assert_eq!(node.actors().operations.len(), 1);

@@ -166,7 +166,8 @@ async fn a_cause_that_no_owner_has_leaves_a_list_its_first_round_and_fails_a_bat
             .all(|(_, wait_ms)| *wait_ms <= 1_000)
     );
     prepare();
-    let (keys, context) = ([LOCAL, REMOTE].map(key_in), RequestContext::default());
+    let keys = [LOCAL, REMOTE].map(key_in);
+    let context = RequestContext::default();
     let error = node.router.snapshot(&keys, &context).await.unwrap_err();
     assert!(matches!(error, ServiceError::UnmetDependencies { .. }));
 }

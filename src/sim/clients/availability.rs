@@ -49,7 +49,9 @@ impl Clients {
             let mut writers = waiver.missing.iter().map(|(writer, _)| writer);
             writers.all(|it| self.needs[id].clock.get(&it) <= waiver.available.get(&it))
         };
-        let (mut open, mut visited, mut kept) = (parents.to_vec(), BTreeSet::new(), Vec::new());
+        let mut open = parents.to_vec();
+        let mut visited = BTreeSet::new();
+        let mut kept = Vec::new();
         while let Some(id) = open.pop() {
             if !visited.insert(id) {
                 continue;

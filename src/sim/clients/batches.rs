@@ -29,7 +29,9 @@ impl Clients {
         planned: &PlannedRequest,
         now_ms: u64,
     ) -> PendingBatch {
-        let (mut writes, mut requests, turn) = (Vec::new(), Vec::new(), self.operations.len());
+        let mut writes = Vec::new();
+        let mut requests = Vec::new();
+        let turn = self.operations.len();
         for (step, (_, action)) in WRITES.into_iter().enumerate() {
             let mut single = planned.clone();
             single.key += WRITES[(step + turn) % WRITES.len()].0;
@@ -69,14 +71,16 @@ impl Clients {
                 .parents
                 .extend(executed.last().filter(|_| sent.batch.is_ordered));
             executed.extend(outcome.gives_metadata().then_some(record.id));
-            (record.end_ms, record.outcome) = (Some(now_ms), outcome);
+            record.end_ms = Some(now_ms);
+            record.outcome = outcome;
             if has_ttl(&request.request.operation) && record.outcome.gives_metadata() {
                 self.operations[request.id + 1].parents = vec![OperationId(request.id as u64)];
             }
         }
         if let (Ok(response), Some(first)) = (result, sent.requests.first()) {
             self.count("batches answered");
-            let (metadata, parents) = (response.metadata, [&first.parents[..], &executed].concat());
+            let metadata = response.metadata;
+            let parents = [&first.parents[..], &executed].concat();
             self.continue_session(first.client, SessionState { metadata, parents });
         }
     }

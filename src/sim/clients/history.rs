@@ -15,7 +15,8 @@ impl Clients {
         writes: &[RecordedWrite],
         excused: &BTreeSet<WriteId>,
     ) -> History {
-        let (mut history, mut effective) = (History::default(), BTreeSet::new());
+        let mut history = History::default();
+        let mut effective = BTreeSet::new();
         for write in writes {
             let mut operations = self.requests_for(write);
             let Some(first) = operations.first().copied() else {

@@ -69,14 +69,17 @@ impl Clients {
         now_ms: u64,
     ) {
         let mut parents = sent.read.parents.clone();
-        let (unwaived, first) = (self.unwaived(&parents, waiver), parents.len());
+        let unwaived = self.unwaived(&parents, waiver);
+        let first = parents.len();
         for (key, value) in self.states_in(&sent.selection, &snapshot) {
             let mut read = sent.read.clone();
             if !waiver.missing.is_empty() {
                 read.parents.clone_from(&unwaived);
             }
             read.outcome = self.read_outcome(&key, value);
-            (read.id.0, read.key, read.end_ms) = (self.operations.len() as u64, key, Some(now_ms));
+            read.id.0 = self.operations.len() as u64;
+            read.key = key;
+            read.end_ms = Some(now_ms);
             parents.push(read.id);
             self.operations.push(read);
         }
@@ -98,7 +101,8 @@ impl Clients {
         if matches!(selection, Selection::Page(..)) {
             self.count("lists answered");
         }
-        let (entries, order) = (&snapshot.entries, selection.order());
+        let entries = &snapshot.entries;
+        let order = selection.order();
         let is_covered = |key: &Key| selection.contains(key, snapshot.after.as_ref());
         if !entries.is_sorted_by(|a, b| order.compare(a.key.as_bytes(), b.key.as_bytes()).is_lt())
             || !entries

@@ -43,7 +43,9 @@ impl Exchange {
     }
 
     async fn complete(&self, progressed: &Cell<Instant>) -> Result<Bytes, CallError> {
-        let (from, to, state) = (self.from, self.to, &self.network.0);
+        let from = self.from;
+        let to = self.to;
+        let state = &self.network.0;
         if self.call != Call::Forward && state.borrow_mut().roll_duplicate() {
             actix_rt::spawn(self.clone().duplicate());
         }
@@ -100,11 +102,13 @@ impl Exchange {
         message: Bytes,
         on_piece: impl Fn(bool),
     ) {
-        let (state, kind) = (&self.network.0, self.call.name());
+        let state = &self.network.0;
+        let kind = self.call.name();
         if state.borrow_mut().roll_drop(from, to, kind) {
             return std::future::pending().await;
         }
-        let (mut flow, mut unsent) = (Flow::new(from, to, kind), Some(message));
+        let mut flow = Flow::new(from, to, kind);
+        let mut unsent = Some(message);
         while let Some(next) = flow.next_event(unsent.is_some()) {
             if next > Instant::now() {
                 sleep_until(next).await;

@@ -162,7 +162,8 @@ impl NetworkState {
         kind: &str,
         segment: &Segment,
     ) -> Schedule {
-        let (route, mut departure) = (self.route(from, to), Instant::now());
+        let route = self.route(from, to);
+        let mut departure = Instant::now();
         if route.kbit_per_s.is_some() {
             let busy_until = self.busy_until.entry((from, to)).or_insert(departure);
             departure = departure.max(*busy_until) + route.transmission_time(segment.len());
@@ -184,9 +185,11 @@ impl NetworkState {
     fn retransmission_delay(&mut self, from: Address, to: Address, bytes: usize) -> Duration {
         let permille = self.loss_permille(from, to);
         let packets = u32::try_from(bytes / PACKET_BYTES + 1).unwrap_or(u32::MAX);
-        let (mut chance, mut losses) = (permille.saturating_mul(packets), 0);
+        let mut chance = permille.saturating_mul(packets);
+        let mut losses = 0;
         while losses < RETRANSMISSIONS_MAX && self.roll(chance) {
-            (chance, losses) = (permille, losses + 1);
+            chance = permille;
+            losses = losses + 1;
         }
         if losses == 0 {
             return Duration::ZERO;
@@ -209,7 +212,8 @@ impl NetworkState {
     }
 
     fn delay(&mut self, from: Address, to: Address) -> Duration {
-        let (min_us, max_us) = (self.conditions.delay_min_us, self.conditions.delay_max_us);
+        let min_us = self.conditions.delay_min_us;
+        let max_us = self.conditions.delay_max_us;
         let mut delay_us = self.rng.random_range(min_us..=max_us);
         if self.roll(self.conditions.straggler_permille) {
             delay_us *= self.rng.random_range(2..100);

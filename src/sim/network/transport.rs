@@ -57,7 +57,8 @@ impl PeerTransport for SimTransport {
     }
 
     fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
-        let (transport, from) = (self.clone(), self.own_address);
+        let transport = self.clone();
+        let from = self.own_address;
         async move {
             transport.hang_if_stopped().await;
             let listener = transport.network.handshake(from, to).await?;

@@ -86,7 +86,8 @@ impl PatchClients {
         let writes = planned.action.writes();
         let is_batched = matches!(planned.action, PatchAction::Batch(..));
         let is_ordered = matches!(planned.action, PatchAction::Batch(_, true));
-        let (mut session, mut expected_token) = (self.session_for(planned), None);
+        let mut session = self.session_for(planned);
+        let mut expected_token = None;
         if let Some(write) = writes.iter().find(|it| it.is_conditional) {
             let key = patch_key(write.key);
             let read = self.last_read.get(&(planned.client, key.clone()));
@@ -228,7 +229,8 @@ impl PatchClients {
             Ok(response) => response,
             Err(error) => return self.record_error(sent.writes.clone(), error),
         };
-        let (id, token) = (sent.writes.start, Some(metadata.read_token));
+        let id = sent.writes.start;
+        let token = Some(metadata.read_token);
         let mut answer = self.answer(sent, now_ms);
         match outcome {
             KvsOutcome::Found(_) | KvsOutcome::Absent | KvsOutcome::Conflict(_) => {
@@ -273,10 +275,8 @@ impl PatchClients {
             is_created,
             counter,
         };
-        let (key, effect) = (
-            patch_key(request.planned.key),
-            Effect::of(&request.planned.edit),
-        );
+        let key = patch_key(request.planned.key);
+        let effect = Effect::of(&request.planned.edit);
         let expected = sent.expected_token;
         let expected = expected.and_then(|token| self.history.view_with(&key, token));
         if !effect.is_reset {
@@ -323,7 +323,8 @@ impl PatchClients {
             Ok(response) => response,
             Err(error) => return self.record_error(sent.writes.clone(), &error),
         };
-        let (mut results, mut answers) = (response.results.into_iter(), Vec::new());
+        let mut results = response.results.into_iter();
+        let mut answers = Vec::new();
         for id in sent.writes.clone() {
             match results.next() {
                 Some(Ok(WriteEffect::Rejected(error))) => self.record_rejection(id, error),

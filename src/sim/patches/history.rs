@@ -153,7 +153,8 @@ impl History {
 
     /// Returns the state that a response has shown with this token, if any.
     pub(super) fn view_with(&self, key: &Key, token: u64) -> Option<View> {
-        let (parts, key) = (self.states.get(&(key.clone(), token))?.clone(), key.clone());
+        let parts = self.states.get(&(key.clone(), token))?.clone();
+        let key = key.clone();
         Some(View { key, parts })
     }
 
@@ -184,7 +185,8 @@ impl History {
         }
         for (node, json, token) in reads {
             let mut answer = self.blank_answer(format!("the final read at n{node}"), at_ms);
-            (answer.is_final, answer.time_ms) = (true, clock_ms..=*answer.time_ms.end());
+            answer.is_final = true;
+            answer.time_ms = clock_ms..=*answer.time_ms.end();
             answer
                 .views
                 .extend(self.view(key, json.as_deref(), Some(*token)));

@@ -177,7 +177,8 @@ impl<'a> Reading<'a> {
             return Err(self.violation("part invented", &format!("nothing wrote {name:?}")));
         }
         let resets = key.map_or(&[][..], |it| &it.resets);
-        let (may_be_put, mut revealed) = (self.check_type(resets)?, Past::new());
+        let may_be_put = self.check_type(resets)?;
+        let mut revealed = Past::new();
         for (name, writes) in key.into_iter().flat_map(|it| &it.parts) {
             let sources = match shown.get(name) {
                 Some(shown) => self.sources(writes, (*name, *shown))?,
@@ -193,7 +194,8 @@ impl<'a> Reading<'a> {
     }
 
     fn violation(&self, name: &str, why: &str) -> Violation {
-        let (Answer { source, at_ms, .. }, View { key, parts }) = (self.answer, self.view);
+        let Answer { source, at_ms, .. } = self.answer;
+        let View { key, parts } = self.view;
         let text = format!("at {at_ms} ms, {source} got {key:?} as {parts:?}, but {why}");
         Violation::new(name, text)
     }
@@ -335,7 +337,8 @@ impl<'a> Reading<'a> {
         };
         let (mut removers, sets): (Vec<_>, Vec<_>) =
             writes.into_iter().partition(|it| is_removal(it));
-        let (removals, sets) = (removers.len(), || sets.iter().copied());
+        let removals = removers.len();
+        let sets = || sets.iter().copied();
         removers.extend(sets().filter(|it| self.may_have_expired(it)));
         let expiries = removers.len() - removals;
         let resets = resets.iter().copied();
@@ -395,7 +398,8 @@ mod tests {
                 ttl_ms: None,
                 is_conditional: false,
             };
-            let (id, sent) = (self.history.requests.len(), request_for(&planned));
+            let id = self.history.requests.len();
+            let sent = request_for(&planned);
             self.ledger.push(RecordedWrite {
                 id: write_id(1, tag_of(id)),
                 slot: slot_of(&sent.key),

@@ -71,7 +71,9 @@ fn members(json: &str) -> Option<BTreeMap<String, u32>> {
 }
 
 fn digits(sum: i128) -> Result<BTreeMap<String, u32>, Violation> {
-    let (mut digits, mut rest, mut digit) = (BTreeMap::new(), sum, 0);
+    let mut digits = BTreeMap::new();
+    let mut rest = sum;
+    let mut digit = 0;
     while rest != 0 {
         let times = rest.rem_euclid(RADIX.into());
         if times > 1 {
@@ -79,7 +81,8 @@ fn digits(sum: i128) -> Result<BTreeMap<String, u32>, Violation> {
             return Err(Violation::new("counted twice", text));
         }
         digits.extend((times == 1).then(|| (digit.to_string(), PRESENT)));
-        (rest, digit) = ((rest - times) / i128::from(RADIX), digit + 1);
+        rest = (rest - times) / i128::from(RADIX);
+        digit = digit + 1;
     }
     Ok(digits)
 }

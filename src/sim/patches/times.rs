@@ -19,7 +19,8 @@ pub(in crate::sim) struct TimeBounds {
 
 impl TimeBounds {
     pub(in crate::sim) fn of(plan: &Plan) -> Self {
-        let (lowest_ms, highest_ms) = (plan.lowest_offset_ms(), plan.highest_offset_ms());
+        let lowest_ms = plan.lowest_offset_ms();
+        let highest_ms = plan.highest_offset_ms();
         // An overruled node takes its time from heartbeats, which a fault may have delayed.
         let may_overrule = highest_ms - lowest_ms >= DRIFT_MS;
         Self {

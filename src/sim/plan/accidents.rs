@@ -119,7 +119,8 @@ impl PlanBuilder {
         self.isolate(&away, at, end);
         self.forget_all(&others, &away, (at + 1_000, end));
         for _ in 0..self.rng.random_range(1..=3) {
-            let (node, later) = (self.random_node(), end + self.rng.random_range(0..6_000));
+            let node = self.random_node();
+            let later = end + self.rng.random_range(0..6_000);
             self.restart_each(&[node], (later, 0), Fault::PowerCut);
         }
     }
@@ -127,7 +128,8 @@ impl PlanBuilder {
     /// Shifts one node's clock at `at` by more than twice the allowed drift, and corrects it at
     /// `end`.
     fn add_wrong_clock(&mut self, at: u64, end: u64) {
-        let (node, by_ms) = (self.random_node(), self.rng.random_range(130_000..200_000));
+        let node = self.random_node();
+        let by_ms = self.rng.random_range(130_000..200_000);
         let by_ms = if self.rng.random_bool(0.7) {
             by_ms
         } else {

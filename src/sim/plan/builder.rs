@@ -150,7 +150,8 @@ impl PlanBuilder {
     fn add_bursts(&mut self) {
         self.plan.cluster.small_limits = true;
         for _ in 0..self.rng.random_range(2..6) {
-            let (at_ms, node) = (self.random_start_ms(2_000), self.random_node());
+            let at_ms = self.random_start_ms(2_000);
+            let node = self.random_node();
             self.bursts.push((at_ms, node));
         }
     }
@@ -158,7 +159,8 @@ impl PlanBuilder {
     fn add_once(&mut self, kind: FaultKind) {
         match kind {
             FaultKind::OneWayPartition => {
-                let ((from, to), at) = (self.random_pair(), self.random_start_ms(12_000));
+                let (from, to) = self.random_pair();
+                let at = self.random_start_ms(12_000);
                 self.schedule(at, Fault::BlockLink(from, to));
                 let end = at + self.rng.random_range(200..12_000);
                 self.schedule(end, Fault::UnblockLink(from, to));
@@ -171,7 +173,8 @@ impl PlanBuilder {
             }
             FaultKind::Flapping => self.add_flapping(),
             FaultKind::Crash => {
-                let (node, at) = (self.random_node(), self.random_start_ms(16_000));
+                let node = self.random_node();
+                let at = self.random_start_ms(16_000);
                 self.crash_at(node, at);
             }
             FaultKind::OverlappingCrashes => {
@@ -182,23 +185,27 @@ impl PlanBuilder {
                 self.crash_at(other, later);
             }
             FaultKind::Pause => {
-                let (node, at) = (self.random_node(), self.random_start_ms(8_000));
+                let node = self.random_node();
+                let at = self.random_start_ms(8_000);
                 let ms = self.rng.random_range(200..8_000);
                 self.schedule(at, Fault::Pause(node, ms));
             }
             FaultKind::SlowNode => {
-                let (node, at) = (self.random_node(), self.random_start_ms(15_000));
+                let node = self.random_node();
+                let at = self.random_start_ms(15_000);
                 let ms = self.rng.random_range(20..400);
                 self.schedule(at, Fault::SlowDown(node, ms));
             }
             FaultKind::ClockJump => {
-                let (node, at) = (self.random_node(), self.random_start_ms(0));
+                let node = self.random_node();
+                let at = self.random_start_ms(0);
                 let by = self.rng.random_range(-60_000..40_000);
                 self.schedule(at, Fault::ClockJump(node, by));
             }
             FaultKind::Operator => self.add_removal(),
             FaultKind::GracefulStop => {
-                let (node, at) = (self.random_node(), self.random_start_ms(14_000));
+                let node = self.random_node();
+                let at = self.random_start_ms(14_000);
                 self.schedule(at, Fault::Stop(node));
                 let back = at + self.rng.random_range(2_000..14_000);
                 self.schedule(back, Fault::Start(node));
@@ -235,7 +242,8 @@ impl PlanBuilder {
     }
 
     fn add_long_absence(&mut self) {
-        let (node, at) = (self.random_node(), self.random_start_ms(30_000));
+        let node = self.random_node();
+        let at = self.random_start_ms(30_000);
         let end = at + self.rng.random_range(4_000..30_000);
         self.make_absent(node, at, end);
     }
@@ -253,7 +261,8 @@ impl PlanBuilder {
     }
 
     fn add_forgetting(&mut self) {
-        let ((via, target), at) = (self.random_pair(), self.random_start_ms(15_000));
+        let (via, target) = self.random_pair();
+        let at = self.random_start_ms(15_000);
         match self.rng.random_range(0..3) {
             0 => {}
             1 => self.isolate_node(target, at - 500),
@@ -268,7 +277,8 @@ impl PlanBuilder {
     }
 
     fn add_isolated_restart(&mut self) {
-        let (node, at) = (self.random_node(), self.random_start_ms(20_000));
+        let node = self.random_node();
+        let at = self.random_start_ms(20_000);
         let by = self.rng.random_range(-30_000..2_000);
         self.isolate_node(node, at);
         self.schedule(at + 100, Fault::Crash(node));
@@ -280,7 +290,8 @@ impl PlanBuilder {
     }
 
     fn add_many_restarts(&mut self) {
-        let (node, mut at) = (self.random_node(), self.random_start_ms(30_000));
+        let node = self.random_node();
+        let mut at = self.random_start_ms(30_000);
         for _ in 0..self.rng.random_range(5..20) {
             self.requests_at(node, at, at + 200);
             at += self.rng.random_range(100..1_500);
@@ -292,7 +303,8 @@ impl PlanBuilder {
     /// Crashes or isolates a node while clients delete many keys. The other nodes may then have to
     /// stop waiting for it, so that they can discard their tombstones.
     fn add_tombstone_overflow(&mut self) {
-        let (node, at) = (self.random_node(), self.random_start_ms(40_000));
+        let node = self.random_node();
+        let at = self.random_start_ms(40_000);
         let end = at + self.rng.random_range(12_000..38_000);
         self.make_absent(node, at, end);
         self.add_deletes_between(at + 1_000, end);
@@ -305,7 +317,8 @@ impl PlanBuilder {
 
     pub(super) fn add_deletes_between(&mut self, from_ms: u64, to_ms: u64) {
         for _ in 0..80 {
-            let (node, at) = (self.random_node(), self.rng.random_range(from_ms..to_ms));
+            let node = self.random_node();
+            let at = self.rng.random_range(from_ms..to_ms);
             self.request_at(at, node);
             if let Some(last) = self.plan.operations.last_mut() {
                 last.event.key = self.rng.random_range(0..20);
@@ -346,7 +359,8 @@ impl PlanBuilder {
     }
 
     fn add_flapping(&mut self) {
-        let ((one, other), mut at) = (self.random_pair(), self.random_start_ms(15_000));
+        let (one, other) = self.random_pair();
+        let mut at = self.random_start_ms(15_000);
         for _ in 0..self.rng.random_range(4..12) {
             self.schedule(at, Fault::BlockLink(one, other));
             self.schedule(at, Fault::BlockLink(other, one));
@@ -358,7 +372,8 @@ impl PlanBuilder {
     }
 
     fn add_removal(&mut self) {
-        let ((via, target), at) = (self.random_pair(), self.random_start_ms(14_000));
+        let (via, target) = self.random_pair();
+        let at = self.random_start_ms(14_000);
         self.schedule(at, Fault::Remove(via, target));
         let back = at + self.rng.random_range(500..14_000);
         let via = self.random_node();
@@ -366,7 +381,8 @@ impl PlanBuilder {
     }
 
     fn add_interrupted_repair(&mut self) {
-        let (node, at) = (self.random_node(), self.random_start_ms(16_000));
+        let node = self.random_node();
+        let at = self.random_start_ms(16_000);
         self.crash_at(node, at);
         self.schedule(at, Fault::InterruptNextRepair);
         let end = at + self.rng.random_range(1_000..16_000);
@@ -376,7 +392,8 @@ impl PlanBuilder {
     /// Isolates one node while a second node accepts writes, then crashes the second node as the
     /// partition heals.
     fn add_last_copy(&mut self) {
-        let ((isolated, writer), at) = (self.random_pair(), self.random_start_ms(16_000));
+        let (isolated, writer) = self.random_pair();
+        let at = self.random_start_ms(16_000);
         let nodes = self.plan.cluster.nodes;
         let group_of = |n| u8::from(usize::from(n) == isolated);
         self.schedule(at, Fault::Partition((0..nodes).map(group_of).collect()));

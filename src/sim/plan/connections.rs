@@ -29,7 +29,8 @@ impl PlanBuilder {
             FaultKind::HalfOpen => Fault::BlackHole,
             _ => Fault::ResetConnection,
         };
-        let ((node, other), at) = (self.random_pair(), self.random_start_ms(4_000));
+        let (node, other) = self.random_pair();
+        let at = self.random_start_ms(4_000);
         let hits_all = self.rng.random_bool(0.3);
         for peer in 0..usize::from(self.plan.cluster.nodes) {
             if peer == other || hits_all && peer != node {

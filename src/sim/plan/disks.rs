@@ -39,7 +39,8 @@ pub(super) fn on_disks(mut plan: Plan) -> Plan {
 impl PlanBuilder {
     fn add_full_disk(&mut self) {
         self.plan.kinds.insert(FaultKind::FullDisk);
-        let (node, at) = (self.random_node(), self.random_start_ms(15_000));
+        let node = self.random_node();
+        let at = self.random_start_ms(15_000);
         self.schedule(at, Fault::Disk(node, DiskState::Full));
         let later = at + self.rng.random_range(1_000..9_000);
         if self.rng.random_bool(0.5) {

@@ -26,7 +26,8 @@ pub struct Regions {
 impl Regions {
     /// Returns the route between two nodes, or `None` if they are in the same region.
     pub fn route(&self, one: usize, other: usize) -> Option<Route> {
-        let (one, other) = (self.region_of[one], self.region_of[other]);
+        let one = self.region_of[one];
+        let other = self.region_of[other];
         let mut routes = self.routes.iter();
         let found = routes.find(|(pair, _)| *pair == (one.min(other), one.max(other)));
         found.map(|(_, route)| *route)

@@ -57,7 +57,8 @@ impl PlanBuilder {
             if event.action == Action::Get {
                 event.action = Action::List;
             } else {
-                let (ttl_ms, replicas) = (None, self.rng.random_range(2..=3));
+                let ttl_ms = None;
+                let replicas = self.rng.random_range(2..=3);
                 event.options = Some(WriteOptions { ttl_ms, replicas });
             }
         }
@@ -65,7 +66,8 @@ impl PlanBuilder {
 
     fn add_outage(&mut self, kind: FaultKind) {
         self.plan.kinds.insert(kind);
-        let (node, at) = (self.random_node(), self.rng.random_range(8_000..16_000));
+        let node = self.random_node();
+        let at = self.rng.random_range(8_000..16_000);
         match kind {
             FaultKind::DiskReplacement => self.add_disk_replacement(node, at),
             FaultKind::SlowRepair => {
@@ -86,7 +88,8 @@ impl PlanBuilder {
             _ => self.add_replacement(at + 12_000),
         }
         for within_ms in [5_000, 20_000, 44_000] {
-            let (via, later) = (self.random_node(), self.rng.random_range(0..within_ms));
+            let via = self.random_node();
+            let later = self.rng.random_range(0..within_ms);
             self.schedule(at + later, Fault::CheckStatus(via));
         }
     }
@@ -111,7 +114,8 @@ impl PlanBuilder {
 
     /// Returns the nodes in the zone of `node`. Deals the nodes to zones if they have none.
     fn zone_of(&mut self, node: usize) -> Vec<usize> {
-        let (count, mut zone) = (self.rng.random_range(2..=3), self.all_nodes());
+        let count = self.rng.random_range(2..=3);
+        let mut zone = self.all_nodes();
         let mut region_of: Vec<u8> = (0..self.plan.cluster.nodes).map(|it| it % count).collect();
         region_of.shuffle(&mut self.rng);
         let routes = Vec::new();
@@ -169,10 +173,8 @@ impl PlanBuilder {
     /// Takes a zone away while sessions expire. Some keys are overwritten on both sides, and later
     /// deleted.
     fn add_zone_outage(&mut self, node: usize, at: u64) {
-        let (zone, end) = (
-            self.zone_of(node),
-            at + self.rng.random_range(25_000..42_000),
-        );
+        let zone = self.zone_of(node);
+        let end = at + self.rng.random_range(25_000..42_000);
         if self.rng.random_ratio(1, 3) {
             self.power_off(&zone, at, end);
         } else {
@@ -208,12 +210,15 @@ impl PlanBuilder {
         ttl_ms: Option<u64>,
         padding_bytes: usize,
     ) -> &mut PlannedRequest {
-        let (node, at_ms) = (self.random_node(), self.rng.random_range(from_ms..to_ms));
+        let node = self.random_node();
+        let at_ms = self.rng.random_range(from_ms..to_ms);
         let index = self.plan.operations.len();
         self.request_at(at_ms, node);
         let request = &mut self.plan.operations[index].event;
-        (request.key, request.action) = (key, Action::Put);
-        (request.metadata, request.padding_bytes) = (MetadataSource::Fresh, padding_bytes);
+        request.key = key;
+        request.action = Action::Put;
+        request.metadata = MetadataSource::Fresh;
+        request.padding_bytes = padding_bytes;
         request.options = Some(WriteOptions {
             ttl_ms,
             replicas: 1,

@@ -247,7 +247,9 @@ impl Generator {
 
     fn edit(&mut self, key: usize, is_batched: bool) -> Option<Edit> {
         self.edits += 1;
-        let (rng, usage, number) = (&mut self.rng, &mut self.keys[key], self.edits);
+        let rng = &mut self.rng;
+        let usage = &mut self.keys[key];
+        let number = self.edits;
         let value_type = *usage.types.choose(rng)?;
         if rng.random_ratio(usage.reset_percent, 100) {
             return Some(match (rng.random_range(0..10), value_type) {

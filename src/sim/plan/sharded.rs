@@ -93,7 +93,8 @@ impl PlanBuilder {
                 self.block_links(some, others, at, end);
             }
             FaultKind::PartitionBetweenShards => {
-                let (some, others) = (members(0), members(1));
+                let some = members(0);
+                let others = members(1);
                 self.block_links(&some, &others, at, end);
             }
             FaultKind::ShardOutage => self.add_shard_outage(&members(0), at, end),
@@ -209,7 +210,8 @@ impl PlanBuilder {
             self.schedule(end, Fault::Heal);
         }
         if self.rng.random_bool(0.3) {
-            let (node, later) = (self.random_node(), at + self.rng.random_range(0..1_000));
+            let node = self.random_node();
+            let later = at + self.rng.random_range(0..1_000);
             self.crash_at(node, later);
         }
     }
@@ -234,7 +236,9 @@ mod tests {
 
     #[test]
     fn every_shard_has_at_least_two_nodes_and_all_shard_fault_kinds_occur() {
-        let (mut kinds, mut without, mut wrong) = (BTreeSet::new(), 0, 0);
+        let mut kinds = BTreeSet::new();
+        let mut without = 0;
+        let mut wrong = 0;
         for seed in 0..100 {
             let plan = Plan::with_shards(seed);
             let shards = shards(&plan);
@@ -253,7 +257,8 @@ mod tests {
     #[test]
     fn adding_reshards_leaves_the_rest_of_the_plan_unchanged() {
         for seed in 0..20 {
-            let (plain, with) = (Plan::with_shards(seed), Plan::with_reshards(seed));
+            let plain = Plan::with_shards(seed);
+            let with = Plan::with_reshards(seed);
             assert_eq!(
                 (&with.cluster, &with.operations),
                 (&plain.cluster, &plain.operations)

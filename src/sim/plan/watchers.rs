@@ -99,12 +99,14 @@ impl PlanBuilder {
         let habit = HABITS[self.rng.random_range(0..HABITS.len())];
         self.add_watcher(habit);
         if let Some(watcher) = self.plan.watchers.last_mut() {
-            (watcher.prefix, watcher.values) = (PATCH_PREFIX.to_owned(), true);
+            watcher.prefix = PATCH_PREFIX.to_owned();
+            watcher.values = true;
         }
     }
 
     fn random_periods(&mut self, habit: Habit) -> Vec<WatchPeriod> {
-        let (mut periods, mut from_ms) = (Vec::new(), self.rng.random_range(0..3_000));
+        let mut periods = Vec::new();
+        let mut from_ms = self.rng.random_range(0..3_000);
         while from_ms < self.plan.faults_end_ms {
             let (stay_ms, away_ms) = match habit {
                 Habit::StaysConnected => (None, 0..1),

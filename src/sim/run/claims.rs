@@ -133,11 +133,10 @@ impl Run {
     /// owner has not reached a majority since its start. A patched key may hold all its writes.
     fn shard_bytes_max(&self, map: &ShardMap, key: &Key, at_ms: u64) -> u64 {
         let slowest_ms = (EPOCH_MS + self.plan.lowest_offset_ms()).unsigned_abs() + at_ms;
-        let (writes, shard) = (self.ledger.writes(), map.shard_of(key));
-        let (mut owners, since_ms) = (
-            self.cluster.owners(map, key),
-            at_ms.saturating_sub(ROOM_DELAY_MS),
-        );
+        let writes = self.ledger.writes();
+        let shard = map.shard_of(key);
+        let mut owners = self.cluster.owners(map, key);
+        let since_ms = at_ms.saturating_sub(ROOM_DELAY_MS);
         let is_prompt = !owners.any(|at| self.room.expires_late(at, since_ms));
         let mut sizes = BTreeMap::new();
         for write in writes.iter().filter(|it| map.shard_of(&it.key) == shard) {
@@ -176,8 +175,10 @@ impl Run {
     /// A node that has begun to copy has caught up only with all writes that all other owners had
     /// at its start, unless they were forgotten.
     async fn uncopied_write(&self, before: &Census, node: usize) -> Option<String> {
-        let (now, topology) = (self.census().await, self.cluster.handle(node)?.topology());
-        let (own, mut writes) = (&now.nodes[node], self.intact_writes(before));
+        let now = self.census().await;
+        let topology = self.cluster.handle(node)?.topology();
+        let own = &now.nodes[node];
+        let mut writes = self.intact_writes(before);
         writes.retain(|write| {
             let others =
                 || (self.cluster.owners(&topology.map, &write.key)).filter(|at| *at != node);
@@ -192,7 +193,8 @@ impl Run {
 
     /// Returns a problem that lasted throughout a status request, which listed `members`.
     async fn hidden_problem(&self, before: &Census, members: &[Address]) -> Option<String> {
-        let (now, mut writes) = (self.census().await, self.intact_writes(before));
+        let now = self.census().await;
+        let mut writes = self.intact_writes(before);
         let is_listed = |at: usize| members.contains(&self.cluster.addresses[at]);
         writes.retain(|write| before.holders(write).any(is_listed));
         let limit = self.plan.cluster.outages.store_max_bytes;
@@ -202,7 +204,8 @@ impl Run {
             .map(|it| it.bytes)
             .sum();
         (0..now.nodes.len()).find_map(|at| {
-            let (earlier, later) = (&before.nodes[at], &now.nodes[at]);
+            let earlier = &before.nodes[at];
+            let later = &now.nodes[at];
             let owned = earlier.owned_slots.intersection(&later.owned_slots);
             let is_lacking = |it: &&RecordedWrite| owned.contains(it.slot) && !later.has(it);
             let problem = if !is_listed(at) {

@@ -156,7 +156,8 @@ impl Run {
         let mut pairs = shards.iter().flat_map(|members| members.windows(2));
         let hash = |node: usize| digests[node].summary.hash;
         let pair = pairs.find(|pair| hash(pair[0]) != hash(pair[1]))?;
-        let (one, other) = (&digests[pair[0]], &digests[pair[1]]);
+        let one = &digests[pair[0]];
+        let other = &digests[pair[1]];
         Some(format!("n{} has {one:?}, n{} {other:?}", pair[0], pair[1]))
     }
 
@@ -266,7 +267,8 @@ impl Run {
             // Range states stay separate only if their clocks differ, as after a repair whose only
             // source crashed.
             let are_coalesced = range_states.windows(2).all(|pair| {
-                let (one, other) = (&pair[0].coverage, &pair[1].coverage);
+                let one = &pair[0].coverage;
+                let other = &pair[1].coverage;
                 one.watermark == other.watermark && one.clock != other.clock
             });
             let is_settled = range_states.iter().all(is_settled) && are_coalesced;

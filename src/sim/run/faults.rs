@@ -72,7 +72,8 @@ impl Run {
 
     fn record_disk(&mut self, node: usize, state: DiskState) {
         if self.grants_excuses {
-            let (at_ms, event) = (self.now_ms(), (node, state));
+            let at_ms = self.now_ms();
+            let event = (node, state);
             self.disk_states.push(Timed { at_ms, event });
         }
     }
@@ -141,10 +142,8 @@ impl Run {
         if !self.grants_excuses {
             return;
         }
-        let (member, after) = (
-            Member::new(self.cluster.addresses[node]),
-            self.census().await,
-        );
+        let member = Member::new(self.cluster.addresses[node]);
+        let after = self.census().await;
         self.room.record_end(node, after.at_ms);
         let writes = self.ledger.writes();
         self.reach.check(&after, &writes);

@@ -198,7 +198,8 @@ impl Run {
                 metadata.deps.clock.get(&it.id.writer) == it.id.timestamp
                     && self.losses.lost().contains(&it.id)
             });
-            let (target, node) = (lost.unwrap_or(any), n % self.cluster.addresses.len());
+            let target = lost.unwrap_or(any);
+            let node = n % self.cluster.addresses.len();
             let Some(response) = self.read(node, target.key.as_str(), metadata).await else {
                 return;
             };

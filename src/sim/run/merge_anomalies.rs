@@ -83,7 +83,8 @@ impl Run {
         if held.any(|it| matches!(it, Held::Value(held) if *held == value)) {
             return Some(u64::MAX);
         }
-        let (clients, found) = (self.clients.borrow(), Outcome::Found { value });
+        let clients = self.clients.borrow();
+        let found = Outcome::Found { value };
         let reads = clients.operations().iter().filter(|it| it.outcome == found);
         reads.filter_map(|it| it.end_ms).max()
     }

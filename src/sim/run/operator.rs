@@ -27,7 +27,8 @@ impl Run {
     /// Asks node `via` to add `node` to `shard`.
     pub(super) fn add_member(&mut self, via: usize, node: usize, shard: usize) {
         let shard = ShardId(u32::try_from(shard).unwrap_or(u32::MAX));
-        let (handle, node) = (self.cluster.handle(via), self.cluster.addresses[node]);
+        let handle = self.cluster.handle(via);
+        let node = self.cluster.addresses[node];
         self.command(async move {
             admin::add_to_shard(&handle?, node, shard).await.ok()?;
             Some(Claim::MemberAdded)
@@ -49,7 +50,8 @@ impl Run {
         self.change_disk(node, Cluster::replace_disk).await;
         let before = self.census().await;
         self.cluster.start(node);
-        let (network, address) = (self.network.clone(), self.cluster.addresses[node]);
+        let network = self.network.clone();
+        let address = self.cluster.addresses[node];
         self.command(async move {
             let process = network.node(address)?;
             while !has_caught_up(process.handle()).await {
@@ -64,7 +66,8 @@ impl Run {
     /// caught up, and repeats both checks until they pass for all nodes.
     pub(super) async fn check_status(&mut self, via: usize, replaces_disk: bool) {
         let router = self.network.router(self.cluster.addresses[via]);
-        let (clock, nodes) = (self.cluster.clock(via), self.cluster.addresses.len());
+        let clock = self.cluster.clock(via);
+        let nodes = self.cluster.addresses.len();
         let before = if !replaces_disk || self.have_all_caught_up().await {
             Some(self.census().await)
         } else {
@@ -119,7 +122,8 @@ async fn members_if_well(router: &Router, clock: &impl WallClock) -> Option<Vec<
 /// request, because a node that has just started first learns the cluster's map.
 async fn reshard_between_maps(router: &Router, shards: usize) -> Option<(ShardMap, ShardMap)> {
     let active = || router.handle().topology().map.clone();
-    let (mut old, mut new) = (active(), active());
+    let mut old = active();
+    let mut new = active();
     let mut reshard = std::pin::pin!(router.reshard(shards));
     loop {
         let id = new.id();

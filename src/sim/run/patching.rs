@@ -30,10 +30,12 @@ impl Run {
         if self.plan.patch_requests.is_empty() {
             return;
         }
-        let (clients, mut newest) = (self.patch_clients.clone(), Metadata::default());
+        let clients = self.patch_clients.clone();
+        let mut newest = Metadata::default();
         clients.borrow().issued().for_each(|it| newest.merge(it));
         for key in (0..PATCH_KEYS).map(patch_key) {
-            let (clock_ms, mut reads) = (self.cluster.slowest_clock_ms(), Vec::new());
+            let clock_ms = self.cluster.slowest_clock_ms();
+            let mut reads = Vec::new();
             for node in 0..self.cluster.addresses.len() {
                 if let Some(response) = self.read(node, key.as_str(), &newest).await {
                     let json = value_in(&response.outcome).map(str::to_owned);
@@ -127,7 +129,8 @@ impl Exchange {
             router.write_batch(&batch, context).await
         };
         if let Some(served) = self.connection.call(write).await {
-            let (result, now_ms) = (served.map(|it| it.response), self.connection.now_ms());
+            let result = served.map(|it| it.response);
+            let now_ms = self.connection.now_ms();
             (self.clients.borrow_mut()).record_batch(&sent, result, now_ms);
         }
     }

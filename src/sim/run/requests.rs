@@ -54,7 +54,8 @@ impl ClientConnection {
 
     /// Returns `None` if the node is not running, or ends before it responds.
     pub(super) async fn call<T>(&self, request: impl AsyncFnOnce(&Router) -> T) -> Option<T> {
-        let (network, address) = (&self.network, self.address);
+        let network = &self.network;
+        let address = self.address;
         network.until_resumed(address).await;
         let (node, router) = network.node(address).zip(network.router(address))?;
         let response = tokio::select! {
@@ -112,7 +113,8 @@ impl ClientConnection {
             (served, context.waiver.unwrap_or_default())
         };
         if let Some((Ok(served), waiver)) = self.call(read).await {
-            let (result, now_ms) = ((served.response, &waiver), self.now_ms());
+            let result = (served.response, &waiver);
+            let now_ms = self.now_ms();
             self.clients.borrow_mut().record_read(&sent, result, now_ms);
         }
     }
@@ -127,7 +129,8 @@ impl ClientConnection {
             router.write_batch(&sent.batch, context).await
         };
         if let Some(served) = self.call(write).await {
-            let (result, now_ms) = (served.map(|it| it.response), self.now_ms());
+            let result = served.map(|it| it.response);
+            let now_ms = self.now_ms();
             self.clients
                 .borrow_mut()
                 .record_batch(&sent, result, now_ms);

@@ -203,7 +203,8 @@ impl Worker {
 
     async fn try_node(&mut self, address: Address, operation: Operation) -> Option<ClientOutcome> {
         let node = self.workload.network.node(address)?;
-        let (handle, sent) = (node.handle(), self.metadata.clone());
+        let handle = node.handle();
+        let sent = self.metadata.clone();
         let response = handle.execute(operation, sent.clone(), Some(Wait::Stated(WAIT_MS)));
         let response = response.await.ok()?;
         if matches!(response.outcome, ClientOutcome::Refused(_)) {

@@ -88,7 +88,8 @@ impl Mirror {
         let keys = store.keys().chain(self.present.keys());
         let mut watched = keys.filter(|key| key.as_str().starts_with(&query.prefix));
         let key = watched.find(|key| self.present.get(*key) != expected(key).as_ref())?;
-        let (copied, stored) = (self.present.get(key), store.get(key));
+        let copied = self.present.get(key);
+        let stored = store.get(key);
         Some(format!("{key:?} is {copied:?}; the store has {stored:?}"))
     }
 }

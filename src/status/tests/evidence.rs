@@ -9,7 +9,8 @@ use crate::status::slot_clocks::SlotClocks;
 /// Returns two groups of slots, which have one writer's writes up to these times.
 fn halves(applied_ms: [u64; 2]) -> [RangeState; 2] {
     [(0, applied_ms[0]), (10, applied_ms[1])].map(|(first, ms)| {
-        let (mut state, write) = (RangeState::default(), write_id(1, ms));
+        let mut state = RangeState::default();
+        let write = write_id(1, ms);
         state.slots = SlotSet::between(first, first + 9);
         state.coverage.clock.raise(write.writer, write.timestamp);
         state

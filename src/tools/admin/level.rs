@@ -60,7 +60,8 @@ impl AdminClient {
         node: &Endpoint,
         level: u64,
     ) -> Result<LevelOutcome, AdminError> {
-        let (client, request) = (self.without_timeout(), format!(r#"{{"level":{level}}}"#));
+        let client = self.without_timeout();
+        let request = format!(r#"{{"level":{level}}}"#);
         let response = client.call(Method::PUT, node, "/level", Some(request));
         let response = response.await?;
         let body = Body::of(&response);

@@ -105,7 +105,8 @@ impl Requests {
         sender: Sender<'_>,
     ) {
         use Operation::{Delete, Fill, Read, Write};
-        let (digits, value) = (digits(key), self.value.as_str());
+        let digits = digits(key);
+        let value = self.value.as_str();
         out.clear();
         out.extend_from_slice(self.start(operation).as_bytes());
         let mut name = String::new();
@@ -176,7 +177,8 @@ impl Requests {
         let (start, body) = match self.api {
             Api::Causet => {
                 let after = cursor.map(|key| format!("&after={}", encode(key)));
-                let (prefix, after) = (&self.prefix_in_path, after.unwrap_or_default());
+                let prefix = &self.prefix_in_path;
+                let after = after.unwrap_or_default();
                 (format!("GET /kvs?prefix={prefix}&limit=1{after}"), None)
             }
             Api::Webdis => {
@@ -190,7 +192,8 @@ impl Requests {
                 if let Some(last) = end.last_mut() {
                     *last += 1; // UTF-8 has no byte 255.
                 }
-                let (key, end) = (BASE64.encode(&self.prefix), BASE64.encode(end));
+                let key = BASE64.encode(&self.prefix);
+                let end = BASE64.encode(end);
                 let body = json!({"key": key, "range_end": end, "limit": 1, "keys_only": true});
                 ("POST /v3/kv/range".to_owned(), Some(body.to_string()))
             }
@@ -266,8 +269,10 @@ mod tests {
 
     #[test]
     fn a_request_has_the_encoded_key_and_the_length_of_its_body() {
-        let (requests, mut out) = (Requests::new(Api::Causet, "é/", "v".into()), vec![0]);
-        let (headers, metadata) = ("Host: a:1\r\n", Some("[1]"));
+        let requests = Requests::new(Api::Causet, "é/", "v".into());
+        let mut out = vec![0];
+        let headers = "Host: a:1\r\n";
+        let metadata = Some("[1]");
         requests.for_key(&mut out, Operation::Write, 7, Sender { headers, metadata });
         assert_eq!(
             String::from_utf8(out).unwrap(),
@@ -283,8 +288,10 @@ mod tests {
             (Api::Webdis, "3\r\n\r\nabc"),
             (Api::Etcd, r#""value":"YWJj"}"#),
         ] {
-            let (requests, mut out) = (Requests::new(api, "k", "abc".into()), Vec::new());
-            let (headers, metadata) = ("", None);
+            let requests = Requests::new(api, "k", "abc".into());
+            let mut out = Vec::new();
+            let headers = "";
+            let metadata = None;
             requests.for_key(&mut out, Operation::Write, 0, Sender { headers, metadata });
             assert!(out.ends_with(end.as_bytes()), "{api:?}");
         }

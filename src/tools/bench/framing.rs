@@ -35,7 +35,8 @@ enum Framing {
 impl ResponseParser {
     /// Prepares for the next response.
     pub(super) fn reset(&mut self) {
-        (self.framing, self.position) = (None, 0);
+        self.framing = None;
+        self.position = 0;
         self.body.clear();
     }
 
@@ -71,7 +72,8 @@ impl ResponseParser {
         };
         self.position += length;
         self.status = head.code.unwrap_or_default();
-        (self.closes, self.has_retry_after) = (head.version == Some(0), false);
+        self.closes = head.version == Some(0);
+        self.has_retry_after = false;
         let mut framing = Framing::Close;
         for httparse::Header { name, value } in &*head.headers {
             if name.eq_ignore_ascii_case("content-length") && !matches!(framing, Framing::Chunks) {
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn a_body_without_a_length_ends_with_the_connection() {
-        let (mut parser, input) = (ResponseParser::default(), b"HTTP/1.1 200 OK\r\n\r\nabc");
+        let mut parser = ResponseParser::default();
+        let input = b"HTTP/1.1 200 OK\r\n\r\nabc";
         assert_eq!(parser.parse(input, false), Ok(false));
         assert_eq!(parser.parse(input, true), Ok(true));
         assert!(parser.closes && parser.body == b"abc");

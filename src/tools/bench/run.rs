@@ -158,7 +158,8 @@ impl Bench {
         }
         let load = Rc::new(Load::start(&self.settings, length));
         self.enter(phase, Some(Rc::clone(&load)));
-        let (bench, shared) = (Rc::clone(self), Rc::clone(&load));
+        let bench = Rc::clone(self);
+        let shared = Rc::clone(&load);
         let driven = in_each(sessions, async move |session| {
             shared.drive(session).await.inspect_err(|_| bench.stop())
         });

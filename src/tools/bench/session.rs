@@ -112,8 +112,8 @@ impl Session {
         deadline: Instant,
     ) -> Result<Reply, RequestError> {
         if deadline >= self.headers_expiry {
-            (self.headers, self.headers_expiry) =
-                (self.node.headers(), deadline + HEADERS_LIFETIME);
+            self.headers = self.node.headers();
+            self.headers_expiry = deadline + HEADERS_LIFETIME;
         }
         let sender = Sender {
             headers: &self.headers,
@@ -168,7 +168,8 @@ impl Session {
 
     /// Returns whether any key starts with the prefix.
     pub(super) async fn finds_keys(&mut self) -> Result<bool, BenchError> {
-        let (mut cursor, mut deadline) = (None, Instant::now() + REQUEST_TIMEOUT);
+        let mut cursor = None;
+        let mut deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             self.requests
                 .for_search(&mut self.request, cursor.as_deref(), &self.headers);
@@ -178,7 +179,8 @@ impl Session {
             }
             match self.api.parse_search(&self.connection.response().body) {
                 Some(Search::Continue(next)) if cursor.as_ref() != Some(&next) => {
-                    (cursor, deadline) = (Some(next), Instant::now() + REQUEST_TIMEOUT);
+                    cursor = Some(next);
+                    deadline = Instant::now() + REQUEST_TIMEOUT;
                 }
                 Some(Search::Found) => return Ok(true),
                 Some(Search::Empty) => return Ok(false),

@@ -21,7 +21,8 @@ use crate::tools::admin::{Credentials, Target};
 
 /// Writes the keys of all shards, and returns the number of keys.
 pub(crate) async fn export(target: &Target, output: &Output) -> Result<u64, ExportError> {
-    let (client, node) = (&target.client(), &target.node);
+    let client = &target.client();
+    let node = &target.node;
     let mut exporter = Exporter {
         output,
         keys: 0,

@@ -48,7 +48,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_wait_ends_with_its_reason_after_the_stall_timeout() {
-        let (start, mut patience) = (Instant::now(), Patience::new(true));
+        let start = Instant::now();
+        let mut patience = Patience::new(true);
         let reason = loop {
             if let Err(reason) = patience.wait("behind").await {
                 break reason;

@@ -28,10 +28,13 @@ impl Sources<'_> {
         range: ShardRange,
         mut patience: Patience,
     ) -> Result<(Endpoint, ExportStream), ExportError> {
-        let (shard, slots) = (range.shard().to_string(), SlotSet::of_range(range));
+        let shard = range.shard().to_string();
+        let slots = SlotSet::of_range(range);
         let mut owners = self.owners(&shard);
         loop {
-            let (mut transient, mut denied, mut permanent) = (None, None, None);
+            let mut transient = None;
+            let mut denied = None;
+            let mut permanent = None;
             for owner in std::mem::take(&mut owners) {
                 match self.try_owner(owner, &slots).await {
                     Ok(stream) => return Ok((self.endpoint(owner), stream)),
@@ -133,7 +136,8 @@ impl Sources<'_> {
         report: &NodeReport,
         slots: &SlotSet,
     ) -> Result<(), SourceRefusal> {
-        let (endpoint, missing) = (self.endpoint(owner), self.survey.missing_at(report));
+        let endpoint = self.endpoint(owner);
+        let missing = self.survey.missing_at(report);
         // The selected node may be a load balancer, behind which any member responds.
         if !self.is_selected(owner) && !self.survey.is_peer(owner, &report.identity) {
             Err(SourceRefusal::Foreign(endpoint))

@@ -26,7 +26,8 @@ pub(super) async fn take(
     node: &Endpoint,
     mut patience: Patience,
 ) -> Result<(Survey, Denials), ExportError> {
-    let (mut unreachable, mut denials) = (BTreeSet::new(), Denials::new());
+    let mut unreachable = BTreeSet::new();
+    let mut denials = Denials::new();
     loop {
         let mut survey = survey_at(client, node).await?;
         denials.extend(ask_silent_members(client, node, &mut survey, &mut unreachable).await);

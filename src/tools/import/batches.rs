@@ -66,7 +66,9 @@ pub(super) async fn write(
     node: &Endpoint,
     batch: Batch,
 ) -> Result<Written, (Place, String)> {
-    let (mut written, mut sent, start) = (Written::default(), Vec::new(), Instant::now());
+    let mut written = Written::default();
+    let mut sent = Vec::new();
+    let start = Instant::now();
     let mut body = String::with_capacity(2 * batch.bytes);
     body.push_str(r#"{"ordered":false,"writes":["#);
     for (place, entry) in batch.entries {

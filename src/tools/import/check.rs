@@ -30,8 +30,10 @@ pub(super) struct Plan {
 
 /// Reads the whole input. Fails if no key of it should be written.
 pub(super) fn check(input: &mut Input, options: ImportOptions) -> Result<Plan, String> {
-    let (mut survey, mut repeats) = (Survey::default(), RepeatFinder::new());
-    let (mut records, mut ticker) = (input.records()?, Ticker::start());
+    let mut survey = Survey::default();
+    let mut repeats = RepeatFinder::new();
+    let mut records = input.records()?;
+    let mut ticker = Ticker::start();
     let damage = loop {
         let record = match records.read() {
             Ok(Some(record)) => record,

@@ -86,7 +86,8 @@ impl<'a> Predictor<'a> {
         entry: &ImportEntry,
         bytes: usize,
     ) -> Result<Option<String>, ProbeError> {
-        let (key, prober) = (&entry.key, &self.prober);
+        let key = &entry.key;
+        let prober = &self.prober;
         Ok(if !self.grants.allows(key, prober).await? {
             Some(NOT_GRANTED.to_owned())
         } else if !self.body_bytes.allows(bytes, key, prober).await? {

@@ -130,8 +130,10 @@ fn version_of(file: &File) -> io::Result<(u64, SystemTime)> {
 }
 
 fn copy(pipe: File) -> Result<SpooledTempFile, String> {
-    let (mut pipe, mut copy) = (BufReader::with_capacity(BUFFER_BYTES, pipe), scratch());
-    let (mut ticker, mut bytes) = (Ticker::start(), 0);
+    let mut pipe = BufReader::with_capacity(BUFFER_BYTES, pipe);
+    let mut copy = scratch();
+    let mut ticker = Ticker::start();
+    let mut bytes = 0;
     loop {
         let chunk = pipe.fill_buf().map_err(read_error)?;
         if chunk.is_empty() {

@@ -30,7 +30,8 @@ impl Limit {
     }
 
     pub(super) fn assume(&mut self, limit: usize) {
-        (self.largest_allowed, self.smallest_refused) = (limit, limit + 1);
+        self.largest_allowed = limit;
+        self.smallest_refused = limit + 1;
     }
 
     /// True if `size` is within the limit. Sends probes only if the bounds leave the answer open.

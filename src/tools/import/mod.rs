@@ -90,7 +90,8 @@ async fn run_passes(
 
 /// Checks that the node is a replica and knows the token, before a pipe has been consumed.
 async fn check_access(target: &Target) -> Result<(), AdminError> {
-    let (client, node) = (target.client(), &target.node);
+    let client = target.client();
+    let node = &target.node;
     client.check_is_replica(node).await?;
     client.check_credentials(node).await
 }

@@ -145,7 +145,8 @@ impl<'a> Records<'a> {
     fn match_brackets(&mut self, bytes: &mut Vec<u8>, mut depth: usize) -> io::Result<Stop> {
         // Outside an array, a line that starts another object ends a faulty one. The objects inside
         // a pretty-printed object are indented further.
-        let (indent, is_top_level) = (self.indent, self.array.is_none());
+        let indent = self.indent;
+        let is_top_level = self.array.is_none();
         let is_sibling = |records: &Self| records.is_in_indent && records.indent <= indent;
         loop {
             self.take_while(bytes, |it| !matches!(it, b'"' | b'{' | b'}' | b'[' | b']'))?;
@@ -270,7 +271,8 @@ impl<'a> Records<'a> {
         loop {
             let chunk = self.input.fill_buf()?;
             let end = chunk.iter().position(|byte| !accepts(*byte));
-            let (start, length) = (bytes.len(), end.unwrap_or(chunk.len()));
+            let start = bytes.len();
+            let length = end.unwrap_or(chunk.len());
             bytes.extend_from_slice(&chunk[..length]);
             self.input.consume(length);
             for byte in &bytes[start..] {
@@ -326,7 +328,8 @@ mod tests {
     fn split(text: &str) -> Vec<String> {
         let [whole, bytewise] = [text.len(), 1].map(|capacity| {
             let input = io::BufReader::with_capacity(capacity, text.as_bytes());
-            let (mut records, mut found) = (Records::new(Box::new(input)), Vec::new());
+            let mut records = Records::new(Box::new(input));
+            let mut found = Vec::new();
             loop {
                 match records.read() {
                     Ok(Some(Record { place, bytes, .. })) => {

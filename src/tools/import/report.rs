@@ -75,7 +75,9 @@ impl Report {
     }
 
     pub(super) fn print_totals(&self, is_dry_run: bool) {
-        let (created, replaced, refused) = (self.created, self.replaced, self.refused);
+        let created = self.created;
+        let replaced = self.replaced;
+        let refused = self.refused;
         if self.unrecognized > LISTED_LINES_MAX {
             let unlisted = pluralize(self.unrecognized - LISTED_LINES_MAX, "more line");
             KeyCounter::overwrite(&format!("{unlisted} without a key"));

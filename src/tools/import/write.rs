@@ -38,7 +38,8 @@ pub(super) async fn write_all(
         tasks: JoinSet::new(),
         load: Load::default(),
     };
-    let (mut batch, mut singles) = (Batch::default(), VecDeque::new());
+    let mut batch = Batch::default();
+    let mut singles = VecDeque::new();
     loop {
         if !writes.is_full() {
             if let Some(single) = singles.pop_front() {
@@ -92,7 +93,9 @@ impl Writes {
     }
 
     fn start_put(&mut self, (place, entry): (Place, ImportEntry)) {
-        let (client, node, bytes) = (self.client.clone(), self.node.clone(), entry.value.len());
+        let client = self.client.clone();
+        let node = self.node.clone();
+        let bytes = entry.value.len();
         self.start(Load { requests: 1, bytes }, async move {
             let outcome = put::write(&client, &node, &entry).await;
             Ok(Written {
@@ -103,7 +106,8 @@ impl Writes {
     }
 
     fn start_batch(&mut self, batch: Batch) {
-        let (client, node) = (self.client.clone(), self.node.clone());
+        let client = self.client.clone();
+        let node = self.node.clone();
         let load = Load {
             requests: BATCH_SHARE,
             bytes: batch.bytes(),

@@ -113,7 +113,8 @@ pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
 }
 
 fn record_states(run: &Run<'_>, read: Vec<Option<NodeState>>) -> Vec<usize> {
-    let (mut unread, mut merged) = (Vec::new(), Vec::new());
+    let mut unread = Vec::new();
+    let mut merged = Vec::new();
     for (node, states) in read.into_iter().enumerate() {
         let Some(states) = states else {
             unread.push(node);

@@ -66,7 +66,8 @@ pub(super) async fn reason_to_skip(run: &Run<'_>) -> Option<SkipReason> {
         PatchMode::Never => return Some(SkipReason::Declined),
     }
     let levels = run.plan.nodes.iter().map(|node| run.client.level(node));
-    let (mut is_raised, mut reason) = (false, SkipReason::UnknownLevel);
+    let mut is_raised = false;
+    let mut reason = SkipReason::UnknownLevel;
     for level in join_all(levels).await {
         match level {
             Ok(PATCH_LEVEL..) => is_raised = true,

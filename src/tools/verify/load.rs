@@ -117,7 +117,8 @@ impl Workload<'_, '_> {
             spacing.saturating_mul(clients).max(Duration::from_nanos(1)),
         );
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut retry, mut last) = (None, None);
+        let mut retry = None;
+        let mut last = None;
         loop {
             ticks.tick().await;
             if self.run.uptime.now() >= self.end_ms.get() || self.run.is_denied() {
@@ -153,7 +154,8 @@ impl Workload<'_, '_> {
         client: usize,
         last: Option<(usize, usize)>,
     ) -> (usize, PlannedRequest) {
-        let (plan, histories) = (self.run.plan, self.run.recorders.len());
+        let plan = self.run.plan;
+        let histories = self.run.recorders.len();
         let other = rng.random_range(0..plan.clients);
         let source = match (rng.random_range(0..100), client % 4) {
             // Every fourth client has short sessions. With few dependencies it is rarely refused,

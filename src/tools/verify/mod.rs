@@ -268,7 +268,8 @@ impl Run<'_> {
         node: usize,
         random: usize,
     ) -> RequestResult {
-        let (recorder, node) = (&self.recorders[history], &self.plan.nodes[node]);
+        let recorder = &self.recorders[history];
+        let node = &self.plan.nodes[node];
         if planned.verb == Verb::Snapshot {
             let pending = (recorder.borrow_mut()).start_snapshot(
                 planned,

@@ -65,7 +65,8 @@ impl PatchLoad {
         let keys = |kind: &str, count: usize| -> Vec<String> {
             (0..count).map(|n| format!("{prefix}-{kind}{n}")).collect()
         };
-        let (counters, sets) = (keys("counter", COUNTERS), keys("set", SETS));
+        let counters = keys("counter", COUNTERS);
+        let sets = keys("set", SETS);
         Self {
             checker: MergeChecker::new(&counters, &sets),
             counters,
@@ -121,10 +122,12 @@ impl PatchLoad {
     fn random_request(&mut self, rng: &mut ChaCha8Rng) -> (String, MergeAction) {
         self.names += 1;
         let name = format!("n{}", self.names);
-        let (counter, set) = (rng.random_range(0..COUNTERS), rng.random_range(0..SETS));
+        let counter = rng.random_range(0..COUNTERS);
+        let set = rng.random_range(0..SETS);
         // Even counters get no ID, so they consist of the replicas' running totals alone.
         let has_id = counter % 2 == 1 && rng.random_bool(0.5);
-        let (counter, set) = (self.counters[counter].clone(), self.sets[set].clone());
+        let counter = self.counters[counter].clone();
+        let set = self.sets[set].clone();
         match rng.random_range(0..100) {
             0..35 => {
                 let id = has_id.then_some(name);
@@ -180,7 +183,8 @@ impl Run<'_> {
         rng: &mut ChaCha8Rng,
     ) -> (RequestResult, bool) {
         let planned = self.patches.borrow_mut().plan(client, rng);
-        let (key, action) = (planned.key, planned.action);
+        let key = planned.key;
+        let action = planned.action;
         let started =
             (self.patches.borrow_mut().checker).start(&key, action.clone(), planned.session.past);
         let patch = patch_of(&action);

@@ -45,7 +45,8 @@ mod tests {
             operation.end_ms = Some(end_ms);
             operation
         };
-        let (refused, found) = (Outcome::Refused, Outcome::Found { value: "v".into() });
+        let refused = Outcome::Refused;
+        let found = Outcome::Found { value: "v".into() };
         let operations = vec![
             operation("a", "k", (10, 12), &refused),
             operation("b", "k", (11, 13), &found),

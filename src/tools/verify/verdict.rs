@@ -245,7 +245,8 @@ impl fmt::Display for Verdict {
             "longest time that one client was refused one key: {refused_ms} ms"
         )?;
         for (number, (history, report)) in self.histories.iter().zip(&self.reports).enumerate() {
-            let (number, of) = (number + 1, self.reports.len());
+            let number = number + 1;
+            let of = self.reports.len();
             if history.operations.is_empty() {
                 continue;
             }

@@ -96,7 +96,8 @@ fn the_gauges_name_a_member_for_as_long_as_it_is_down() {
         let node = Harness::serving().await;
         node.set_down(&[3]).await;
         pass(CONFIG.heartbeat_ms).await;
-        let (metrics, label) = (&node.metrics, member(3).to_string());
+        let metrics = &node.metrics;
+        let label = member(3).to_string();
         assert_eq!(metrics.held_back_by.with_label_values(&[&label]).get(), 1);
         let since = metrics.missed_since.with_label_values(&[&label]).get();
         assert_eq!(since.cast_unsigned(), START_MS / 1_000);

@@ -177,7 +177,8 @@ impl Setup {
             forget_down_members: view_mailbox.edge(),
             disk_state_changed: [view_mailbox.edge(), broadcaster_mailbox.edge()],
         };
-        let (metrics, uptime) = (Metrics::new(), Uptime::starting());
+        let metrics = Metrics::new();
+        let uptime = Uptime::starting();
         let start_ms = AtomicU64::new(START_MS);
         let wall = Arc::new(RunningClock { uptime, start_ms });
         let actor = Causality::new(CausalityParts {
@@ -215,7 +216,8 @@ impl Setup {
     pub(super) async fn serve(mut self) -> Harness {
         // The node is the first to start, so no peer can have data.
         let cluster = self.cluster.clone();
-        let (members, map): (Vec<_>, _) = (cluster.members().collect(), cluster.active_map());
+        let members: Vec<_> = cluster.members().collect();
+        let map = cluster.active_map();
         self.cluster = ClusterState::new(
             member(1),
             cluster.generation(member(1)),

@@ -77,7 +77,8 @@ fn an_empty_node_beside_an_incompatible_member_keeps_starting_and_names_it() {
 fn a_delayed_write_is_neither_repaired_nor_dropped_as_late() {
     in_virtual_time(async {
         let node = Harness::serving().await;
-        let (peer, first) = (address(2), id(2, 500));
+        let peer = address(2);
+        let first = id(2, 500);
         let arriving = Some(ArrivingWrites {
             first,
             previous_timestamp: Timestamp::ZERO,

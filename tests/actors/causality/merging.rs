@@ -85,7 +85,8 @@ fn a_merge_ends_with_a_full_repair_once_the_stable_watermark_has_passed_the_mark
         assert!(matches!(query, RepairQuery::Writes { full: true, .. }));
 
         let mut page = node.page(2, &[id(2, 1)], Vec::new());
-        (page.parts[0].full, page.retained) = (true, vec![id(2, 1)]);
+        page.parts[0].full = true;
+        page.retained = vec![id(2, 1)];
         node.answer_repair(&fetch, page).await;
         node.hear_for(4, &[2], &[id(2, 1)]).await;
         assert_eq!(node.metrics.merge_pending.get(), 0);

@@ -52,7 +52,8 @@ impl Harness {
 
     /// Approves the one check that `Store` has got, and returns the number of resulting writes.
     async fn approve(&self) -> usize {
-        let (check, verdict) = (only(self.checks()), Ok(PatchPlan::default()));
+        let check = only(self.checks());
+        let verdict = Ok(PatchPlan::default());
         self.send(PatchChecked { check, verdict }).await;
         take!(self.store, ToStore::ApplyLocalWrite).len()
     }
@@ -66,7 +67,8 @@ impl Harness {
             valid: Timestamp::ZERO..Timestamp::MAX,
         });
         let deadline = None;
-        let (check, verdict) = (only(self.checks()), Ok(PatchPlan { deadline, total }));
+        let check = only(self.checks());
+        let verdict = Ok(PatchPlan { deadline, total });
         self.send(PatchChecked { check, verdict }).await;
         let written = take!(self.store, ToStore::ApplyLocalWrite);
         let changes = (written.iter()).map(|it| it.write.version.content.cell_changes().unwrap());
@@ -90,7 +92,8 @@ fn patches_of_one_key_take_turns_from_check_to_write() {
 #[test]
 fn increments_share_a_check_only_if_they_waited_when_it_began() {
     in_virtual_time(async {
-        let (node, mut responses) = (Harness::upgraded().await, Vec::new());
+        let node = Harness::upgraded().await;
+        let mut responses = Vec::new();
         for _ in 0..4 {
             responses.push(node.submit(increment(), &[]).await);
         }
@@ -217,7 +220,8 @@ fn the_first_patch_names_the_members_that_block_the_level_or_raises_it() {
 #[test]
 fn an_operator_raises_the_level_once_all_members_allow_it() {
     in_virtual_time(async {
-        let (node, level) = (Harness::serving().await, Level::Mergeable);
+        let node = Harness::serving().await;
+        let level = Level::Mergeable;
         let raise = async || node.actor.ask(|reply| RaiseLevel { level, reply }).await;
         node.link_in(2, 8).await;
         assert_eq!(raise().await, Err(vec![address(3)]));

@@ -123,7 +123,8 @@ fn a_level_is_announced_and_confirmed_only_after_a_checkpoint_has_it() {
             sync: Some(SyncPolicy::Never),
             ..Setup::of_size(1)
         };
-        let (node, level) = (setup.serve().await, Level::Mergeable);
+        let node = setup.serve().await;
+        let level = Level::Mergeable;
         let earlier = only(take!(node.store, ToStore::Persist));
         let raised = node.actor.ask(|reply| RaiseLevel { level, reply }).await;
         assert_eq!(raised, Ok(Level::Plain));
@@ -212,7 +213,8 @@ fn a_push_is_refused_while_the_disk_has_no_room_for_its_values() {
         let node = serving_with_disk(SyncPolicy::Always).await;
         node.put(&[]).await;
         let mut done = persisted(tick(&node).await.checkpoint.report);
-        (done.room.for_clients, done.room.for_peers) = (0, 0);
+        done.room.for_clients = 0;
+        done.room.for_peers = 0;
         node.send(done).await;
         let response = node.push(write(id(2, 1), &[])).await.await.unwrap();
         assert_eq!(response, PushResponse::Refused(PushRefusal::Overloaded));

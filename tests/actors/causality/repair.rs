@@ -260,7 +260,8 @@ fn an_unknown_stable_clock_is_fetched_before_the_writes() {
         let mut report = node.report(2, &[id(7, 1)]);
         let peer_clock = &mut report.range_states[0].coverage.clock;
         peer_clock.stabilize(|_, _| true);
-        let (id, entries) = (peer_clock.stable().id(), clock(&[id(7, 1)]));
+        let entries = clock(&[id(7, 1)]);
+        let id = peer_clock.stable().id();
         node.receive(&node.heartbeat(2, report)).await;
         let fetch = only(node.fetches());
         let query = RepairQuery::StableClock { id, skip: 0 };

@@ -31,7 +31,8 @@ fn range(shard: u32) -> ShardRange {
 
 /// Returns a key that belongs to shard `shard` in a cluster of two shards.
 fn key_in(shard: u32) -> Key {
-    let (map, mut keys) = (two_shards(), (0..100).map(|n| key(&format!("k{n}"))));
+    let map = two_shards();
+    let mut keys = (0..100).map(|n| key(&format!("k{n}")));
     keys.find(|key| map.shard_of(key) == ShardId(shard))
         .unwrap()
 }

@@ -123,7 +123,8 @@ fn a_near_write_is_awaited_while_it_is_buffered_behind_a_far_one() {
 #[test]
 fn one_broken_or_settling_link_makes_the_refusal_immediate() {
     in_virtual_time(async {
-        let (node, needs) = (connected(CONFIG, 0).await, [id(2, 1), id(3, 1)]);
+        let node = connected(CONFIG, 0).await;
+        let needs = [id(2, 1), id(3, 1)];
         for contact in [Contact::Absent, Contact::Settling] {
             report_link(&node, 3, contact, 0).await;
             assert_eq!(node.refused(get(), &needs).await, unmet(&needs));
@@ -149,7 +150,8 @@ fn a_default_wait_of_zero_disables_the_short_wait() {
             wait_default_ms: Some(0),
             ..CONFIG
         };
-        let (node, needs) = (connected(config, 0).await, [id(2, 1)]);
+        let node = connected(config, 0).await;
+        let needs = [id(2, 1)];
         assert_eq!(node.refused(get(), &needs).await, on_their_way(&needs));
     });
 }

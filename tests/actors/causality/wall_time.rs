@@ -88,7 +88,8 @@ fn the_gauges_show_the_largest_lead_of_a_peers_clock() {
             heartbeat.raw_wall_ms += ahead_ms;
             node.receive(&heartbeat).await;
         }
-        let (metrics, peer) = (&node.metrics, member(2).to_string());
+        let metrics = &node.metrics;
+        let peer = member(2).to_string();
         let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]).get();
         let seconds = metrics.clock_ahead.with_label_values(&[&peer]).get();
         assert_eq!(millis, 1_500);

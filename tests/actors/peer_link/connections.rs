@@ -114,8 +114,10 @@ fn the_dial_of_the_lower_address_wins_a_race() {
 #[test]
 fn a_peer_without_a_common_version_is_incompatible_until_it_is_upgraded() {
     in_virtual_time(async {
-        let (mut link, mut later) = (Fixture::dialling().await, hello(identity(2)));
-        (later.versions.oldest, later.versions.latest) = (200, 201);
+        let mut link = Fixture::dialling().await;
+        let mut later = hello(identity(2));
+        later.versions.oldest = 200;
+        later.versions.latest = 201;
         assert!(link.answer_with(&later.encode()).await.is_closed());
         assert!(link.metrics.to_text().contains("causet_peer_incompatible{"));
         link.interrupt(250).await;
@@ -167,7 +169,8 @@ fn bad_bytes_close_the_connection_and_are_counted() {
 #[test]
 fn a_guest_is_dialled_only_by_a_probe_and_is_idle_without_a_connection() {
     in_virtual_time(async {
-        let (link, peer) = (Fixture::guest(2), address(2));
+        let link = Fixture::guest(2);
+        let peer = address(2);
         link.actor.tell(ProbePeer { peer });
         link.tick().await;
         assert!(link.idle.borrow().is_empty());
@@ -225,12 +228,14 @@ fn a_halted_link_closes_its_connections_and_reports_its_end() {
 #[test]
 fn a_guest_has_no_time_series_and_the_counters_of_a_member_start_at_zero() {
     in_virtual_time(async {
-        let (link, peer) = (Fixture::guest(2), address(2));
+        let link = Fixture::guest(2);
+        let peer = address(2);
         link.actor.tell(ProbePeer { peer });
         pass(1).await;
         assert!(!link.metrics.to_text().contains(super::PEER));
         link.set_role(LinkRole::Member).await;
-        let (text, label) = (link.metrics.to_text(), format!("peer=\"{peer}\""));
+        let text = link.metrics.to_text();
+        let label = format!("peer=\"{peer}\"");
         for series in [
             format!("causet_link_breaks_total{{{label}}} 0"),
             format!("causet_outbox_overflows_total{{{label}}} 0"),

@@ -35,7 +35,8 @@ impl Fixture {
 fn responses_reach_their_requests_in_any_order() {
     in_virtual_time(async {
         let mut link = Fixture::steady().await;
-        let (first, second) = (link.forward(0), link.forward(0));
+        let first = link.forward(0);
+        let second = link.forward(0);
         pass(1).await;
         assert_eq!(link.remote().take_frames(), [request(1), request(2)]);
         assert_eq!((link.awaited(), link.metrics.link_forwards.get()), (2, 2));

@@ -53,7 +53,8 @@ fn a_new_connection_gets_a_heartbeat_at_once_and_further_ones_only_on_request() 
 #[test]
 fn the_peers_heartbeat_and_report_are_passed_to_view() {
     in_virtual_time(async {
-        let (mut link, sent) = (Fixture::steady().await, heartbeat(identity(2), 9));
+        let mut link = Fixture::steady().await;
+        let sent = heartbeat(identity(2), 9);
         let report = Arc::new(LivenessReport {
             heard: [member(3)].into(),
             ..LivenessReport::default()

@@ -191,14 +191,16 @@ fn a_delivered_batch_is_acknowledged_after_its_response_and_with_a_heartbeat() {
 #[test]
 fn a_large_write_is_announced_and_can_be_read_until_it_is_acknowledged() {
     in_virtual_time(async {
-        let (mut link, write) = (Fixture::steady().await, large_write(1, 1));
+        let mut link = Fixture::steady().await;
+        let write = large_write(1, 1);
         let mut push = push_write(1, &[2]);
         push.pushed.write = write.clone();
         link.actor.tell(push);
         pass(1).await;
         let frames = link.remote().take_frames();
         assert!(matches!(frames[..], [Frame::LargeWrite(it)] if it.first == write.id()));
-        let (from, id) = (address(2), write.id());
+        let from = address(2);
+        let id = write.id();
         let request = WriteRequest { from, id };
         let read = |reply| ReadLargeWrite { request, reply };
         assert_eq!(link.actor.ask(read).await, Some(write));
@@ -218,7 +220,8 @@ fn an_announced_write_is_fetched_and_delivered_before_the_writes_behind_it() {
             (vec![], vec![Some(announced)])
         );
         let call = link.transport.take_call(Call::Write);
-        let (from, id) = (address(1), announced.first);
+        let from = address(1);
+        let id = announced.first;
         assert_eq!(call.decode::<WriteRequest>(), WriteRequest { from, id });
         call.respond(&Some(large_write(2, 1)));
         pass(1).await;

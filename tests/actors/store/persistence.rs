@@ -221,7 +221,8 @@ fn unpersisted_changes_keep_their_places_in_the_mailbox() {
 fn a_failed_batch_is_acknowledged_to_no_client_peer_or_actor() {
     in_virtual_time(async {
         let (store, disk) = store_with_disk();
-        let (client, peer) = (store.begin_write(put("k", 1)), store.begin_acknowledge());
+        let client = store.begin_write(put("k", 1));
+        let peer = store.begin_acknowledge();
         store.persist(1, true).await;
         disk.complete(PersistOutcome::Failed).await;
         assert!(client.await.is_err());
@@ -249,8 +250,10 @@ fn a_log_that_reports_garbage_is_compacted_by_the_next_batch() {
         let (store, disk) = store_with_disk();
         store.apply([put("k", 1)]);
         store.persist(1, true).await;
-        let (bytes, slots) = (10 << 20, (0..SLOTS).collect());
-        let (room, segments) = (DiskRoom::UNLIMITED, vec![SegmentUsage { bytes, slots }]);
+        let bytes = 10 << 20;
+        let slots = (0..SLOTS).collect();
+        let room = DiskRoom::UNLIMITED;
+        let segments = vec![SegmentUsage { bytes, slots }];
         let usage = Some(LogUsage {
             segments,
             room: 1 << 20,

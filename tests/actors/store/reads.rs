@@ -193,7 +193,8 @@ fn a_snapshot_holds_the_live_values_of_its_slots_and_ignores_later_writes() {
         let store = Fixture::new();
         store.apply([put("live", 1), put("elsewhere", 2)]);
         store.apply([delete("deleted", 3), put_expiring("expired", 4, 10)]);
-        let (slots, now) = (slots_of(&["live", "deleted", "expired"]), at(10));
+        let slots = slots_of(&["live", "deleted", "expired"]);
+        let now = at(10);
         let snapshot = store.actor.ask(|reply| ReadSnapshot {
             slots,
             now,
@@ -238,7 +239,8 @@ fn a_summary_covers_only_owned_slots_and_counts_expired_values_as_tombstones() {
 #[test]
 fn stores_have_equal_digests_exactly_while_they_hold_the_same_values() {
     in_virtual_time(async {
-        let (first, second) = (Fixture::new(), Fixture::new());
+        let first = Fixture::new();
+        let second = Fixture::new();
         first.apply([put("a", 1), put("b", 2)]);
         second.apply([put("b", 2), put("a", 1), delete("c", 3)]);
         let expected = first.digest(SlotSet::all(), 0).await;

@@ -120,7 +120,8 @@ fn pages_respect_the_size_limit_and_together_hold_every_version_once() {
             ..Setup::default()
         });
         store.apply((1..=APPLIED_MS).map(|ms| put(&ms.to_string(), ms)));
-        let (mut remaining, mut times) = (SlotSet::all(), Vec::new());
+        let mut remaining = SlotSet::all();
+        let mut times = Vec::new();
         while !remaining.is_empty() {
             let query = PageQuery {
                 range_state: range_state(remaining.clone()),
@@ -161,7 +162,8 @@ fn applying_a_page_stores_its_writes_at_once_and_keeps_other_keys() {
 fn a_full_repair_removes_only_the_versions_that_the_peer_had_and_no_longer_has() {
     in_virtual_time(async {
         let store = Fixture::new();
-        let (retained, unseen) = (put("retained", 2), put("unseen", APPLIED_MS + 1));
+        let retained = put("retained", 2);
+        let unseen = put("unseen", APPLIED_MS + 1);
         let page = RepairPage {
             retained: vec![retained.id()],
             ..page_of_all_slots(true)

@@ -82,7 +82,8 @@ impl Fixture {
     }
 
     fn advance(&self, now_ms: u64) {
-        let (progress, uptime) = (progress(now_ms), now_ms);
+        let progress = progress(now_ms);
+        let uptime = now_ms;
         self.actor.tell(AdvanceFeeds { progress, uptime });
     }
 }
@@ -122,7 +123,8 @@ fn a_second_poll_replaces_the_first_and_gets_a_checkpoint_within_a_second() {
     in_virtual_time(async {
         let store = Fixture::new();
         let (reader, feed) = store.follow().await;
-        let (first, mut second) = (store.poll(reader, &[feed]), store.poll(reader, &[]));
+        let first = store.poll(reader, &[feed]);
+        let mut second = store.poll(reader, &[]);
         assert_eq!(updates(first.await.unwrap()), []);
         pass(1_050).await;
         let updates = updates(answered(&mut second).unwrap());

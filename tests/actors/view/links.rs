@@ -41,7 +41,8 @@ fn a_member_that_only_a_peer_hears_stays_in_the_view_but_is_marked_unreachable()
     in_virtual_time(async {
         let view = Fixture::of(3).await;
         view.changes.take();
-        let (peer, report) = (address(3), liveness(&[1, 2], &[]));
+        let peer = address(3);
+        let report = liveness(&[1, 2], &[]);
         view.actor.tell(LivenessReported { peer, report });
         view.set_contact(2, Contact::Absent).await;
         assert_eq!(view.topology.get().unreachable, addresses(&[2]));

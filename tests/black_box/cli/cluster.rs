@@ -168,7 +168,8 @@ fn a_second_ctrl_c_kills_replicas_that_do_not_stop() {
     // The running replica must not use up the command's time limit by waiting for the frozen one.
     command.env("CAUSET_FLUSH_MS", "10");
     let cluster = LocalCluster::start_with(&ports, command);
-    let (frozen, other) = (cluster.pids[1], cluster.pids[0]);
+    let frozen = cluster.pids[1];
+    let other = cluster.pids[0];
     send_signal(frozen, Signal::STOP);
     cluster.process.signal(Signal::INT);
     until(TIMEOUT, "the running replica has stopped", || {
@@ -288,7 +289,8 @@ fn the_walkthrough_produces_the_responses_that_it_describes() {
 
 #[test]
 fn the_data_directory_may_hold_the_entries_of_a_new_volume() {
-    let (ports, volume) = (ports::take_range(2), tempfile::tempdir().unwrap());
+    let ports = ports::take_range(2);
+    let volume = tempfile::tempdir().unwrap();
     std::fs::write(volume.path().join(".gitkeep"), "").unwrap();
     std::fs::create_dir(volume.path().join(".zfs")).unwrap();
     let mut command = cluster(&ports);

@@ -29,7 +29,8 @@ fn view_size(command: Command, port: u16) -> usize {
 
 #[test]
 fn flags_start_one_replica() {
-    let (directory, port) = (temp_dir(), ports::take_range(3).start);
+    let directory = temp_dir();
+    let port = ports::take_range(3).start;
     let data = path_in(&directory, "data");
     for arguments in [
         &["--data-dir", &data][..],
@@ -42,7 +43,8 @@ fn flags_start_one_replica() {
 
 #[test]
 fn the_flags_and_the_data_of_a_cluster_still_start_a_cluster() {
-    let (directory, port) = (temp_dir(), ports::take_range(2).start);
+    let directory = temp_dir();
+    let port = ports::take_range(2).start;
     let data = path_in(&directory, "data");
     let first = ["--nodes", "2", "--data-dir", &data];
     for arguments in [&first, &first[2..]] {
@@ -56,7 +58,8 @@ fn the_flags_and_the_data_of_a_cluster_still_start_a_cluster() {
 
 #[test]
 fn an_address_takes_precedence_over_the_image_s_default() {
-    let (unused, port) = (ports::take(), ports::take());
+    let unused = ports::take();
+    let port = ports::take();
     let mut command = in_image(unused, &["--log", "warn"]);
     command.env("SOCKET_ADDRESS", loopback(port).to_string());
     assert_eq!(view_size(command, port), 1);

@@ -135,8 +135,10 @@ fn assert_same(found: &BTreeMap<String, Value>, expected: &BTreeMap<String, Valu
 #[test]
 fn awkward_keys_and_values_survive_an_export_and_an_import() {
     let ports = ports::take_range(2);
-    let (from, to) = (ports.start, ports.start + 1);
-    let (_source, target) = (replica(from), replica(to));
+    let from = ports.start;
+    let to = ports.start + 1;
+    let _source = replica(from);
+    let target = replica(to);
     let written = import(from, &lines(awkward()));
     assert_eq!(written.code, Some(0), "{written:?}");
     let exported = export(from);
@@ -156,8 +158,10 @@ fn awkward_keys_and_values_survive_an_export_and_an_import() {
 #[test]
 fn expiry_times_survive_an_export_and_an_import() {
     let ports = ports::take_range(2);
-    let (from, to) = (ports.start, ports.start + 1);
-    let (_source, target) = (replica(from), replica(to));
+    let from = ports.start;
+    let to = ports.start + 1;
+    let _source = replica(from);
+    let target = replica(to);
     let start = now();
     let year: u32 = 365 * 86_400;
     let later = SystemClock.now_ms() / 1_000 + u64::from(year);
@@ -356,8 +360,10 @@ fn a_local_cluster_with_a_data_directory_keeps_its_keys_across_restarts() {
 
 #[test]
 fn a_restarted_local_cluster_keeps_its_replica_count_and_shards() {
-    let (dir, ports) = (temp_dir(), ports::take_range(4));
-    let (data, base) = (path_in(&dir, "data"), ports.start.to_string());
+    let dir = temp_dir();
+    let ports = ports::take_range(4);
+    let data = path_in(&dir, "data");
+    let base = ports.start.to_string();
     let first = cluster(&ports, &["--data-dir", &data, "--shards", "2"]);
     let running = start(first);
     assert_eq!(import(ports.start, &lines(many())).code, Some(0));

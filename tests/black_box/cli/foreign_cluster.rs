@@ -30,7 +30,8 @@ fn a_cluster_at_a_reused_address_is_refused_and_both_sides_report_it() {
 
     let staging = spawn("staging", ports[1], &ports[1..]);
     create(&staging, "shared", "of staging");
-    let (old, reused) = (loopback(ports[0]), loopback(ports[1]));
+    let old = loopback(ports[0]);
+    let reused = loopback(ports[1]);
     let reason = format!(r#"{old} belongs to cluster "prod", but {reused} to cluster "staging""#);
     for node in [&prod, &staging] {
         until(TIMEOUT, &reason, || node.log().contains(&reason));

@@ -74,7 +74,8 @@ fn without_a_terminal_and_without_yes_nothing_is_done() {
 #[test]
 fn an_unknown_address_cannot_be_forgotten() {
     let cluster = Cluster::start(1);
-    let (port, unknown) = (cluster[0].address().port(), ports::take());
+    let port = cluster[0].address().port();
+    let unknown = ports::take();
     let output = forget(unknown, port);
     assert_eq!((output.code, output.stdout.as_str()), (Some(1), ""));
     let expected = format!("causet: 127.0.0.1:{port} knows no replica 127.0.0.1:{unknown}");

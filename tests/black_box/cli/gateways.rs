@@ -43,7 +43,8 @@ fn a_user_sees_their_own_write_through_a_gateway_that_drops_bodies() {
 
 #[test]
 fn a_conditional_delete_fails_if_a_gateway_would_drop_its_condition() {
-    let (replica, user) = (Replica::start(), User(temp_dir()));
+    let replica = Replica::start();
+    let user = User(temp_dir());
     let gateway = gateway(&replica, &[Fault::DropBody]);
     let nodes = [gateway.url()];
     user.run(&nodes, &["put", "a", "1"]).expect_code(0);
@@ -59,7 +60,8 @@ fn a_conditional_delete_fails_if_a_gateway_would_drop_its_condition() {
 #[test]
 fn a_write_goes_to_the_next_node_after_507_and_429() {
     let full = full_replica();
-    let (roomy, user) = (Replica::start(), User(temp_dir()));
+    let roomy = Replica::start();
+    let user = User(temp_dir());
     let limited = gateway(&roomy, &[Fault::Respond(429)]);
     let nodes = [full.url(), limited.url(), roomy.url()];
     let put = ["put", "a", "1", "--if-unchanged", "null"];

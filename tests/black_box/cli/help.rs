@@ -13,7 +13,8 @@ fn help_shows_flag_variable_default_and_unit_of_every_setting() {
             SettingKind::Number(number) => format!(" {}", number.unit.name()),
             _ => String::new(),
         };
-        let (variable, default) = (setting.variable, setting.default_text());
+        let variable = setting.variable;
+        let default = setting.default_text();
         let expected = format!("[env: {variable}] [default: {default}{unit}]");
         let share = setting.share_of_memory().unwrap_or_default();
         assert!(
@@ -84,7 +85,8 @@ fn the_version_is_that_of_the_package() {
 fn the_settings_page_matches_the_help_for_every_setting() {
     let page = include_str!("../../../docs/reference/settings.md").replace('`', "");
     for setting in SETTINGS {
-        let (flag, variable) = (setting.flag, setting.variable);
+        let flag = setting.flag;
+        let variable = setting.variable;
         let row = format!("| --{flag} | {variable} | {}", setting.default_text());
         let description = format!(" | {} |", setting.help.replace('`', ""));
         let share = setting.share_of_memory().unwrap_or_default();

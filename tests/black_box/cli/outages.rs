@@ -140,7 +140,8 @@ fn an_incomplete_copy_is_not_exported_until_its_source_is_forgotten() {
     cluster.await_views(TIMEOUT, &[0, 2], &[0, 2]);
     cluster[1].restart();
     cluster[1].await_ready();
-    let (node, source) = (&cluster[0], cluster[3].name());
+    let node = &cluster[0];
+    let source = cluster[3].name();
     await_output(
         node,
         &["status"],

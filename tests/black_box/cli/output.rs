@@ -39,7 +39,8 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let (cluster, home) = (Cluster::start(2), temp_dir());
+        let cluster = Cluster::start(2);
+        let home = temp_dir();
         cluster[0].create("a", "1");
         Self { cluster, home }
     }
@@ -59,7 +60,8 @@ fn every_command_fails_if_standard_output_is_full() {
     else {
         return;
     };
-    let (fixture, base) = (Fixture::new(), ports::take_range(4).start);
+    let fixture = Fixture::new();
+    let base = ports::take_range(4).start;
     let cluster = format!("cluster --nodes 1 --log off --base-port {base}");
     let demo = format!("demo --base-port {}", base + 1);
     let others = [
@@ -132,7 +134,8 @@ fn the_error_text_of_a_server_is_escaped() {
 fn status_escapes_the_text_that_a_node_reports() {
     let replica = Replica::start();
     let not_ready = scripted_node::editing(&replica, "/ready", |status, body| {
-        (*status, *body) = (503, "a\x1b[2J\u{9b}".to_owned());
+        *status = 503;
+        *body = "a\x1b[2J\u{9b}".to_owned();
     });
     let odd_zone = scripted_node::editing(&replica, "/metrics", |_, body| {
         body.insert_str(0, "causet_zone{zone=\"a\x1b[2J\u{9b}\"} 1\n");
@@ -151,7 +154,8 @@ fn status_escapes_the_text_that_a_node_reports() {
 
 #[test]
 fn arguments_and_file_names_in_errors_are_escaped() {
-    let (directory, name) = (temp_dir(), "a\x1b[2J");
+    let directory = temp_dir();
+    let name = "a\x1b[2J";
     let missing = path_in(&directory, name);
     let node = scripted_node::responding(500, "");
     for arguments in [

@@ -51,7 +51,8 @@ fn a_replica_that_is_missing_writes_is_reported_as_behind_their_writer() {
     // Links take ten minutes to settle, so the replica stays behind after it resumes.
     let slow = [("settle-ms", "600000"), ("settle-at-most-ms", "600000")];
     let cluster = Cluster::with_settings(3, &slow);
-    let (writer, behind) = (cluster[1].name(), cluster[2].name());
+    let writer = cluster[1].name();
+    let behind = cluster[2].name();
     cluster[2].freeze();
     await_output(&cluster[0], &["status"], 1, "is down");
     cluster[1]
@@ -135,7 +136,8 @@ fn serve_mock_replica(listener: Listener, peers: [String; 2]) -> Server {
 fn all_replicas_are_compared_through_one_published_port() {
     let cluster = Cluster::start(3);
     cluster[1].create("soup", "1");
-    let (upstream, peers) = (cluster[0].client_address(), cluster.names_of(&[1, 2]));
+    let upstream = cluster[0].client_address();
+    let peers = cluster.names_of(&[1, 2]);
     let closed = loopback(ports::take()).to_string();
     // The command learns the addresses that it contacts itself from `/shard/status`.
     let node = scripted_http::start(move |request| {
@@ -186,7 +188,8 @@ fn unreachable_peers_of_an_older_release_are_shown_as_it_sees_them() {
 #[test]
 fn every_link_is_listed_on_request_and_in_json() {
     let cluster = Cluster::start(2);
-    let (one, other) = (cluster[0].name(), cluster[1].name());
+    let one = cluster[0].name();
+    let other = cluster[1].name();
     let row = format!("\n{one}  {other}  steady");
     await_output(&cluster[0], &["status", "--links"], 0, &row);
     let link = format!("\"peer\":\"{other}\"");

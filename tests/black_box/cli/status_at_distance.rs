@@ -59,7 +59,8 @@ impl Mock {
 #[track_caller]
 fn assert_well_with(distant: Mock) {
     let ports = ports::take_range(2);
-    let (near, far) = (loopback(ports.start), loopback(ports.start + 1));
+    let near = loopback(ports.start);
+    let far = loopback(ports.start + 1);
     let _servers = [Mock::default().serve(near, far), distant.serve(far, near)];
     let output = run(causet(&["status", "--node", &near.to_string()])).expect_code(0);
     let well = "well: 2 of 2 replicas are up and agree\n";

@@ -8,7 +8,8 @@ use crate::support::{Cluster, Metadata, causet, run};
 #[test]
 fn the_first_responding_node_in_causet_node_is_used() {
     let cluster = Cluster::start(1);
-    let (closed, node) = (loopback(ports::take()), cluster[0].name());
+    let closed = loopback(ports::take());
+    let node = cluster[0].name();
     let mut command = causet(&["view"]);
     command.env("CAUSET_NODE", format!("{closed}, http://{node}/"));
     let output = run(command);

@@ -16,7 +16,8 @@ fn watch(replica: &Replica, arguments: &[&str]) -> Process {
 
 #[test]
 fn each_change_is_one_escaped_line_and_ctrl_c_ends_the_command_quietly() {
-    let (replica, home) = (Replica::start(), temp_dir());
+    let replica = Replica::start();
+    let home = temp_dir();
     replica.create("u%2F1", "[1, 2]");
     let session = path_in(&home, "session");
     let watch = watch(&replica, &["u/", "--values", "--session", &session]);

@@ -59,7 +59,8 @@ fn a_mirror_starts_again_and_a_watch_fails_once_a_delivered_write_is_lost_with_i
 fn mirrors_and_a_watch_outlast_a_tokens_file_that_is_empty_for_a_while() {
     let credentials = Credentials::new();
     let cluster = Cluster::with_settings(1, &credentials.token_settings());
-    let (node, file) = (&cluster[0], credentials.tokens_file());
+    let node = &cluster[0];
+    let file = credentials.tokens_file();
     let programs = Mirror::in_each_language(&cluster, Some(credentials.token()));
     let command = Process::spawn(node.cli_command(&["watch", "m-", "--json"]));
     command.await_stdout_line("synced");

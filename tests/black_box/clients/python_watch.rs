@@ -22,7 +22,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(20);
 ///
 /// Round `n` creates `m-{n}`. Few keys change again, so later rounds do not hide a missed event.
 fn write_rounds(nodes: &[Replica], round: &AtomicU32, stop: &Receiver<()>) -> (Contents, Metadata) {
-    let (mut contents, mut metadata) = (Contents::new(), Metadata::none());
+    let mut contents = Contents::new();
+    let mut metadata = Metadata::none();
     let mut nodes = nodes.iter().cycle();
     while stop.recv_timeout(ROUND_PAUSE) == Err(RecvTimeoutError::Timeout) {
         let n = round.fetch_add(1, Ordering::Relaxed);

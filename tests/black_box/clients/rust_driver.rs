@@ -105,7 +105,9 @@ async fn outcome(session: &Session, call: &Value) -> Value {
 }
 
 async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
-    let (key, value, absent) = (call[1].as_str().unwrap(), &call[2], Version::absent());
+    let key = call[1].as_str().unwrap();
+    let value = &call[2];
+    let absent = Version::absent();
     let ends = || value.as_array().unwrap().iter().filter_map(Value::as_str);
     Ok(match call[0].as_str().unwrap() {
         "get" => json!(session.get::<Value>(key).await?.map(|entry| entry.value)),
@@ -143,7 +145,8 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
         }
         "count" => json!(session.count(key).await?),
         "list_reversed" => {
-            let (mut keys, mut listed) = (session.list(key).reversed(), Vec::new());
+            let mut keys = session.list(key).reversed();
+            let mut listed = Vec::new();
             while let Some(key) = keys.next().await? {
                 listed.push(key);
             }
@@ -233,7 +236,8 @@ async fn in_parallel(session: &Session, prefix: &str, count: u64) -> Result<usiz
 }
 
 async fn list(session: &Session, prefix: &str) -> Result<Value, Error> {
-    let (mut entries, mut listed) = (session.list(prefix).with_values(), Vec::new());
+    let mut entries = session.list(prefix).with_values();
+    let mut listed = Vec::new();
     loop {
         listed.push(match entries.next::<Value>().await {
             Ok(None) => return Ok(listed.into()),

@@ -56,7 +56,8 @@ async fn await_advancing_cursor(watch: &mut Watch) -> Result<(), Error> {
 fn a_mirror_equals_the_store_after_its_node_is_killed() {
     let mut cluster = Cluster::start(3);
     block_on(async {
-        let (writer, reader) = (session([&cluster[2]]), session(cluster.iter()));
+        let writer = session([&cluster[2]]);
+        let reader = session(cluster.iter());
         let mut expected = BTreeMap::new();
         writer.put("other", &0).await?;
         for n in 0..30 {

@@ -67,7 +67,8 @@ fn a_restarted_replica_reuses_no_write_id() {
     let mut seen = Vec::new();
     for round in 0..4 {
         for i in 0..10 {
-            let (key, value) = (format!("k{i}"), format!("{round}"));
+            let key = format!("k{i}");
+            let value = format!("{round}");
             let metadata = cluster[1].put(&key, &value, &Metadata::none()).metadata();
             seen.push((key, round, metadata));
         }
@@ -93,7 +94,8 @@ fn a_restarted_replica_reuses_no_write_id() {
 fn newcomers_that_start_together_bootstrap_from_the_replica_that_has_data() {
     let first = Replica::start();
     let metadata = first.create("k", "1");
-    let (second, third) = (Replica::builder(), Replica::builder());
+    let second = Replica::builder();
+    let third = Replica::builder();
     let all = [&second, &third].map(|builder| builder.address().to_string());
     let view = format!("{},{},{}", all[0], all[1], first.name());
     let newcomers = [second, third].map(|builder| builder.view(&view).joining().spawn());

@@ -164,7 +164,8 @@ fn an_old_segment_that_is_replaced_by_its_copy_stops_nothing() {
     replica.stop();
     replica.restart();
     replica.await_ready();
-    let (oldest, copy) = (&segments(&directory)[0], dir.path().join("copy"));
+    let oldest = &segments(&directory)[0];
+    let copy = dir.path().join("copy");
     fs::copy(oldest, &copy).unwrap();
     fs::rename(copy, oldest).unwrap();
     replica.create("k", "1");

@@ -41,7 +41,8 @@ fn idle_connections_beyond_the_limit_leave_descriptors_for_the_disk_and_a_new_pe
     let idle = idle_connections(&full);
 
     // These writes fill several segments of the log.
-    let (value, mut metadata) = (format!("{:?}", "v".repeat(500_000)), Metadata::none());
+    let value = format!("{:?}", "v".repeat(500_000));
+    let mut metadata = Metadata::none();
     for key in 0..10 {
         let response = client.request(&put(&key.to_string(), &value, &metadata));
         metadata = response.unwrap().expect_status(201).metadata();

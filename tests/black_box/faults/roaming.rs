@@ -93,7 +93,8 @@ impl<'a> Client<'a> {
         };
         self.refused_in_a_row = if served { 0 } else { self.refused_in_a_row + 1 };
         if self.refused_in_a_row > 10 {
-            (self.metadata, self.known) = (Metadata::none(), Knowledge::new());
+            self.metadata = Metadata::none();
+            self.known = Knowledge::new();
         }
     }
 

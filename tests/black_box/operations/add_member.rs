@@ -69,7 +69,8 @@ fn any_node_can_add_a_member_and_the_member_gets_all_keys_of_its_shard() {
     let metadata = write_chain(&cluster, 40);
     cluster.await_convergence(TIMEOUT);
     let newcomer = start_newcomer(&cluster);
-    let (s0, s1) = (shard_members(&cluster, "s0"), shard_members(&cluster, "s1"));
+    let s0 = shard_members(&cluster, "s0");
+    let s1 = shard_members(&cluster, "s1");
     let target = &cluster[s0[0]];
     add(target, "s1", &newcomer.name()).expect_result(200, ADDED);
     assert_eq!(

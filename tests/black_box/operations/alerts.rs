@@ -36,7 +36,8 @@ fn no_counter_first_appears_with_its_event() {
     let mut cluster = Cluster::with_settings(2, &limits);
     let before = series(&cluster[0]);
 
-    let (node, fresh) = (&cluster[0], Metadata::none());
+    let node = &cluster[0];
+    let fresh = Metadata::none();
     let metadata = node.create("k", "1");
     cluster[1].get_waiting("k", &metadata).expect_status(200);
     node.get("k", &Metadata::unsatisfiable()).expect_status(503);

@@ -30,7 +30,8 @@ fn a_restarted_node_passes_only_with_the_writes_that_it_missed() {
     cluster[1].restart();
     cluster[1].await_ready();
 
-    let (node, fresh) = (&cluster[1], Metadata::none());
+    let node = &cluster[1];
+    let fresh = Metadata::none();
     node.get("missed", &fresh).expect_status(404);
     for plain in ["/ready?", "/ready?verbose", "/ready?not-caught-up"] {
         node.fetch(plain).expect_status(200);

@@ -71,7 +71,8 @@ fn write_until_killed(
     prefix: &str,
     total: &AtomicUsize,
 ) -> (Vec<String>, Metadata) {
-    let (mut keys, mut metadata) = (Vec::new(), Metadata::none());
+    let mut keys = Vec::new();
+    let mut metadata = Metadata::none();
     loop {
         let key = format!("{prefix}-{}", keys.len());
         let Ok(response) = http::request(endpoint, &put(&key, "1", &metadata)) else {
@@ -90,7 +91,8 @@ fn acknowledged_writes_survive_killing_all_replicas_during_concurrent_writes() {
         let mut cluster = cluster_in(&dir, 3, &[("sync", sync)]);
         let total = Arc::new(AtomicUsize::new(0));
         let writers = [0, 1, 2, 3, 4, 5, 6, 7, 8].map(|n| {
-            let (endpoint, total) = (cluster[n % 3].endpoint(), Arc::clone(&total));
+            let endpoint = cluster[n % 3].endpoint();
+            let total = Arc::clone(&total);
             thread::spawn(move || write_until_killed(&endpoint, &format!("w{n}"), &total))
         });
         until(TIMEOUT, "100 writes are acknowledged", || {

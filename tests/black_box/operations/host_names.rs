@@ -57,7 +57,8 @@ fn replicas_that_know_each_other_by_name_replicate() {
     let (replicas, _) = cluster(2, &[]);
     let mut metadata = Metadata::none();
     for n in 0..10 {
-        let (one, other) = (&replicas[n % 2], &replicas[1 - n % 2]);
+        let one = &replicas[n % 2];
+        let other = &replicas[1 - n % 2];
         let key = format!("k{n}");
         metadata = one
             .put(&key, "1", &metadata)

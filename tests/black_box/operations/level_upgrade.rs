@@ -55,7 +55,8 @@ fn a_patch_names_the_old_node_and_works_after_its_upgrade() {
     let Some(earlier) = release_without_levels() else {
         return;
     };
-    let (dir, current) = (temp_dir(), current());
+    let dir = temp_dir();
+    let current = current();
     let mut cluster = start(&dir, [&current, &current, &earlier]);
     let metadata = cluster[2].create("n", "41");
     let patch = cluster[0].patch("n", INCREMENT, &metadata);
@@ -83,7 +84,8 @@ fn a_cluster_that_never_patched_goes_back_with_its_directories() {
     let Some(earlier) = release_without_levels() else {
         return;
     };
-    let (dir, current) = (temp_dir(), current());
+    let dir = temp_dir();
+    let current = current();
     let mut cluster = start(&dir, [&current; 3].map(OsString::as_os_str));
     let metadata = cluster[0].create("k", "1");
     cluster[1]
@@ -116,7 +118,8 @@ fn at_level_2_the_old_release_neither_opens_a_directory_nor_joins() {
     let Some(earlier) = release_without_levels() else {
         return;
     };
-    let (dir, current) = (temp_dir(), current());
+    let dir = temp_dir();
+    let current = current();
     let mut cluster = start(&dir, [&current; 3].map(OsString::as_os_str));
     let created = cluster[2].patch("n", INCREMENT, &Metadata::none());
     let metadata = created.expect_status(201).metadata();

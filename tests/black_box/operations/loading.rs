@@ -130,8 +130,10 @@ fn peers_treat_a_loading_node_as_down_and_it_catches_up_afterwards() {
 
 #[test]
 fn a_local_cluster_waits_for_its_loading_nodes() {
-    let (dir, ports) = (temp_dir(), ports::take_range(1));
-    let (parent, port) = (path_in(&dir, "data"), ports.start.to_string());
+    let dir = temp_dir();
+    let ports = ports::take_range(1);
+    let parent = path_in(&dir, "data");
+    let port = ports.start.to_string();
     let arguments = [
         "cluster",
         "--nodes",

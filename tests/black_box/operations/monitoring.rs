@@ -117,7 +117,8 @@ fn all_replicas_have_the_same_digest_once_writes_stop() {
 
 #[test]
 fn different_data_has_different_digests() {
-    let (one, other) = (Replica::start(), Replica::start());
+    let one = Replica::start();
+    let other = Replica::start();
     one.create("k", "1");
     other.create("k", "2");
     assert_ne!(one.digest()["hash"], other.digest()["hash"]);

@@ -54,7 +54,9 @@ fn inspect(node: &Replica, sender: &Replica) -> Value {
 fn a_node_sends_every_member_that_a_released_node_reads() {
     secured_mode::without_security();
     let cluster = Cluster::with_settings(2, &[("shard-count", "1")]);
-    let (names, node, peer) = (cluster.names(), &cluster[0], &cluster[1]);
+    let names = cluster.names();
+    let node = &cluster[0];
+    let peer = &cluster[1];
     node.create("k", "1");
     cluster.await_convergence(TIMEOUT);
     cluster.await_watermarks();
@@ -62,7 +64,8 @@ fn a_node_sends_every_member_that_a_released_node_reads() {
     assert_extends(&reports, &load(REPORTS, &names), "");
 
     let assert_reports_like = |fixture| {
-        let (sent, released) = (inspect(node, peer), load(fixture, &names));
+        let sent = inspect(node, peer);
+        let released = load(fixture, &names);
         assert_extends(&sent, &released, "");
         assert_eq!(sent["readiness"], released["readiness"]);
     };

@@ -91,7 +91,10 @@ fn clients_read_and_write_during_reshards() {
     thread::scope(|scope| {
         let _stop = SetOnDrop(&stop);
         for client in 0..3 {
-            let (cluster, before, stop, written) = (&cluster, &before, &stop, &written);
+            let cluster = &cluster;
+            let before = &before;
+            let stop = &stop;
+            let written = &written;
             scope.spawn(move || run_client(cluster, client, before, stop, written));
         }
         for shards in [3, 1, 2] {

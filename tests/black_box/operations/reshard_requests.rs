@@ -79,7 +79,8 @@ fn one_of_two_conflicting_reshards_may_be_reported_as_superseded() {
     let race = || {
         thread::scope(|scope| {
             let requests = [(0, 3), (5, 1)].map(|(node, shards)| {
-                let (replica, body) = (&cluster[node], json!({ "shard-count": shards }));
+                let replica = &cluster[node];
+                let body = json!({ "shard-count": shards });
                 let response = scope.spawn(move || reshard(replica, &body.to_string()));
                 (shards, response)
             });

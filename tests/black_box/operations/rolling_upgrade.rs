@@ -42,7 +42,8 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     // The restarts must fail no request with the timeouts that operators have.
     timeouts::use_defaults();
     let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
-    let (current, credentials) = (causet(&[]), Credentials::new());
+    let current = causet(&[]);
+    let credentials = Credentials::new();
     let builders = (0..CLIENTS).map(|node| {
         let data = credentials.path(&format!("data-{node}"));
         let mut settings = vec![("shard-count", "2")];

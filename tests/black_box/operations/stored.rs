@@ -113,7 +113,8 @@ fn format_2_opens_with_its_keys_and_a_returning_replica_restores_no_deleted_key(
 fn format_3_opens_with_its_merged_values_and_a_returning_replica_restores_nothing() {
     for count in [3, 4] {
         let dir = temp_dir();
-        let (cluster, metadata) = (start(FORMAT_3, &dir, count), metadata_of(FORMAT_3));
+        let cluster = start(FORMAT_3, &dir, count);
+        let metadata = metadata_of(FORMAT_3);
         cluster.await_convergence(TIMEOUT);
         assert_has_keys(FORMAT_3, &cluster);
         for replica in cluster.iter() {
@@ -187,8 +188,10 @@ impl Expected {
 
 #[test]
 fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node() {
-    let (_port, dir) = (ports::reserve(RESHARDED_PORT), temp_dir());
-    let (cluster, expected) = (start_resharded(&dir, 5), Expected::read());
+    let _port = ports::reserve(RESHARDED_PORT);
+    let dir = temp_dir();
+    let cluster = start_resharded(&dir, 5);
+    let expected = Expected::read();
     // With its metadata the client sees the deletes that node 4 missed, even before a repair.
     expected.assert_served_by(&cluster);
     await_settled(&cluster, &expected.contents);
@@ -197,8 +200,10 @@ fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node
 
 #[test]
 fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
-    let (_port, dir) = (ports::reserve(RESHARDED_PORT), temp_dir());
-    let (cluster, expected) = (start_resharded(&dir, 6), Expected::read());
+    let _port = ports::reserve(RESHARDED_PORT);
+    let dir = temp_dir();
+    let cluster = start_resharded(&dir, 6);
+    let expected = Expected::read();
     await_settled(&cluster, &expected.contents);
     expected.assert_served_by(&cluster);
 }

@@ -131,7 +131,8 @@ impl Scenario {
     }
 
     fn client_requests(&self, token: &str) -> Capture {
-        let (key, value) = ("private-from-a-client", "private-value");
+        let key = "private-from-a-client";
+        let value = "private-value";
         let mut client = self.cluster[self.nodes(key, false)[0]].endpoint();
         client.address.set_ip(FOR_CLIENTS.into());
         let client = client.with_token(token);

@@ -24,7 +24,8 @@ struct Mount {
 
 impl Mount {
     fn new(chain: &str, key: &str) -> Self {
-        let (directory, version) = (temp_dir(), 0);
+        let directory = temp_dir();
+        let version = 0;
         let mut mount = Self { directory, version };
         mount.swap(chain, key);
         for name in ["tls.crt", "tls.key"] {
@@ -149,7 +150,8 @@ fn a_certificate_that_clients_refuse_does_not_replace_a_valid_one() {
 /// Runs a shell script with OpenSSL in a new directory. Returns `None` if OpenSSL is missing.
 fn openssl(script: &str) -> Option<TempDir> {
     tools::require_program("openssl", &["version"])?;
-    let (directory, mut shell) = (temp_dir(), Command::new("sh"));
+    let directory = temp_dir();
+    let mut shell = Command::new("sh");
     shell.args(["-eu", "-c", script]).current_dir(&directory);
     run(shell).expect_code(0);
     Some(directory)

@@ -128,7 +128,8 @@ fn a_failed_handshake_is_explained() {
 fn misplaced_and_unreadable_credentials_are_usage_errors_that_quote_no_token() {
     let credentials = Credentials::new();
     let replica = Replica::builder().settings(&credentials.settings()).start();
-    let (token, absent) = (credentials.token(), credentials.path("absent"));
+    let token = credentials.token();
+    let absent = credentials.path("absent");
     let url = format!("https://ann:{token}@{}", replica.name());
     let mixed = format!("{},{}", replica.url(), replica.name());
     let unreadable = format!("{absent} cannot be read: No such file");
@@ -183,7 +184,8 @@ fn files_work_as_flags_and_a_token_on_plain_http_gets_one_warning_beyond_loopbac
     let credentials = Credentials::new();
     let settings = [credentials.settings(), vec![("plain-http", "allow")]].concat();
     let replica = Replica::builder().settings(&settings).start();
-    let (token_file, port) = (credentials.token_file(), replica.address().port());
+    let token_file = credentials.token_file();
+    let port = replica.address().port();
     for line in [&["list"][..], &["status"], &["view"], &["export"]] {
         // The unspecified address leads to this machine too, but is no loopback address.
         for (node, warnings) in [("https://localhost", 0), ("127.0.0.1", 0), ("0.0.0.0", 1)] {

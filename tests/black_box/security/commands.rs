@@ -43,7 +43,8 @@ fn every_command_works_in_a_secured_sharded_cluster_with_the_grants_that_it_docu
     let admin = credentials.add_token("admin", &["--admin"]);
     let verifier = credentials.add_token("verifier", &["--read", "verify-", "--write", "verify-"]);
     let cluster = Cluster::with_settings(4, &credentials.settings());
-    let (session, backup) = (credentials.path("session"), credentials.path("backup"));
+    let session = credentials.path("session");
+    let backup = credentials.path("backup");
     let succeed = |token: &str, arguments: &[&str]| {
         let mut command = command_as(token, &cluster[0], arguments);
         command.env("CAUSET_SESSION", &session);
@@ -130,7 +131,8 @@ fn bench_stays_within_the_prefix_of_its_token() {
 
 #[test]
 fn a_member_that_denies_a_command_is_not_called_down() {
-    let (credentials, other) = (Credentials::new(), Credentials::new());
+    let credentials = Credentials::new();
+    let other = Credentials::new();
     let token = credentials.token();
     fs::copy(credentials.tokens_file(), other.tokens_file()).unwrap();
     fs::copy(credentials.token_file(), other.token_file()).unwrap();
@@ -183,7 +185,8 @@ fn an_import_lists_the_entries_outside_the_prefix_of_a_token_that_may_only_write
     .concat();
     let replica = Replica::builder().settings(&settings).start();
     // The replica breaks off a PUT of this size before the import has sent all of it.
-    let (large, long) = ("x".repeat(2 << 20), format!("app/{}", "k".repeat(20)));
+    let large = "x".repeat(2 << 20);
+    let long = format!("app/{}", "k".repeat(20));
     let entries = [
         ("app/a", ""),
         ("ap", ""),

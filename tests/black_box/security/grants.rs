@@ -88,7 +88,8 @@ fn check_batches(reader: &Endpoint, writer: &Endpoint) {
 
 /// `writer` may read the keys that start with `app/0`. The counters are deleted at the end.
 fn check_patches(reader: &Endpoint, writer: &Endpoint) {
-    let (increment, none) = (r#""increment":7"#, Metadata::none());
+    let increment = r#""increment":7"#;
+    let none = Metadata::none();
     for (caller, key) in [(reader, "app%2Fn"), (writer, "app")] {
         let response = caller.request(&patch(key, increment, &none));
         response.expect_error(403, NOT_GRANTED);
@@ -117,7 +118,8 @@ fn check_patches(reader: &Endpoint, writer: &Endpoint) {
 }
 
 fn check_keys(reader: &Endpoint, writer: &Endpoint) {
-    let (mut reader, none) = (reader.connect(), Metadata::none());
+    let mut reader = reader.connect();
+    let none = Metadata::none();
     let mut status = |key: &str| {
         let request = Request::new("GET", &format!("/kvs/{key}"));
         reader.request(&request).unwrap().status
@@ -125,7 +127,8 @@ fn check_keys(reader: &Endpoint, writer: &Endpoint) {
     for key in own_keys() {
         assert_eq!(status(&encoded(&key)), 200, "{key}");
     }
-    let (long, long_foreign) = (format!("app%2F{}", "k".repeat(2_000)), "k".repeat(2_000));
+    let long = format!("app%2F{}", "k".repeat(2_000));
+    let long_foreign = "k".repeat(2_000);
     for (key, expected) in [
         ("%61pp%2f1", 200),
         ("app%2F..%2Fa", 404),
@@ -177,7 +180,8 @@ fn check_lists(reader: &Endpoint, writer: &Endpoint) {
 
 /// Follows the cursor from `after` to the end. Checks that no page shows another key or value.
 fn list_in_pages(reader: &Endpoint, after: &str) -> Vec<String> {
-    let (mut keys, mut after) = (Vec::new(), after.to_owned());
+    let mut keys = Vec::new();
+    let mut after = after.to_owned();
     loop {
         let target = format!("/kvs?prefix=app%2F&values=true&limit=5&after={after}");
         let response = reader.fetch(&target).expect_status(200);

@@ -118,11 +118,9 @@ fn audit_of(credentials: &Credentials) -> Audit {
 /// Returns mistaken contents for a file of credentials. Each holds a credential, and is invalid in
 /// every such file.
 fn bad_contents(credentials: &Credentials) -> Vec<String> {
-    let (secret, token, key) = (
-        &credentials.secret,
-        credentials.token(),
-        credentials.key_pem(),
-    );
+    let secret = &credentials.secret;
+    let token = credentials.token();
+    let key = credentials.key_pem();
     let truncated_key = &key[..key.len() - 30];
     vec![
         secret[1..].to_owned(),
@@ -145,7 +143,8 @@ fn files(credentials: &Credentials) -> Vec<&str> {
 #[test]
 fn the_audit_finds_a_credential_in_every_notation() {
     let credentials = Credentials::new();
-    let (secret, token) = (&credentials.secret, credentials.token());
+    let secret = &credentials.secret;
+    let token = credentials.token();
     let bytes = hex::decode(secret).unwrap();
     for leak in [
         secret.to_uppercase(),
@@ -198,7 +197,8 @@ fn a_running_cluster_reveals_no_credential() {
 
 /// Presents tokens in right and wrong ways, with and without TLS.
 fn send_requests(audit: &mut Audit, node: &Replica, credentials: &Credentials) {
-    let (token, unknown) = (credentials.token(), format!("causet_{}", new_secret()));
+    let token = credentials.token();
+    let unknown = format!("causet_{}", new_secret());
     audit.watch(&unknown);
     let read = || get("k", &Metadata::none());
     let requests = [
@@ -269,7 +269,8 @@ fn refuse_a_stranger(audit: &mut Audit, node: &Replica) {
 }
 
 fn reload_good_files(audit: &mut Audit, node: &Replica, credentials: &Credentials) {
-    let (secret, certificate) = (new_secret(), credentials.authority.issue());
+    let secret = new_secret();
+    let certificate = credentials.authority.issue();
     let reader = credentials.add_token("reader", &["--read", "public/"]);
     audit.watch(&secret);
     audit.watch(&reader);
@@ -303,7 +304,8 @@ fn reload_bad_files(node: &Replica, credentials: &Credentials) {
 fn a_failed_start_reveals_no_credential() {
     let credentials = Credentials::new();
     let mut audit = audit_of(&credentials);
-    let (address, bad_file) = (ports::unused_address(), credentials.path("bad"));
+    let address = ports::unused_address();
+    let bad_file = credentials.path("bad");
     let mut start_with = |wrong_flag: &str, wrong_value: &str| {
         let mut command = causet(&["replica", "--listen=127.0.0.1"]);
         command.env("SOCKET_ADDRESS", &address);
@@ -337,7 +339,8 @@ fn a_failed_start_reveals_no_credential() {
 /// commands read the token from its file, so the output holds none either.
 #[test]
 fn a_secured_local_cluster_reveals_no_credential() {
-    let (directory, ports) = (temp_dir(), ports::take_range(2));
+    let directory = temp_dir();
+    let ports = ports::take_range(2);
     let mut command = causet(&["cluster", "--secure", "--nodes=2"]);
     command.arg(format!("--base-port={}", ports.start));
     command.arg("--data-dir").arg(directory.path());

@@ -27,7 +27,9 @@ fn refusals(replica: &Replica, reason: &str) -> f64 {
 /// redials without a pause or floods the log.
 #[test]
 fn an_empty_node_without_the_secret_stays_not_ready_and_both_sides_say_why() {
-    let (right, wrong, start) = (Credentials::new(), Credentials::new(), now());
+    let right = Credentials::new();
+    let wrong = Credentials::new();
+    let start = now();
     let holder = Replica::builder()
         .settings(&right.secret_settings())
         .start();
@@ -83,7 +85,8 @@ fn an_empty_node_without_the_secret_stays_not_ready_and_both_sides_say_why() {
 #[test]
 fn links_and_pools_leave_the_first_entry_when_it_changes_and_no_link_breaks() {
     let credentials = Credentials::new();
-    let (a, b) = (credentials.secret.as_str(), &new_secret());
+    let a = credentials.secret.as_str();
+    let b = &new_secret();
     credentials.set_secrets(&["none", a]);
     let mut settings = credentials.secret_settings();
     settings.push(("shard-count", "2"));
@@ -98,7 +101,8 @@ fn links_and_pools_leave_the_first_entry_when_it_changes_and_no_link_breaks() {
             .value(r#"causet_connections{kind="peer"}"#)
     };
     let needs_call = format!("{:?}", "v".repeat(FORWARD_MAX_BYTES));
-    let (breaks, mut moves) = (total("link_breaks"), 0);
+    let breaks = total("link_breaks");
+    let mut moves = 0;
     for list in [[a, "none"], [a, b], [b, a]] {
         for (number, replica) in (0..16).zip(cluster.iter().cycle()) {
             let written = replica.put(&format!("k{number}"), &needs_call, &Metadata::none());
@@ -145,7 +149,8 @@ fn links_and_pools_leave_the_first_entry_when_it_changes_and_no_link_breaks() {
 /// The second node has no credentials, so the checks cannot depend on any.
 #[test]
 fn a_secured_node_still_defends_its_address_and_its_data_directory() {
-    let (credentials, directory) = (Credentials::new(), temp_dir());
+    let credentials = Credentials::new();
+    let directory = temp_dir();
     let [original, copy] = ["original", "copy"].map(|name| path_in(&directory, name));
     let mut settings = credentials.settings();
     settings.push(("data-dir", &original));

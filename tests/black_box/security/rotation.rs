@@ -135,7 +135,8 @@ impl<'a> Operator<'a> {
 
     /// Changes the CA too. A renewal by the same CA needs only the second of these three steps.
     fn rotate_certificate(&mut self) {
-        let (old, new) = (&self.credentials.authority, Authority::new());
+        let old = &self.credentials.authority;
+        let new = Authority::new();
         let certificate = new.issue();
         replace(&self.credentials.ca_file, old.pem() + &new.pem());
         self.credentials.set_certificate(&certificate);

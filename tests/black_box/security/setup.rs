@@ -118,7 +118,8 @@ fn cluster(nodes: u16) -> (Command, u16) {
 
 /// Runs `script` in a shell that finds the tested program as `causet`.
 fn paste(script: &str) -> String {
-    let (programs, mut shell) = (temp_dir(), Command::new("sh"));
+    let programs = temp_dir();
+    let mut shell = Command::new("sh");
     symlink(causet(&[]).get_program(), programs.path().join("causet")).unwrap();
     let path = format!(
         "{}:{}",
@@ -190,7 +191,8 @@ fn a_secure_cluster_keeps_its_credentials_in_its_data_directory() {
     };
     let start = || SecureCluster::start(command(), || parent.path().join("my data"));
     let first = start();
-    let (script, files) = (first.script(), read_files(&first.directory));
+    let script = first.script();
+    let files = read_files(&first.directory);
     first.stop();
     let second = start();
     assert_eq!(read_files(&second.directory), files);

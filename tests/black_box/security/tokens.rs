@@ -26,7 +26,8 @@ fn await_log(replica: &Replica, text: &str) {
 #[test]
 fn a_request_needs_exactly_one_bearer_token_and_a_refusal_is_counted_and_logged_once() {
     let credentials = Credentials::new();
-    let (mut replica, token) = (start(&credentials, &[]), credentials.token());
+    let mut replica = start(&credentials, &[]);
+    let token = credentials.token();
     let refusals = r#"causet_http_requests_total{method="GET",route="/view",status="401"}"#;
     assert_eq!(replica.metrics().value(refusals), Some(0.0));
     let send = |lines: &[&str]| {
@@ -121,7 +122,8 @@ fn a_loading_node_checks_the_token_first() {
 /// Guards against a preflight that refuses `Authorization` for an allowed origin.
 #[test]
 fn a_script_from_an_allowed_origin_can_send_a_token_and_read_a_refusal() {
-    let (credentials, page) = (Credentials::new(), "https://example.org");
+    let credentials = Credentials::new();
+    let page = "https://example.org";
     let monitor = credentials.add_token("monitor", &["--monitor"]);
     let replica = start(&credentials, &[("allowed-origins", page)]);
     let lists = |response: &Response, header: &str, item: &str| {
@@ -188,12 +190,14 @@ fn admin_actions_are_logged_even_if_they_fail_or_their_sender_leaves() {
     let credentials = Credentials::new();
     let settings = vec![("shard-count", "2")];
     let cluster = Cluster::with_settings(4, &[credentials.settings(), settings].concat());
-    let (node, name) = (&cluster[0], cluster[0].name());
+    let node = &cluster[0];
+    let name = cluster[0].name();
     let logged = |entry: &str| {
         let start = "admin request from 127.0.0.1 with token all to";
         await_log(node, &format!("{start} {entry}"));
     };
-    let (address, forget) = (json!({"socket-address": name}), "127.0.0.1:1");
+    let address = json!({"socket-address": name});
+    let forget = "127.0.0.1:1";
     node.request(&Request::new("PUT", "/shard/add-member/s9").json(&address));
     logged(&format!("add {name} to shard s9: failed: No such shard"));
     node.change_view("DELETE", forget);

@@ -113,7 +113,8 @@ fn a_stored_file_works_in_any_encoding_and_stays_in_use_after_a_bad_edit() {
 /// Guards against an obscure error for a bad tokens file.
 #[test]
 fn a_bad_file_is_refused_with_its_path_the_line_and_the_cause() {
-    let (root, hash) = (STORED.lines().nth(1).unwrap(), "0".repeat(64));
+    let root = STORED.lines().nth(1).unwrap();
+    let hash = "0".repeat(64);
     for (line, cause) in [
         (stored_token(1), "the line contains a token in clear text"),
         (root.to_owned(), "line 2 already has the name root"),
@@ -135,7 +136,8 @@ fn a_bad_file_is_refused_with_its_path_the_line_and_the_cause() {
 
 #[test]
 fn add_prints_only_the_token_and_creates_a_private_file_without_it() {
-    let (file, prefix) = (TokensFile::missing(), " a \"b\" #é\\\r\n\u{1b}");
+    let file = TokensFile::missing();
+    let prefix = " a \"b\" #é\\\r\n\u{1b}";
     let added = file.run(&["add", "app", "--read", prefix, "--write-all", "--monitor"]);
     let added = added.expect_code(0);
     let digits = added.stdout.strip_prefix("causet_").unwrap();
@@ -159,7 +161,8 @@ fn add_prints_only_the_token_and_creates_a_private_file_without_it() {
 
 #[test]
 fn a_mistaken_command_changes_nothing_and_repeats_no_token() {
-    let (file, token) = (TokensFile::with(STORED), stored_token(1));
+    let file = TokensFile::with(STORED);
+    let token = stored_token(1);
     for (arguments, code, cause) in [
         (&[][..], 2, "subcommand"),
         (&["add", "x"], 2, "--read"),
@@ -186,7 +189,8 @@ fn a_mistaken_command_changes_nothing_and_repeats_no_token() {
 #[test]
 fn an_edit_keeps_the_inode_the_mode_a_symbolic_link_and_all_other_lines() {
     let file = TokensFile::missing();
-    let (target, mount) = (path_in(&file.directory, "a"), path_in(&file.directory, "b"));
+    let target = path_in(&file.directory, "a");
+    let mount = path_in(&file.directory, "b");
     let before = format!("\u{feff}{}", STORED.trim_end().replace('\n', "\r\n"));
     fs::write(&target, &before).unwrap();
     fs::set_permissions(&target, Permissions::from_mode(0o640)).unwrap();
@@ -218,7 +222,8 @@ fn concurrent_commands_lose_no_token_and_repeat_no_name() {
 
 #[test]
 fn a_token_that_cannot_be_stored_or_printed_is_not_added() {
-    let (file, prefix) = (TokensFile::with(STORED), "p".repeat(4_000));
+    let file = TokensFile::with(STORED);
+    let prefix = "p".repeat(4_000);
     let add = || file.command(&["add", "x", "--read", &prefix]);
     for (script, cause) in [
         ("exec \"$@\" >&-", "would be lost"),

@@ -47,7 +47,8 @@ fn the_cursor_of_a_wider_watch_reveals_no_other_key() {
     let credentials = Credentials::new();
     let token = credentials.add_token("reader", &["--read", "app/"]);
     let cluster = Cluster::with_settings(1, &credentials.settings());
-    let (replica, reader) = (&cluster[0], cluster[0].endpoint().with_token(&token));
+    let replica = &cluster[0];
+    let reader = cluster[0].endpoint().with_token(&token);
     replica.create("app%2Fold", "1");
     cluster.await_gc_horizon();
     let wide = Watcher::synced(&replica.endpoint(), "").position();

@@ -45,7 +45,8 @@ fn check_frames(bytes: &[u8]) {
     let mut decoder = FrameDecoder::default();
     decoder.extend(bytes);
     while let Ok(Some(frame)) = decoder.next_frame() {
-        let (mut encoded, mut again) = (Vec::new(), FrameDecoder::default());
+        let mut encoded = Vec::new();
+        let mut again = FrameDecoder::default();
         frame.encode(&mut encoded);
         again.extend(&encoded);
         assert_eq!(again.next_frame(), Ok(Some(frame)));
@@ -54,7 +55,8 @@ fn check_frames(bytes: &[u8]) {
 
 /// Returns the effects of `bytes` on a session with node 1, and whether the session accepted them.
 fn run_session(bytes: &[u8], piece: usize) -> (Vec<LinkEffect>, bool) {
-    let (peer, generation) = (Member::new(address(1)), Generation::new(1_000, 0));
+    let peer = Member::new(address(1));
+    let generation = Generation::new(1_000, 0);
     let cluster = ClusterState::new(peer, generation, &[], ShardMap::unsharded());
     let own_table = &ClusterTable::new(Arc::new(cluster));
     let reception = Reception {

@@ -16,7 +16,8 @@ type Graph<'a> = BTreeMap<ItemPath, BTreeMap<ItemPath, &'a str>>;
 fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
     let test_modules: Vec<ItemPath> = sources.iter().flat_map(Source::test_modules).collect();
     let modules: BTreeSet<ItemPath> = sources.iter().map(Source::module).collect();
-    let (mut references, mut imports) = (Vec::new(), BTreeMap::new());
+    let mut references = Vec::new();
+    let mut imports = BTreeMap::new();
     for source in sources {
         let module = source.module();
         if test_modules.iter().any(|test| module.starts_with(test)) {
@@ -40,7 +41,8 @@ fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
     imports.retain(|name, _| !modules.contains(name));
     let mut graph = Graph::new();
     for (source, target) in references {
-        let (from, to) = (source.module(), resolve(target, &imports));
+        let from = source.module();
+        let to = resolve(target, &imports);
         let depth = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
         if let (Some(from), Some(to)) = (from.get(..=depth), to.get(..=depth))
             && modules.contains(to)
@@ -64,7 +66,8 @@ fn resolve(path: ItemPath, imports: &BTreeMap<ItemPath, ItemPath>) -> ItemPath {
 }
 
 fn reaches(graph: &Graph<'_>, start: &ItemPath, goal: &ItemPath) -> bool {
-    let (mut visited, mut pending) = (BTreeSet::new(), vec![start]);
+    let mut visited = BTreeSet::new();
+    let mut pending = vec![start];
     while let Some(module) = pending.pop() {
         if visited.insert(module) {
             pending.extend(graph.get(module).into_iter().flat_map(BTreeMap::keys));
@@ -127,7 +130,8 @@ fn a_cycle_is_found_through_descendants_and_re_exports() {
 
 #[test]
 fn a_parents_own_items_and_test_code_cause_no_cycle() {
-    let (x, a) = ("mod a; use self::a::A; struct X;", "use super::{X, b::B};");
+    let x = "mod a; use self::a::A; struct X;";
+    let a = "use super::{X, b::B};";
     assert_eq!(cycles_in(x, a, "use super::X;", ""), [""; 0]);
     assert_eq!(
         cycles_in(x, a, "#[cfg(test)] mod c;", "use crate::x::a::A;"),

@@ -122,7 +122,8 @@ impl Visit<'_> for Paths {
     /// The arguments of macros and attributes have no syntax tree, so a path there is any run of
     /// identifiers with `::` between them.
     fn visit_token_stream(&mut self, tokens: &TokenStream) {
-        let (mut path, mut is_continued) = (ItemPath::new(), false);
+        let mut path = ItemPath::new();
+        let mut is_continued = false;
         for token in tokens.clone() {
             match token {
                 TokenTree::Punct(it) if it.as_char() == ':' => {

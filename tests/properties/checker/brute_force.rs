@@ -157,7 +157,8 @@ fn build(choices: &[Choice], identifies_deletes: bool) -> History {
     };
     let one = |(index, choice): (usize, &Choice)| {
         let (action, second, source, bits) = *choice;
-        let (id, key) = (index as u64, key(second));
+        let id = index as u64;
+        let key = key(second);
         let unspecified = !identifies_deletes && source % 2 == 0;
         let operation = match (action % 5, does(source)) {
             (0 | 1, _) => put(id, key, &format!("v{id}")),

@@ -151,7 +151,8 @@ impl Run {
             0 => Metadata::default(),
             1 => any(self),
             2 => {
-                let (mut one, other) = (self.clients[client].clone(), any(self));
+                let mut one = self.clients[client].clone();
+                let other = any(self);
                 one.parents.extend(other.parents);
                 one.seen.extend(other.seen);
                 one.time = one.time.max(other.time);

@@ -284,7 +284,8 @@ fn a_report_shows_the_metadata_the_client_and_the_times() {
     let mut read = get(2, "x", "a");
     read.client = "c7".to_owned();
     read.replica = "10.0.0.1:80".to_owned();
-    (read.start_ms, read.end_ms) = (12, Some(15));
+    read.start_ms = 12;
+    read.end_ms = Some(15);
     read.metadata = r#"{"clocks":{}}"#.to_owned();
     let text = check(&history(&[read])).to_string();
     let line = r#"#2 GET x by c7 at 10.0.0.1:80 [12–15 ms] → a, sent {"clocks":{}}"#;

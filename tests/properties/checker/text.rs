@@ -108,7 +108,8 @@ proptest! {
     ) {
         let mut history = run(Plan { seed, operations, keys: 2, delivery: 0.1, bug, identifies_deletes });
         history.final_states.clear();
-        let (direct, text) = (check(&history), text::write(&history));
+        let direct = check(&history);
+        let text = text::write(&history);
         let read = check(&text::read(&text.unwrap()).unwrap());
         prop_assert_eq!(direct.holds(), read.holds(), "{}\n{}", direct, read);
     }

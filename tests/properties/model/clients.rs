@@ -123,7 +123,8 @@ impl World {
             let host = self.hosts[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
                 && host.is_some_and(|host| {
-                    let (replica, slot) = (&host.node.replica, slot_of(&key));
+                    let replica = &host.node.replica;
+                    let slot = slot_of(&key);
                     let serves = replica.is_bootstrapped() && replica.owned_slots().contains(slot);
                     serves
                         || replica
@@ -195,7 +196,8 @@ impl World {
     }
 
     fn record_write(&mut self, at: usize, write: &Write, deletes: bool, client: &mut Client) {
-        let (index, id) = (self.writes.len(), write.id());
+        let index = self.writes.len();
+        let id = write.id();
         let seen =
             |other: &(usize, &RecordedWrite)| client.seen.contains(other.0) && other.1.id >= id;
         if let Some((other, _)) = self.writes.iter().enumerate().find(seen) {

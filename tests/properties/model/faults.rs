@@ -88,10 +88,8 @@ impl World {
             62..70 if self.faults.forgets => self.forget_some(),
             70..92 if self.faults.shards => self.reshard(),
             95.. => {
-                let (node, by) = (
-                    self.rng.random_range(0..nodes),
-                    self.rng.random_range(0..50),
-                );
+                let node = self.rng.random_range(0..nodes);
+                let by = self.rng.random_range(0..50);
                 self.skew[node] = self.skew[node].saturating_sub(by);
             }
             _ => {}
@@ -117,7 +115,8 @@ impl World {
     pub(crate) fn introduce(&mut self) {
         self.partition.fill(0);
         self.introduced_at.get_or_insert(self.now);
-        let (one, other) = (0, self.hosts.len() - 1);
+        let one = 0;
+        let other = self.hosts.len() - 1;
         self.count("clusters introduced");
         self.trace(|| format!("n{one} is introduced to n{other}"));
         // A node that restarts from now on has all members in its view.
@@ -134,7 +133,8 @@ impl World {
     /// one member, and requires that the node can reach a majority.
     fn forget_some(&mut self) {
         let at = self.rng.random_range(0..self.hosts.len());
-        let (now, wall_ms) = (self.now, self.wall(at));
+        let now = self.now;
+        let wall_ms = self.wall(at);
         let by_operator = self.rng.random_bool(0.7);
         let all = self.rng.random_bool(0.4);
         let Some(host) = self.hosts[at]
@@ -171,7 +171,8 @@ impl World {
 
     fn reshard(&mut self) {
         let at = self.rng.random_range(0..self.hosts.len());
-        let (now, wall_ms) = (self.now, self.wall(at));
+        let now = self.now;
+        let wall_ms = self.wall(at);
         let Some(host) = &mut self.hosts[at] else {
             return;
         };

@@ -215,7 +215,8 @@ impl Host {
                 Vec::new()
             }
             Message::RepairRequest(request) => {
-                let (to, number) = (request.from, request.number);
+                let to = request.from;
+                let number = request.number;
                 let response = self.node.serve_repair(request, self.page, now);
                 vec![(
                     to.member,

@@ -95,9 +95,11 @@ impl World {
         let Some((index, latest)) = seen.max_by_key(|(_, it)| it.id).filter(|_| !has_losses) else {
             return;
         };
-        let (host, found) = (self.hosts[at].as_ref().unwrap(), found.map(|it| it.id));
+        let host = self.hosts[at].as_ref().unwrap();
+        let found = found.map(|it| it.id);
         if !self.may_hold(host, latest, found) {
-            let (since, metadata) = (latest.at, client.metadata.to_json());
+            let since = latest.at;
+            let metadata = client.metadata.to_json();
             let range_state = range_state(host, key);
             let text = format!(
                 "n{at} returns {found:?} for {key:?}, but the client has seen write {index} from {since} ms: {metadata} {range_state:?}"
@@ -147,7 +149,8 @@ impl World {
                 .all(|it| it.unstable_writes().next().is_none() && it.bootstrapped);
             // A repair whose only source died leaves range states that differ in their clocks.
             let is_united = range_states.windows(2).all(|pair| {
-                let (one, other) = (&pair[0].coverage, &pair[1].coverage);
+                let one = &pair[0].coverage;
+                let other = &pair[1].coverage;
                 one.watermark == other.watermark && one.clock != other.clock
             });
             if !is_united || !is_at_rest || host.node.replica.pending_merge().is_some() {
@@ -160,10 +163,8 @@ impl World {
                 ));
             }
             let owned = host.cluster.active_map().slots_of(host.own);
-            let (all, of_owned) = (
-                host.node.store.summary(),
-                host.node.store.summary_of(&owned),
-            );
+            let all = host.node.store.summary();
+            let of_owned = host.node.store.summary_of(&owned);
             if all != of_owned {
                 failures.push((
                     "handoff copies remain",

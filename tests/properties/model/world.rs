@@ -142,7 +142,8 @@ impl World {
             Event::Message(to, message) => {
                 let at = (self.now, self.wall(to));
                 if let Some(host) = &mut self.hosts[to] {
-                    let (renewals, members) = (host.renewals, host.cluster.members().count());
+                    let renewals = host.renewals;
+                    let members = host.cluster.members().count();
                     let sent = host.receive(message, at);
                     let renewed = host.renewals > renewals;
                     if renewed || host.cluster.members().count() != members {

@@ -75,7 +75,8 @@ fn members_that_are_not_heard_are_awaited_for_ten_seconds() {
 
 #[test]
 fn a_peer_that_is_heard_is_awaited_until_its_writes_have_arrived() {
-    let (mut one, mut peer) = (Restarted::among(&[2]), peer_with_a_write());
+    let mut one = Restarted::among(&[2]);
+    let mut peer = peer_with_a_write();
     one.link(2, Contact::Steady);
     assert_eq!(one.status(20_000), awaiting(&[2]), "it has sent no report");
     one.hear(&mut peer, 30_000);
@@ -87,7 +88,8 @@ fn a_peer_that_is_heard_is_awaited_until_its_writes_have_arrived() {
 
 #[test]
 fn later_writes_do_not_move_the_target() {
-    let (mut one, mut peer) = (Restarted::among(&[2]), peer_with_a_write());
+    let mut one = Restarted::among(&[2]);
+    let mut peer = peer_with_a_write();
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), awaiting(&[2]));
     one.node.repair_from(&mut peer, 20);
@@ -98,7 +100,8 @@ fn later_writes_do_not_move_the_target() {
 
 #[test]
 fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
-    let (mut one, mut peer) = (Restarted::among(&[2]), Node::empty(2, &[]));
+    let mut one = Restarted::among(&[2]);
+    let mut peer = Node::empty(2, &[]);
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), awaiting(&[2]));
     peer.receive_heartbeat(&mut one.node, 30);
@@ -108,7 +111,8 @@ fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
 
 #[test]
 fn a_report_from_an_earlier_checkpoint_does_not_count() {
-    let (mut one, mut peer) = (Restarted::among(&[2]), Node::empty(2, &[1]));
+    let mut one = Restarted::among(&[2]);
+    let mut peer = Node::empty(2, &[1]);
     peer.persist(10);
     peer.put("not yet synced", 15);
     one.hear(&mut peer, 20);
@@ -166,7 +170,8 @@ fn the_writes_that_a_peer_has_lost_in_a_restart_are_not_awaited() {
 
 #[test]
 fn a_removed_peer_counts_as_silent() {
-    let (mut one, peer) = (Restarted::among(&[2]), peer_with_a_write());
+    let mut one = Restarted::among(&[2]);
+    let peer = peer_with_a_write();
     one.link(2, Contact::Steady);
     let removed = peer.replica.heartbeat(ServingStatus::Removed, wall(20));
     one.node.replica.receive_heartbeat(Arc::new(removed), 20);
@@ -186,7 +191,8 @@ fn a_mismatch_holds_up_only_a_node_that_has_no_other_peer() {
 
 #[test]
 fn a_node_that_has_caught_up_stays_so() {
-    let (mut one, mut peer) = (Restarted::among(&[2]), Node::empty(2, &[1]));
+    let mut one = Restarted::among(&[2]);
+    let mut peer = Node::empty(2, &[1]);
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), CatchUpStatus::CaughtUp);
     peer.put("missed", 25);

@@ -6,7 +6,8 @@ use crate::harness::Node;
 
 #[test]
 fn the_coverage_includes_a_write_only_once_every_slot_has_been_repaired() {
-    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut peer = Node::empty(2, &[1]);
     let ids: Vec<_> = (0..50)
         .map(|it| peer.put(&format!("k{it}"), 5_000))
         .collect();

@@ -96,10 +96,12 @@ fn the_requests_on_a_link_that_has_stopped_are_abandoned() {
 
 #[test]
 fn range_states_unite_after_a_distant_bootstrap_under_writes_that_are_never_pushed() {
-    let (mut node, mut source) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
+    let mut node = Node::newcomer(&[2]);
+    let mut source = Node::empty(2, &[1]);
     fill(&mut source, 15);
     connect(&mut node.replica, 2, Contact::Steady, 120);
-    let (mut in_flight, mut most_in_flight) = (Vec::new(), 0);
+    let mut in_flight = Vec::new();
+    let mut most_in_flight = 0;
     for step in 1..2_000 {
         let now = 20 * step;
         source.put(&format!("k{step}"), now);
@@ -124,7 +126,8 @@ fn range_states_unite_after_a_distant_bootstrap_under_writes_that_are_never_push
 
 #[test]
 fn a_distant_repair_starts_with_one_request_and_widens_if_much_is_missing() {
-    let (mut node, mut source) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut source = Node::empty(2, &[1]);
     fill(&mut source, 15);
     connect(&mut node.replica, 2, Contact::Steady, 120);
     node.receive_heartbeat(&mut source, 20);

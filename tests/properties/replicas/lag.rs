@@ -39,7 +39,8 @@ fn the_lag_of_a_peer_that_is_always_one_write_behind_does_not_grow() {
 
 #[test]
 fn the_lag_survives_a_new_generation_and_ends_with_the_peers_report() {
-    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut peer = Node::empty(2, &[1]);
     node.put("k", 20);
     lag(&mut node, 20);
     node.renew(&[2], 30);

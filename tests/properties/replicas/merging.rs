@@ -44,7 +44,8 @@ fn a_write_that_met_its_tombstone_on_only_one_replica_is_settled_by_the_merge_ma
 /// Returns member 1, which has written at each of `times`, and member 2. Member 2 lacks those
 /// writes, and its watermark is at `watermark_ms`.
 fn returning_and_peer(times: &[Millis], watermark_ms: u64) -> (Node, Node) {
-    let (mut returning, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut returning = Node::empty(1, &[2]);
+    let mut peer = Node::empty(2, &[1]);
     for time in times {
         returning.put("x", *time);
     }

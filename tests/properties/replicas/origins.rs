@@ -20,7 +20,8 @@ fn is_lost(node: &Node, base: Timestamp) -> bool {
 
 #[test]
 fn no_base_of_a_new_cluster_is_reported_as_lost() {
-    let (mut nodes, mut bases) = ([Node::empty(1, &[2]), Node::empty(2, &[1])], Vec::new());
+    let mut nodes = [Node::empty(1, &[2]), Node::empty(2, &[1])];
+    let mut bases = Vec::new();
     for step in 0..12 {
         let [node, peer] = nodes.get_disjoint_mut([step % 2, 1 - step % 2]).unwrap();
         let now = 10_000 + 100 * step as u64;
@@ -36,7 +37,8 @@ fn no_base_of_a_new_cluster_is_reported_as_lost() {
 
 #[test]
 fn a_slow_clock_does_not_date_an_empty_start_before_a_peers_watermark() {
-    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut peer = Node::empty(2, &[1]);
     peer.receive_heartbeat(&mut node, 10_000);
     peer.tick(10_000);
     let mut heartbeat = peer.heartbeat(wall(10_000));

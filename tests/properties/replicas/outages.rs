@@ -37,7 +37,8 @@ impl Node {
 
 /// Returns member 1, which has copied one of the two keys of member 2 by 20 ms, and member 2.
 fn half_copied() -> (Node, Node) {
-    let (mut node, mut source) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
+    let mut node = Node::newcomer(&[2]);
+    let mut source = Node::empty(2, &[1]);
     source.put("a", 15);
     source.put("b", 16);
     node.receive_heartbeat(&mut source, 20);
@@ -160,7 +161,8 @@ fn a_list_does_not_wait_for_the_copy_of_a_pending_map() {
 
 #[test]
 fn a_delete_outlasts_the_older_write_of_a_member_that_was_away() {
-    let (mut node, mut away) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut away = Node::empty(2, &[1]);
     away.put("x", 15);
     node.delete("x", 16);
     node.forget(2, false);

@@ -29,7 +29,8 @@ fn repairing() -> (Node, u64) {
 
 #[test]
 fn a_replica_is_bootstrapped_once_it_has_copied_a_peers_writes() {
-    let (mut newcomer, mut source) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
+    let mut newcomer = Node::newcomer(&[2]);
+    let mut source = Node::empty(2, &[1]);
     source.put("x", 15);
     assert!(!newcomer.replica.is_bootstrapped());
     newcomer.repair_from(&mut source, 20);
@@ -57,7 +58,8 @@ fn the_response_of_a_peer_that_has_restarted_since_is_discarded() {
 
 #[test]
 fn writes_are_reported_as_lost_if_their_only_source_dies_during_a_bootstrap() {
-    let (mut newcomer, mut source) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
+    let mut newcomer = Node::newcomer(&[2]);
+    let mut source = Node::empty(2, &[1]);
     let mut keys = [key("a"), key("b")];
     keys.sort_by_key(slot_of);
     source.put(keys[0].as_str(), 15);
@@ -112,7 +114,8 @@ fn a_watermark_that_rose_on_an_empty_node_deletes_nothing() {
 
 #[test]
 fn a_replica_that_missed_a_collected_tombstone_drops_the_key_and_does_not_spread_it() {
-    let (mut stale, mut deleter) = (Node::newcomer(&[2]), Node::empty(2, &[1]));
+    let mut stale = Node::newcomer(&[2]);
+    let mut deleter = Node::empty(2, &[1]);
     deleter.put("x", 15);
     deleter.put("y", 16);
     stale.repair_from(&mut deleter, 20);
@@ -150,7 +153,8 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
     let [one, two] = &mut nodes;
     let mut corrupt_and_compare = |text: &str, now: Millis| {
         let mut stray = write_after(1, 1, &[]);
-        (stray.key, Arc::make_mut(&mut stray.version).id) = (key(text), write_id(1, 2));
+        stray.key = key(text);
+        Arc::make_mut(&mut stray.version).id = write_id(1, 2);
         one.store.apply(stray);
         // The replica cannot know that its last digest is outdated.
         if let Some(digest) = one.heartbeat(wall(now)).digest {
@@ -175,7 +179,8 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
 
 #[test]
 fn a_missing_write_starts_a_repair_only_after_a_second_heartbeat_reports_it() {
-    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut peer = Node::empty(2, &[1]);
     node.receive_heartbeat(&mut peer, 12);
     peer.put("x", 15);
     node.receive_heartbeat(&mut peer, 20);
@@ -191,7 +196,8 @@ fn a_missing_write_starts_a_repair_only_after_a_second_heartbeat_reports_it() {
 
 #[test]
 fn a_repair_releases_the_buffered_writes_that_waited_for_it() {
-    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let mut node = Node::empty(1, &[2]);
+    let mut peer = Node::empty(2, &[1]);
     let cause = peer.put("cause", 15);
     let push = batch(0, vec![write_after(3, 16, &[cause])]);
     assert_eq!(node.deliver(push).waiting, 1);
@@ -210,7 +216,8 @@ fn a_repair_has_no_time_limit() {
 
 #[test]
 fn a_peer_that_is_still_bootstrapping_is_no_source_and_the_slots_start_empty() {
-    let (mut node, peer) = (Node::newcomer(&[2]), replica(2, &[1]));
+    let mut node = Node::newcomer(&[2]);
+    let peer = replica(2, &[1]);
     let starting = peer.heartbeat(ServingStatus::Starting, wall(5));
     node.replica.receive_heartbeat(Arc::new(starting), 5);
     for (now, is_bootstrapped) in [(9, false), (CONFIG.bootstrap_ms, true)] {

@@ -13,7 +13,8 @@ const DAY_MS: u64 = 86_400_000;
 
 #[test]
 fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
-    let (mut node, mut peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
+    let mut node = Node::empty(1, &[2, 3]);
+    let mut peer = Node::empty(2, &[1, 3]);
     let unconfirmed = WallTime {
         support: TimeSupport::OwnClock,
         ..wall(DAY_MS)

@@ -80,7 +80,8 @@ fn a_cursor_survives_a_restart_of_all_replicas_but_not_a_restore_of_older_checkp
     let (mut nodes, early) = pair();
     let old = nodes.each_ref().map(|node| node.checkpoint(early));
     let now = run(&mut nodes, early);
-    let (cursor, latest) = (nodes[0].cursor(now), nodes.map(|node| node.checkpoint(now)));
+    let cursor = nodes[0].cursor(now);
+    let latest = nodes.map(|node| node.checkpoint(now));
     for (checkpoints, expected) in [(latest, None), (old, Some(ResetReason::OtherHistory))] {
         let restart = |n: u16| Node::restarted(n, Some(&checkpoints[usize::from(n) - 1]), now);
         let mut nodes = [1, 2].map(restart);
@@ -96,7 +97,8 @@ fn a_cursor_is_reset_if_its_witnesses_ended_during_a_copy() {
     let ([_, mut source], early) = pair();
     source.put("a", early);
     source.put("b", early);
-    let (cursor, mut node) = (source.cursor(early), Node::restarted(1, None, early));
+    let cursor = source.cursor(early);
+    let mut node = Node::restarted(1, None, early);
     node.receive_heartbeat(&mut source, early);
     node.request_repair(&mut source, PageLimits { bytes: 1 }, early);
     assert_eq!(node.keys().len(), 1);
@@ -129,7 +131,8 @@ fn a_cursor_from_before_the_slots_started_empty_is_reset() {
 #[test]
 fn a_cursor_that_names_a_missing_write_waits_and_is_reset_once_the_write_is_lost() {
     let ([mut first, second], now) = pair();
-    let (mut cursor, written) = (first.cursor(now), first.put("k", now));
+    let mut cursor = first.cursor(now);
+    let written = first.put("k", now);
     (cursor.sent.writes.clock).raise(written.writer, written.timestamp);
     assert!(matches!(second.check(&cursor), Err(AdmitError::Unmet(_))));
     let mut nodes = [Node::restarted(1, None, now), second];

@@ -30,7 +30,8 @@ fn shard_of(cluster: &Cluster, index: usize) -> String {
 fn shows_a_healthy_cluster(browser: &Browser, cluster: &Cluster) {
     browser.await_text("#verdict", "6 of 6 replicas are up");
     for (index, replica) in cluster.iter().enumerate() {
-        let (shard, node) = (shard_of(cluster, index), node(&replica.name()));
+        let shard = shard_of(cluster, index);
+        let node = node(&replica.name());
         browser.await_text(&node, concat!("version ", env!("CARGO_PKG_VERSION")));
         let links = format!("[data-shard={shard}] {node} .state");
         browser.await_texts(&links, &["steady"; 5]);

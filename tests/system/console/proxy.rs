@@ -7,7 +7,8 @@ use crate::support::{Metadata, Replica, ports, secured_mode};
 
 /// Serves `replica` under `/causet/`. The rewrites pass on the raw path, with its escapes.
 fn under_a_prefix(replica: &Replica) -> Option<Nginx> {
-    let (listen, upstream) = (ports::loopback(ports::take()), replica.url());
+    let listen = ports::loopback(ports::take());
+    let upstream = replica.url();
     let server = format!(
         "server {{
             listen {listen};

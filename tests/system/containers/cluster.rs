@@ -99,7 +99,9 @@ impl ContainerCluster {
     }
 
     fn create_container(&self, replica: usize, variables: &[(&str, &str)]) {
-        let (container, label, ip) = (self.container(replica), docker::label(), self.ip(replica));
+        let container = self.container(replica);
+        let label = docker::label();
+        let ip = self.ip(replica);
         let address = format!("--env=SOCKET_ADDRESS={}", self.address(replica));
         let view = format!("--env=VIEW={}", self.map(Self::address).join(","));
         let variables = docker::env_flags(&[timeouts::variables(), variables].concat());
@@ -148,7 +150,8 @@ impl ContainerCluster {
     /// Starts `causet verify` against all replicas, in a new container. Returns the container's
     /// name.
     pub(super) fn spawn_verify(&self, options: &[&str]) -> String {
-        let (name, label) = (self.verify_container(), docker::label());
+        let name = self.verify_container();
+        let label = docker::label();
         let nodes = self.map(Self::address).join(",");
         let mut arguments = vec!["run", "--detach", "--name", &name, "--label", &label];
         arguments.extend(["--network", &self.name, self.image]);
@@ -191,7 +194,8 @@ impl ContainerCluster {
 
     /// Reconnects the replica at its previous address.
     pub(super) fn reconnect(&self, replica: usize) {
-        let (ip, container) = (self.ip(replica), self.container(replica));
+        let ip = self.ip(replica);
+        let container = self.container(replica);
         docker::run(&["network", "connect", "--ip", &ip, &self.name, &container]);
     }
 

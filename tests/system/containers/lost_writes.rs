@@ -37,7 +37,8 @@ fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then
             ("roaming", &addresses),
         ];
         let bystanders = bystanders.map(|(name, addresses)| {
-            let (shared, stop) = (&shared, &stop);
+            let shared = &shared;
+            let stop = &stop;
             scope.spawn(move || run_bystander(name, addresses, shared, stop))
         });
         // The scope waits for the bystanders, so they must be stopped even after a panic.
@@ -145,7 +146,8 @@ fn run_bystander(
 ) -> usize {
     let open = |address: &SocketAddr| Connection::open(*address).unwrap();
     let mut connections: Vec<Connection> = addresses.iter().map(open).collect();
-    let (mut metadata, mut round) = (shared.clone(), 0);
+    let mut metadata = shared.clone();
+    let mut round = 0;
     while !stop.load(Ordering::SeqCst) {
         let value = json!(format!("{name} {round}"));
         let steps = [

@@ -21,7 +21,8 @@ impl Container {
     /// must be skipped.
     fn run(test: &str, options: &[&str], arguments: &[&str]) -> Option<Self> {
         let image = image::acquire()?;
-        let (name, label) = (docker::unique_name(test), docker::label());
+        let name = docker::unique_name(test);
+        let label = docker::label();
         let run = ["run", "--detach", "--name", &name, "--label", &label];
         docker::run(&[&run, options, &[image], arguments].concat());
         Some(Self(name))

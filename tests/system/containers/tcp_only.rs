@@ -13,7 +13,8 @@ const DOCKER_RESOLVER: &str = "0B00007F:";
 fn udp_counters(container: &str) -> Vec<(String, String)> {
     let snmp = read_proc(container, "snmp");
     let mut rows = snmp.lines().filter_map(|line| line.strip_prefix("Udp: "));
-    let (names, values) = (rows.next().unwrap(), rows.next().unwrap());
+    let names = rows.next().unwrap();
+    let values = rows.next().unwrap();
     let ipv4 = names.split_whitespace().zip(values.split_whitespace());
     let snmp6 = read_proc(container, "snmp6");
     let rows = snmp6.lines().filter(|line| line.starts_with("Udp6"));

@@ -49,7 +49,8 @@ impl Services {
     /// byte of its IP address.
     fn create(&self, service: &str, host: usize) {
         let container = self.container(service);
-        let (label, ip) = (docker::label(), format!("10.231.{}.{host}", self.subnet));
+        let label = docker::label();
+        let ip = format!("10.231.{}.{host}", self.subnet);
         let volume = format!("{container}:/data");
         let address = format!("SOCKET_ADDRESS={service}:8090");
         docker::run(&[

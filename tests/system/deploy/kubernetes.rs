@@ -47,7 +47,8 @@ fn the_services_and_the_budget_select_the_pods() {
         return;
     };
     let pod = manifests.pod();
-    let (labels, container) = (&pod["metadata"]["labels"], &pod["spec"]["containers"][0]);
+    let labels = &pod["metadata"]["labels"];
+    let container = &pod["spec"]["containers"][0];
     assert_eq!(*labels, json!({"app.kubernetes.io/name": "causet"}));
     let headless = manifests.stateful_set()["spec"]["serviceName"].as_str();
     let headless = &manifests.find("Service", headless.unwrap())["spec"];

@@ -32,7 +32,8 @@ fn the_operators_commands_work_from_afar() {
     let Some((wan, mut cluster)) = distant_cluster(5) else {
         return;
     };
-    let (first, last) = (cluster[0].url(), cluster[4].name());
+    let first = cluster[0].url();
+    let last = cluster[4].name();
     assert_succeeds(&wan, &first, &["put", "k", "1"]);
     let status = assert_succeeds(&wan, &first, &["status"]);
     assert!(status.stdout.starts_with("well: 5 of 5"), "{status:?}");

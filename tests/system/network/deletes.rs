@@ -18,7 +18,8 @@ fn deletes_outlive_the_expiries_that_make_the_majority_forget_a_region() {
     timeouts::detect_silence();
     let nodes = (0..6).map(|node| wan.replica(node / 2).settings(&[("tombstones-max", "100")]));
     let cluster = start(nodes, &["east", "east", "west", "west", "south", "south"]);
-    let (node, fresh) = (&cluster[0], Metadata::none());
+    let node = &cluster[0];
+    let fresh = Metadata::none();
     let keys: Vec<String> = (0..20).map(|n| format!("key{n}")).collect();
     for key in &keys {
         node.create(key, "1");

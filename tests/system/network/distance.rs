@@ -114,7 +114,8 @@ fn a_round_robin_client_gets_no_503_when_one_node_is_20_ms_away() {
     let cluster = start_in(&wan, &[0, 0, 1]);
     // The client reaches all nodes without delay, so its requests overtake the pushes.
     let mut connections: Vec<_> = cluster.iter().map(Replica::connect).collect();
-    let (mut metadata, mut refused) = (Metadata::none(), Vec::new());
+    let mut metadata = Metadata::none();
+    let mut refused = Vec::new();
     for number in 0..300 {
         let request = match number % 2 {
             0 => requests::put("key", &number.to_string(), &metadata),
@@ -134,7 +135,8 @@ fn a_round_robin_client_gets_no_503_when_one_node_is_20_ms_away() {
 fn forty_eight_idle_nodes_in_16_shards_keep_full_views_and_take_every_put() {
     slots::HEAVY.take_all_slots();
     let cluster = start_many(48, 16);
-    let (start, mut round) = (now(), 0);
+    let start = now();
+    let mut round = 0;
     while start.elapsed() < Duration::from_secs(5) {
         assert_full_views(&cluster);
         let failures = put_everywhere(&cluster, round);

@@ -107,7 +107,8 @@ impl Writer<'_> {
             if self.load.is_stopped.load(Ordering::SeqCst) {
                 return;
             }
-            let (number, name) = (round % KEYS, format!("w{}-{round}", self.node));
+            let number = round % KEYS;
+            let name = format!("w{}-{round}", self.node);
             self.increment(&format!("n{number}"), 1 + round % 3, None);
             self.increment(&format!("named{number}"), 1 + round % 3, Some(&name));
             let field = format!(r#""fields":{{"{name}":"{name}"}}"#);
@@ -293,7 +294,8 @@ impl Ledger {
                 lost.is_empty() && extra.is_empty(),
                 "{key}: lost {lost:?}, extra {extra:?}"
             );
-            let (required, unknown) = (names.required.len(), names.optional.len());
+            let required = names.required.len();
+            let unknown = names.optional.len();
             totals.push(format!(
                 "{key}: {} names; {required} acknowledged, {unknown} unknown, {} removed",
                 found.len(),
@@ -312,12 +314,14 @@ fn no_increment_field_or_member_is_lost_or_doubled() {
         return;
     };
     timeouts::detect_silence();
-    let (dir, load) = (temp_dir(), Load::default());
+    let dir = temp_dir();
+    let load = Load::default();
     let mut cluster = start(&wan, &dir);
     thread::scope(|scope| {
         let _stop = StopOnDrop(&load);
         for node in ALL {
-            let (endpoint, load) = (cluster[node].endpoint(), &load);
+            let endpoint = cluster[node].endpoint();
+            let load = &load;
             scope.spawn(move || {
                 Writer {
                     node,

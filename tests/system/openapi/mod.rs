@@ -62,7 +62,8 @@ fn a_generated_client_sends_the_metadata_of_each_response_back() {
     let Some(mut generator) = generator else {
         return;
     };
-    let (node, directory) = (Replica::start(), temp_dir());
+    let node = Replica::start();
+    let directory = temp_dir();
     generator.args(["generate", "--meta=none", "--output-path=generated"]);
     generator.arg(format!("--url={}/openapi.json", node.url()));
     generator.current_dir(&directory).stdin(Stdio::null());

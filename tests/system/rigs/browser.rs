@@ -45,7 +45,8 @@ impl Browser {
         let mut command = tools::require_program("chromedriver", &["--version"])?;
         // Chromium aborts its requests when a network interface changes, as each container causes.
         CONTAINERS.take_all_slots();
-        let (address, home) = (ports::loopback(ports::take()), temp_dir());
+        let address = ports::loopback(ports::take());
+        let home = temp_dir();
         command.arg(format!("--port={}", address.port()));
         command.env("HOME", path_in(&home, ""));
         let mut browser = Self {
@@ -71,7 +72,9 @@ impl Browser {
 
     /// Sends a command. chromedriver wants its own address as `Host`, which `Request` cannot send.
     fn call(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
-        let (address, session, body) = (self.address, &self.session, body.to_string());
+        let address = self.address;
+        let session = &self.session;
+        let body = body.to_string();
         let headers = format!("Host: {address}\r\nContent-Length: {}\r\n", body.len());
         let request = format!("{method} {session}{path} HTTP/1.1\r\n{headers}\r\n{body}");
         let response = Connection::open(address).and_then(|mut connection| {

@@ -23,7 +23,8 @@ impl Nginx {
     pub(crate) fn in_front_of(upstream: &Endpoint) -> Option<Self> {
         let mut endpoint = upstream.clone();
         endpoint.address = ports::loopback(ports::take());
-        let (listen, upstream) = (endpoint.address, upstream.url());
+        let listen = endpoint.address;
+        let upstream = upstream.url();
         let server =
             format!("server {{ listen {listen}; location / {{ proxy_pass {upstream}; }} }}");
         let nginx = Self::serving(endpoint, &server, temp_dir())?;

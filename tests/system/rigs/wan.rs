@@ -62,7 +62,8 @@ impl Wan {
         }
 
         // The thread stays in the namespace that it creates last, which is the observer's.
-        let (mut regions, mut devices) = (Vec::new(), BTreeMap::new());
+        let mut regions = Vec::new();
+        let mut devices = BTreeMap::new();
         for address in (0..=observer).map(ip) {
             let (namespace, device) = Namespace::create_and_enter(address);
             regions.push(namespace);

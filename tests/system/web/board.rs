@@ -25,7 +25,8 @@ struct Board {
 
 impl Board {
     fn start() -> Option<Self> {
-        let (mut python, ports) = (web_python()?, ports::take_range(7));
+        let mut python = web_python()?;
+        let ports = ports::take_range(7);
         python.args(["../../examples/board/sites.py", "--causet"]);
         python.arg(causet(&[]).get_program());
         python.args(["--port", &ports.start.to_string()]);

@@ -45,7 +45,8 @@ fn a_logout_is_final_although_the_other_site_extends_the_session() {
     let Some((mut here, mut there)) = start(0).zip(start(1)) else {
         return;
     };
-    let (here, there) = (here.remove(0), there.remove(0));
+    let here = here.remove(0);
+    let there = there.remove(0);
     let mut visitors = vec![Visitor::default(); 100];
     for visitor in &mut visitors {
         visitor.call(&here, "POST", "/login");

@@ -90,7 +90,8 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(presented)?;
-        let (roots, algorithms) = (&self.roots, self.provider.signature_verification_algorithms);
+        let roots = &self.roots;
+        let algorithms = self.provider.signature_verification_algorithms;
         let all = algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, all) {
             Err(Error::InvalidCertificate(error)) if lacks_trusted_issuer(&error) => {

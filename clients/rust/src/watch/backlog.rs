@@ -9,7 +9,8 @@ use std::collections::{HashMap, VecDeque};
 use super::event::{Event, Received};
 
 pub(super) fn without_superseded(events: Vec<Received>) -> VecDeque<Received> {
-    let (mut kept, mut run) = (VecDeque::new(), Vec::new());
+    let mut kept = VecDeque::new();
+    let mut run = Vec::new();
     for received in events {
         if matches!(received.event, Event::Reset) {
             thin(std::mem::take(&mut run), &mut kept);
@@ -23,7 +24,8 @@ pub(super) fn without_superseded(events: Vec<Received>) -> VecDeque<Received> {
 fn thin(run: Vec<Received>, kept: &mut VecDeque<Received>) {
     let latest = latest_places(&run);
     // The place of the last event that stands for one that was skipped so far.
-    let (mut owed_until, mut postponed) = (0, None);
+    let mut owed_until = 0;
+    let mut postponed = None;
     for (at, received) in run.into_iter().enumerate() {
         let is_synced = matches!(received.event, Event::Synced { .. });
         if latest[at] > at {
@@ -41,7 +43,8 @@ fn thin(run: Vec<Received>, kept: &mut VecDeque<Received>) {
 
 /// Returns for each event the place of the last one about its key, or else its own place.
 fn latest_places(run: &[Received]) -> Vec<usize> {
-    let (mut last, mut places) = (HashMap::new(), vec![0; run.len()]);
+    let mut last = HashMap::new();
+    let mut places = vec![0; run.len()];
     for (at, received) in run.iter().enumerate().rev() {
         places[at] = match &received.event {
             Event::Put(update) | Event::Delete(update) => *last.entry(&update.key).or_insert(at),

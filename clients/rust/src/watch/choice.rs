@@ -49,7 +49,8 @@ impl NodeChoice {
             *self = Self::default();
             return false;
         }
-        (self.latest, self.accepted) = (unreachable, self.accepted.min(unreachable));
+        self.latest = unreachable;
+        self.accepted = self.accepted.min(unreachable);
         let is_in_pause = self.accepted_until.is_some_and(|until| now < until);
         self.bad_reports = if is_in_pause && unreachable == self.accepted {
             0
@@ -63,7 +64,8 @@ impl NodeChoice {
     /// node to move to, if any.
     pub(super) fn surveyed(&mut self, best: Option<Report>, now: Instant) -> Option<usize> {
         self.pause = doubled(self.pause, SURVEY_PAUSES);
-        (self.accepted, self.accepted_until) = (self.latest, Some(now + self.pause));
+        self.accepted = self.latest;
+        self.accepted_until = Some(now + self.pause);
         self.bad_reports = 0;
         let better = best.filter(|best| best.unreachable < self.latest);
         better.map(|better| better.node)
@@ -93,7 +95,8 @@ mod tests {
     /// Reports one count each second, and returns the seconds at which surveys start. No survey
     /// finds another node.
     fn surveys(counts: impl IntoIterator<Item = u64>) -> Vec<u64> {
-        let (mut choice, start) = (NodeChoice::default(), Instant::now());
+        let mut choice = NodeChoice::default();
+        let start = Instant::now();
         let mut seconds = Vec::new();
         for (second, count) in (0..).zip(counts) {
             let now = start + Duration::from_secs(second);
@@ -126,7 +129,9 @@ mod tests {
     #[test]
     fn the_watch_moves_only_to_a_node_with_a_lower_count() {
         for (unreachable, expected) in [(0, Some(7)), (1, Some(7)), (2, None), (3, None)] {
-            let (mut choice, now, node) = (NodeChoice::default(), Instant::now(), 7);
+            let mut choice = NodeChoice::default();
+            let now = Instant::now();
+            let node = 7;
             choice.reported(2, now);
             let best = Report { unreachable, node };
             assert_eq!(choice.surveyed(Some(best), now), expected);

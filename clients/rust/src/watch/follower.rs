@@ -120,7 +120,8 @@ impl Follower {
             if !self.choice.reported(unreachable, Instant::now()) {
                 self.survey = None;
             } else if self.survey.is_none() {
-                let (caller, subscription) = (self.caller.clone(), self.subscription.clone());
+                let caller = self.caller.clone();
+                let subscription = self.subscription.clone();
                 self.survey = Some(Box::pin(survey(caller, subscription, self.stream.node)));
             }
         }
@@ -129,7 +130,8 @@ impl Follower {
 
     /// Replaces a stream that has ended. Fails only if the nodes refuse for good or for long.
     async fn reconnect(&mut self, end: StreamEnd) -> Result<(), Error> {
-        let (cluster, node) = (self.caller.cluster(), self.stream.node);
+        let cluster = self.caller.cluster();
+        let node = self.stream.node;
         cluster.failed(node);
         self.survey = None;
         let said = vec![format!("{}: {end}", cluster.address(node))];

@@ -58,7 +58,8 @@ impl Parser {
             return message.data.pop().map(|_| message);
         }
         let mut parts = line.splitn(2, |byte| *byte == b':');
-        let (field, value) = (parts.next()?, parts.next().unwrap_or_default());
+        let field = parts.next()?;
+        let value = parts.next().unwrap_or_default();
         let value = value.strip_prefix(b" ").unwrap_or(value);
         let text = || String::from_utf8_lossy(value).into_owned();
         match field {

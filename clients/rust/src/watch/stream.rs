@@ -64,7 +64,8 @@ impl Job for Subscription {
     }
 
     async fn run(&self, attempt: &mut Attempt<'_>) -> Result<EventStream, Setback> {
-        let (watch, start) = (self.operation(), Instant::now());
+        let watch = self.operation();
+        let start = Instant::now();
         // A cursor has its own dependencies. Those of the session would only rule out more nodes.
         let connection = if self.is_detached || self.cursor.is_some() && !self.is_listing {
             attempt.open(&watch, &Envelope::default()).await?
@@ -166,7 +167,9 @@ impl EventStream {
 
     /// Reads all that has arrived into `events` and `end`. Returns false if there was nothing.
     fn read_batch(&mut self, context: &mut Context<'_>) -> bool {
-        let (mut events, mut bytes, mut has_read) = (Vec::new(), 0, false);
+        let mut events = Vec::new();
+        let mut bytes = 0;
+        let mut has_read = false;
         while self.end.is_none()
             && bytes < BATCH_MAX_BYTES
             && let Poll::Ready(chunk) = self.connection.poll_chunk(context)

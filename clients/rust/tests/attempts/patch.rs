@@ -70,7 +70,8 @@ async fn a_rejection_ends_the_call_and_reports_an_earlier_attempt() {
 #[tokio::test(start_paused = true)]
 async fn an_id_does_not_make_a_conditional_increment_repeatable() {
     let node = MockNode::new(&[HangsUp]);
-    let (session, absent) = (session(&[&node]), Version::absent());
+    let session = session(&[&node]);
+    let absent = Version::absent();
     let single = session.increment("a", 1).if_unchanged(&absent).id("x");
     assert_eq!(single.await.unwrap_err().write(), Fate::MayHaveHappened);
     let batch = session.batch().increment("a", 1).if_unchanged(&absent);

@@ -118,7 +118,8 @@ async fn an_interrupted_listing_starts_again_with_the_session_s_metadata() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cut_off_or_malformed_event_is_dropped_and_another_node_resumes_before_it() {
-    let (a, b) = (put("a", "1"), put("b", "2"));
+    let a = put("a", "1");
+    let b = put("b", "2");
     let cut_off = Events(joined(&[&a, &b[..b.len() - 1]]));
     let malformed = Streams(joined(&[&a, "event: put\nid: x\ndata: {}\n\n"]), SYNCED);
     for fault in [cut_off, malformed] {
@@ -132,7 +133,8 @@ async fn a_cut_off_or_malformed_event_is_dropped_and_another_node_resumes_before
 async fn a_silent_node_is_left_even_if_the_calls_are_cancelled_but_comments_keep_a_stream() {
     let (alive, [scanning]) = nodes([&[Streams(RESET, ":\n")]]);
     let (frozen, _nodes) = nodes([&[Streams(RESET, "")], &[Streams(SYNCED, "")]]);
-    let (mut alive, mut frozen) = (alive.watch(""), frozen.watch(""));
+    let mut alive = alive.watch("");
+    let mut frozen = frozen.watch("");
     expect(&mut alive, &["reset"]).await;
     expect(&mut frozen, &["reset"]).await;
     let start = Instant::now();
@@ -159,7 +161,8 @@ async fn only_the_first_connection_has_a_deadline() {
     let error = nowhere.with_deadline(deadline).watch("").next().await;
     assert!(matches!(error, Err(Error::NoAnswer { .. })), "{error:?}");
 
-    let (odd, recovered) = (Respond(418, "teapot"), Streams(SYNCED, ""));
+    let odd = Respond(418, "teapot");
+    let recovered = Streams(SYNCED, "");
     let script = [&[Events(RESET), odd], &[BEHIND; 12][..], &[recovered]].concat();
     let (session, _nodes) = nodes([&script]);
     let mut watch = session.with_deadline(5 * deadline).watch("");
@@ -170,7 +173,8 @@ async fn only_the_first_connection_has_a_deadline() {
 #[tokio::test(start_paused = true)]
 async fn streams_that_end_at_once_are_reopened_after_growing_pauses() {
     let (session, _nodes) = nodes([&[Events(RESET)], &[Events(RESET)]]);
-    let (mut watch, start) = (session.watch(""), Instant::now());
+    let mut watch = session.watch("");
+    let start = Instant::now();
     expect(&mut watch, &["reset"; 4]).await;
     assert_eq!(start.elapsed(), Duration::from_millis(100 + 200 + 400));
 }

@@ -85,7 +85,8 @@ impl Story {
 
     /// Sends a request without printing it.
     async fn send(&self, step: &Step<'_>) -> Result<KeyResponse, String> {
-        let (node, request) = (step.to.into(), step.full_request());
+        let node = step.to.into();
+        let request = step.full_request();
         let response = self.client.send_key_request(&node, &request).await;
         response.map_err(|error| format!("no response from {node}: {error}"))
     }
@@ -231,7 +232,8 @@ fn put<'a>(
 
 /// Pauses `replica`, and waits until the `witnesses` consider it down.
 async fn pause(replica: &ReplicaProcess, witnesses: &[Address]) -> Result<(), String> {
-    let (address, witnesses) = (replica.address, Prober::plain(witnesses));
+    let address = replica.address;
+    let witnesses = Prober::plain(witnesses);
     let paused = replica.pause();
     paused.map_err(|error| format!("cannot pause {address}: {error}"))?;
     wait_until(&format!("{address} is considered down"), async || {

@@ -70,7 +70,8 @@ pub(super) fn unsteady_lines(cluster: &ClusterSnapshot) -> String {
     }
     let mut text = String::new();
     for ((state, peer), nodes) in groups.iter().take(UNSTEADY_LINES_MAX) {
-        let (state, nodes) = (state.name(), short_list(nodes));
+        let state = state.name();
+        let nodes = short_list(nodes);
         let _ = writeln!(text, "link {state}: to {peer} from {nodes}");
     }
     let omitted = groups.values().skip(UNSTEADY_LINES_MAX);

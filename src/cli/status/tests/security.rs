@@ -7,7 +7,8 @@ use crate::tools::admin::Denial;
 fn linked(is_encrypted: fn(usize, usize) -> bool) -> ClusterSnapshot {
     cluster_of(3, |n| {
         let lines = (0..3).filter(|peer| *peer != n).map(|peer| {
-            let (gauge, peer) = (u8::from(is_encrypted(n, peer)), address(peer));
+            let gauge = u8::from(is_encrypted(n, peer));
+            let peer = address(peer);
             format!(
                 "causet_link_state{{peer=\"{peer}\"}} 2\n\
                  causet_link_encrypted{{peer=\"{peer}\"}} {gauge}\n"
@@ -51,7 +52,8 @@ REPLICA     STATE  ENCRYPTED  LEVEL
 
 #[test]
 fn links_of_one_kind_get_no_warning_and_plain_ones_are_shown_on_request() {
-    let (encrypted, plain) = (linked(|_, _| true), linked(|_, _| false));
+    let encrypted = linked(|_, _| true);
+    let plain = linked(|_, _| false);
     for (snapshot, word) in [(&encrypted, " yes\n"), (&plain, " no\n")] {
         assert_eq!(Diagnosis::of(snapshot).warnings, []);
         assert_eq!(text_of(snapshot, LinkDetail::All).matches(word).count(), 6);

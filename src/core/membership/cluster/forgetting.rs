@@ -53,7 +53,8 @@ impl ClusterState {
         }
         let until = decision.last_generation();
         let record = self.records.entry(member).or_default();
-        (record.generation, record.forgotten) = (record.generation.max(until), true);
+        record.generation = record.generation.max(until);
+        record.forgotten = true;
         self.forget_decisions.insert(member, decision);
         self.prune_forgotten();
     }

@@ -32,7 +32,8 @@ impl Membership {
         now: Millis,
         wall_ms: u64,
     ) -> (RemoveOutcome, Vec<MembershipEffect>) {
-        let (member, generation) = (Member::new(address), self.generation_of(address));
+        let member = Member::new(address);
+        let generation = self.generation_of(address);
         let is_peer = self.peer(address).is_some() || address == self.own_address;
         let is_forgotten = self.cluster.is_forgotten(member, generation);
         if !is_peer && !is_forgotten {
@@ -134,7 +135,8 @@ impl Membership {
             .members()
             .map(|member| (member, member == own || self.is_up(member)))
             .collect();
-        let (all, up) = (members.len(), members.iter().filter(|(_, up)| *up).count());
+        let all = members.len();
+        let up = members.iter().filter(|(_, up)| *up).count();
         let has_lowest_address = members.first().is_some_and(|(_, up)| *up);
         let is_majority = 2 * up > all || (2 * up == all && has_lowest_address);
         is_majority

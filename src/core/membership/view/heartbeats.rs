@@ -85,7 +85,8 @@ impl Membership {
     fn log_newly_forgotten(&mut self, members_before: &BTreeSet<Member>) {
         for (member, decision) in self.cluster.forget_decisions() {
             if members_before.contains(&member) && !self.cluster.is_member(member) {
-                let (address, decided_by) = (member.address(), decision.decided_by);
+                let address = member.address();
+                let decided_by = decision.decided_by;
                 self.events.push(MembershipEvent::ForgottenByPeer {
                     address,
                     decided_by,

@@ -94,7 +94,8 @@ impl Membership {
         shard: ShardId,
         origin: MapOrigin,
     ) -> Result<ShardMap, MapOutcome> {
-        let (newest, member) = (self.cluster.newest_map(), Member::new(node));
+        let newest = self.cluster.newest_map();
+        let member = Member::new(node);
         // No node may exist at an address that was never seen. A map that listed it would make it a
         // member, and all watermarks would wait for it.
         let was_seen = self.cluster.is_member(member)

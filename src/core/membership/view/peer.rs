@@ -296,7 +296,8 @@ impl PeerRecord {
         address: Address,
         removed: bool,
     ) -> Option<MembershipEvent> {
-        let (status, generation) = (self.status(removed), self.heartbeat_generation());
+        let status = self.status(removed);
+        let generation = self.heartbeat_generation();
         let (before, generation_before) = std::mem::replace(&mut self.logged, (status, generation));
         let has_restarted = generation_before.is_some() && generation_before < generation;
         let was_up = self.was_up;

@@ -115,12 +115,15 @@ struct FlowModel {
 
 impl FlowModel {
     fn new(nodes: usize, shards: usize) -> Self {
-        let (size_max, step) = (nodes.div_ceil(shards), nodes + 1);
+        let size_max = nodes.div_ceil(shards);
+        let step = nodes + 1;
         let mut network = Network::default();
-        let (spare, sink) = (network.add_vertex(), network.add_vertex());
+        let spare = network.add_vertex();
+        let sink = network.add_vertex();
         network.add_edge(spare, sink, nodes % shards, 0);
         let add_shard = |_| {
-            let (distinct, shard) = (network.add_vertex(), network.add_vertex());
+            let distinct = network.add_vertex();
+            let shard = network.add_vertex();
             for earlier_zones in 0..size_max {
                 network.add_edge(distinct, shard, 1, earlier_zones * step);
             }
@@ -323,7 +326,8 @@ mod tests {
         for seed in 0..400 {
             let rng = &mut ChaCha8Rng::seed_from_u64(seed);
             let nodes = rng.random_range(4..=9);
-            let (zones, shards) = (rng.random_range(1..=6), rng.random_range(1..=nodes / 2));
+            let zones = rng.random_range(1..=6);
+            let shards = rng.random_range(1..=nodes / 2);
             let case = Case::random(rng, nodes, zones, shards);
             let after = case.reshard();
             assert!(case.is_even(&after), "{case:?}: {after:?}");

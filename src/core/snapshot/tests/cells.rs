@@ -54,7 +54,8 @@ fn a_reset_between_the_rounds_replaces_the_counter() {
 #[test]
 fn a_part_that_expires_between_the_owners_times_is_left_out() {
     let mut owners = owners();
-    let (first, key) = (&mut owners[0], key(0, "a"));
+    let first = &mut owners[0];
+    let key = key(0, "a");
     let expiring = patch_write(&first.store, (&key, &increment(5)), first.id(2), Some(8)).unwrap();
     first.put("a", 1, <_>::default());
     first.apply(

@@ -63,7 +63,8 @@ impl Base {
         let integer = json.parse::<i128>().ok();
         let mut parts: Vec<u64> = Vec::new();
         if let Some(amount) = integer.filter(|it| it.unsigned_abs() < COUNTER_MAX) {
-            (self.value_type, self.amount) = (ValueType::Counter, amount);
+            self.value_type = ValueType::Counter;
+            self.amount = amount;
         } else if let Some(fields) = object_fields(json) {
             self.value_type = ValueType::Object;
             parts.extend(fields.iter().map(|(name, _)| hash(name)));

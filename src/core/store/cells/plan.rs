@@ -77,7 +77,8 @@ impl KeyCells {
     }
 
     fn open_total(&self, query: PatchQuery, deadline: Option<Timestamp>) -> Option<RunningTotal> {
-        let (open, now) = (query.totals, query.now);
+        let open = query.totals;
+        let now = query.now;
         // Totals sort last, and by their first write.
         let totals = self.iter().rev().take_while(
             |cell| matches!(cell.name, CellName::Total(first) if first.timestamp > open.ended_upto),
@@ -95,7 +96,8 @@ impl KeyCells {
     /// Returns the bytes that a patch of fields or members adds, and those that it frees. The
     /// removal of a part of the version counts as free, so that a full key can shrink.
     fn growth(&self, patch: &Patch) -> (usize, usize) {
-        let (mut added, mut freed) = (0, 0);
+        let mut added = 0;
+        let mut freed = 0;
         for (name, content) in patch.parts() {
             if content != CellContent::Removed || self.base.hash_of_part(&name).is_none() {
                 added += name.bytes() + content.bytes();

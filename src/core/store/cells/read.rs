@@ -61,7 +61,8 @@ impl KeyCells {
         now: Timestamp,
         detail: Detail,
     ) -> Version {
-        let (mut writes, mut deps) = (self.writes.clone(), self.deps.clone());
+        let mut writes = self.writes.clone();
+        let mut deps = self.deps.clone();
         let mut expired_upto = self.expired_upto;
         if let Some(version) = version {
             writes.clock.raise(version.id.writer, version.id.timestamp);
@@ -69,7 +70,8 @@ impl KeyCells {
             expired_upto = expired_upto.max(version.expired_upto(now));
         }
         deps.merge(&writes);
-        let (lead, live_ends) = (self.lead(now), || self.ends().filter(|end| now < *end));
+        let lead = self.lead(now);
+        let live_ends = || self.ends().filter(|end| now < *end);
         let live_version = self.base.id.filter(|_| now < self.base.until);
         let cells_hash = self.hash_where(|end| now < end);
         let merged = Merged {

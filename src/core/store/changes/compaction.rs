@@ -79,7 +79,8 @@ impl Compaction {
             return planned.into_iter().collect();
         }
         self.budget += RECORD_OVERHEAD_BYTES;
-        let (first, mut count) = (self.next_slot, 0);
+        let first = self.next_slot;
+        let mut count = 0;
         for _ in 0..SLOTS {
             let bytes = store.slots[usize::from(self.next_slot)].summary.bytes + 1;
             if bytes > self.budget {
@@ -117,7 +118,8 @@ impl Store {
             ahead.iter().chain(wrapped).copied()
         });
         // A step ends early rather than take room that only the deletion of a segment provides.
-        let (step, mut spent) = (STEP_BYTES.min(usage.room), 0);
+        let step = STEP_BYTES.min(usage.room);
+        let mut spent = 0;
         let fits = |slot: &Slot| {
             let is_first = spent == 0;
             spent += encoded_bytes(*slot);
@@ -153,7 +155,8 @@ impl Store {
 /// A longer plan would never end. Its steps leave a segment half rewritten, and that segment's
 /// garbage would then justify rewriting the following ones too.
 fn worthwhile_segments(usage: &LogUsage, encoded_bytes: impl Fn(Slot) -> u64) -> usize {
-    let (mut cost, mut freed) = (0, 0);
+    let mut cost = 0;
+    let mut freed = 0;
     for (index, segment) in usage.segments.iter().enumerate() {
         cost += segment
             .slots

@@ -28,7 +28,8 @@ fn random_patch(rng: &mut ChaCha8Rng) -> Patch {
 
 /// Makes one random change at `ms`. A version may be late, and erase only some of the cells.
 fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
-    let (number, n) = (rng.random_range(0..KEYS), rng.random_range(1..3));
+    let number = rng.random_range(0..KEYS);
+    let n = rng.random_range(1..3);
     let ttl_ms = rng.random_bool(0.4).then(|| rng.random_range(1..15));
     let earlier = ms - rng.random_range(0..6);
     // No two writes may have the same ID.
@@ -50,7 +51,8 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
             drop(store.release(&[slot_of(&key(number))].into_iter().collect()));
         }
         kind => {
-            let (patch, empty) = (random_patch(rng), Store::default());
+            let patch = random_patch(rng);
+            let empty = Store::default();
             let origin = if kind == 5 { &empty } else { &*store };
             let write = patch_write(origin, (&key(number), &patch), write_id(n, ms), ttl_ms);
             store.apply_all(write.into_iter().collect());
@@ -60,7 +62,8 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
 
 /// Returns all that clients and peers can tell of a store at `ms`.
 fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
-    let (all, now) = (SlotSet::all(), Timestamp::from_ms(ms));
+    let all = SlotSet::all();
+    let now = Timestamp::from_ms(ms);
     let texts: Vec<_> = (0..KEYS).map(|it| text_at(store, &key(it), ms)).collect();
     let keys = store.summary().keys - store.hidden_count(&all, now);
     assert_eq!(
@@ -94,7 +97,8 @@ fn assert_consistent(store: &Store, ms: u64) {
 fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
     for seed in 0..40 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let (mut store, mut replayed) = (Store::default(), Store::default());
+        let mut store = Store::default();
+        let mut replayed = Store::default();
         let (build, snapshot) = store.begin_index();
         store.install_index(build, snapshot.build_index());
         store.start_change_log(slot_of(&key(seed % KEYS)));
@@ -141,9 +145,12 @@ fn plan_increment(store: &Store, key: &Key, patch: &Patch, ms: u64) -> Option<Pa
 
 #[test]
 fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_give() {
-    let (key, mut shared, mut ended) = (key(0), 0, 0);
+    let key = key(0);
+    let mut shared = 0;
+    let mut ended = 0;
     for seed in 0..200 {
-        let (mut rng, mut store) = (ChaCha8Rng::seed_from_u64(seed), Store::default());
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut store = Store::default();
         let mut plan = PatchPlan::default();
         for ms in 10..200 {
             if rng.random_bool(0.4) {
@@ -151,7 +158,8 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
                 plan = PatchPlan::default();
                 continue;
             }
-            let (amount, id) = (rng.random::<i64>() / 2, write_id(1, ms));
+            let amount = rng.random::<i64>() / 2;
+            let id = write_id(1, ms);
             let patch = increment(amount);
             let checked = plan_increment(&store, &key, &patch, ms);
             if plan.also_serves(&patch, None, id.timestamp) {

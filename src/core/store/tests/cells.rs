@@ -74,7 +74,8 @@ fn of_two_cells_with_one_name_the_later_wins_in_either_order() {
 
 #[test]
 fn a_version_erases_older_cells_and_keeps_later_ones_in_any_order() {
-    let (old, new) = (apart(&members(&["a"]), 1, 4), apart(&members(&["c"]), 3, 6));
+    let old = apart(&members(&["a"]), 1, 4);
+    let new = apart(&members(&["c"]), 3, 6);
     let mut writes = [old, version(r#"["b"]"#, 2, 5), new];
     for _ in 0..writes.len() {
         writes.rotate_left(1);
@@ -88,7 +89,8 @@ fn a_version_erases_older_cells_and_keeps_later_ones_in_any_order() {
 
 #[test]
 fn each_writer_adds_to_a_total_of_its_own() {
-    let (mut one, mut two) = (holding("100"), holding("100"));
+    let mut one = holding("100");
+    let mut two = holding("100");
     two.apply(one.patch(&increment(1), 1, 2));
     let concurrent = [
         one.patch(&increment(2), 1, 3),
@@ -197,7 +199,8 @@ fn a_tombstone_stays_while_it_hides_a_part_of_the_version() {
     let mut store = holding(r#"{"z":1, "a":2}"#);
     let untouched = store.token();
     store.patch(&fields(&[("a", ""), ("never", "")]), 1, 2);
-    let (token, digest) = (store.token(), store.digest(&SlotSet::all(), at(0)));
+    let token = store.token();
+    let digest = store.digest(&SlotSet::all(), at(0));
     assert_eq!(store.summary().tombstones, 1);
     assert_eq!(store.collect_tombstones(at(9)), 1);
     assert_eq!(store.text(), r#"{"z":1}"#);
@@ -237,7 +240,8 @@ fn a_key_that_a_patch_has_created_disappears_with_its_last_member() {
 
 #[test]
 fn a_read_observes_all_cells_and_the_causes_of_every_increment() {
-    let (mut store, cause) = (Store::default(), write_id(7, 1));
+    let mut store = Store::default();
+    let cause = write_id(7, 1);
     let mut first = patch_write(&store, (&key(), &increment(1)), write_id(1, 2), None).unwrap();
     Arc::make_mut(&mut first.version).deps = write_after(1, 2, &[cause]).version.deps.clone();
     store.apply(first);

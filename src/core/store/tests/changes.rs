@@ -42,7 +42,8 @@ fn replay_reproduces_writes_collections_and_releases() {
 fn a_full_rewrite_cycle_makes_earlier_records_obsolete() {
     let mut store = store_with((1..=20).map(|key| put(key, 1, key)));
     store.start_change_log(SLOTS - 5);
-    let (mut batches, mut rewritten) = (Vec::new(), SlotSet::empty());
+    let mut batches = Vec::new();
+    let mut rewritten = SlotSet::empty();
     while rewritten != SlotSet::all() {
         assert!(batches.len() < 100, "an idle store completes a cycle");
         let changes = store.take_changes();

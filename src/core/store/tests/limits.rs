@@ -10,7 +10,8 @@ fn limits(bytes: usize) -> StoreLimits {
 #[test]
 fn tombstones_get_half_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit() {
     let mut store = Store::default();
-    let (tombstone, value) = (delete(1, 1, 1).weight(), put(2, 1, 2).weight());
+    let tombstone = delete(1, 1, 1).weight();
+    let value = put(2, 1, 2).weight();
     store.apply_all(vec![delete(1, 1, 1), put(2, 1, 2)]);
     assert!(store.is_crowded(limits(value + 2 * tombstone)));
     assert!(!store.is_crowded(limits(value + 2 * tombstone + 2)));

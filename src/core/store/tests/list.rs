@@ -12,7 +12,8 @@ fn query(prefix: &str, after: &str, limit: usize) -> ListQuery {
 }
 
 fn read(store: &Store, selection: &Selection, range: ShardRange) -> Option<Versions> {
-    let (now, stable) = (Timestamp::ZERO, &Watermark::default());
+    let now = Timestamp::ZERO;
+    let stable = &Watermark::default();
     store
         .read_part(PartReader {
             selection,

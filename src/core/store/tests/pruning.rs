@@ -21,7 +21,8 @@ fn store_of(writes: &[Write]) -> Store {
 
 #[test]
 fn stable_dependencies_become_a_base_and_the_response_stays_the_same() {
-    let (write, stable) = (dependent(10), stable([2_000, 3_000]));
+    let write = dependent(10);
+    let stable = stable([2_000, 3_000]);
     let mut store = store_of(std::slice::from_ref(&write));
     store.prune_dependencies(Timestamp::from_ms(2_000), &stable);
     let pruned = store.get(&write.key).unwrap();
@@ -56,7 +57,8 @@ fn a_version_keeps_its_dependencies_unless_it_and_all_of_them_are_stable() {
 
 #[test]
 fn a_write_over_a_pruned_version_has_its_own_dependencies() {
-    let (old, mut new) = (dependent(10), dependent(2_500));
+    let old = dependent(10);
+    let mut new = dependent(2_500);
     new.key = old.key.clone();
     let mut store = store_of(&[old]);
     store.prune_dependencies(Timestamp::from_ms(2_000), &stable([2_000; 2]));

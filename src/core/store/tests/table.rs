@@ -9,7 +9,8 @@ fn a_crowded_slot_behaves_like_a_sorted_map_while_it_grows_and_shrinks() {
     let names = (0_usize..).map(|n| format!("{n:0width$}", width = n % 2 * 30));
     let names = names.filter(|name| slot_of_str(name) == 0).take(40);
     let keys: Vec<Key> = names.map(|name| Key::new(&name).unwrap()).collect();
-    let (mut store, mut expected) = (Store::default(), BTreeMap::new());
+    let mut store = Store::default();
+    let mut expected = BTreeMap::new();
     for (ms, step) in (2..).zip(0..400) {
         let key = keys[step * 7 % keys.len()].clone();
         if step % 200 >= 120 || step % 11 == 0 {

@@ -156,7 +156,8 @@ fn a_feed_sends_only_the_keys_of_its_shard_and_values_only_on_request() {
         (names.iter().zip(first_ms..)).for_each(|(name, ms)| owner.put(name, ms));
     };
     put_all(&mut owner, 1);
-    let (keys_only, start) = (WatchQuery::default(), Cursor::default());
+    let keys_only = WatchQuery::default();
+    let start = Cursor::default();
     let feed = owner.feeds.open(keys_only, &start, &owner.store).unwrap();
     assert_eq!(owner.drain(feed), expected);
     put_all(&mut owner, 10);

@@ -93,7 +93,8 @@ impl RecentRejections {
         }
         let has_room = self.0.len() < ENTRIES_MAX;
         if has_room {
-            let (seen, logged) = (now, now);
+            let seen = now;
+            let logged = now;
             self.0.insert(peer, Occurrence { seen, logged });
         }
         has_room

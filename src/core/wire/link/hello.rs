@@ -223,7 +223,8 @@ mod tests {
 
     #[test]
     fn other_versions_the_own_address_and_other_protocols_are_refused() {
-        let (own, mut later) = (identity(None, 2), hello(1, 2));
+        let own = identity(None, 2);
+        let mut later = hello(1, 2);
         later.versions.latest += 1;
         later.versions.oldest = later.versions.latest;
         assert_eq!(

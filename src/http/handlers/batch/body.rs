@@ -60,7 +60,8 @@ impl BatchParser<'_> {
         }
         let keys = writes.iter().map(|write| &write.key);
         self.check_grants(("writes", "write"), keys, Grants::may_write)?;
-        let (replicas, wait_ms) = (self.0.preferred_replicas(), self.0.preferred_wait_ms());
+        let replicas = self.0.preferred_replicas();
+        let wait_ms = self.0.preferred_wait_ms();
         let batch = Batch {
             writes,
             is_ordered,

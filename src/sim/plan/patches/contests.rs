@@ -65,7 +65,8 @@ fn members(names: &[&str], is_added: bool) -> Edit {
 
 impl Contest<'_> {
     fn add_patches(&mut self, node: usize) {
-        let (counter, set) = (self.key, self.key + 1);
+        let counter = self.key;
+        let set = self.key + 1;
         let mut at_ms = self.at_ms.saturating_sub(600);
         self.write((at_ms, node), counter, Edit::Increment(0));
         self.write((at_ms, node), set, members(&["a", "b"], true));

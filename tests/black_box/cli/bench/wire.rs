@@ -117,7 +117,8 @@ fn refusals_and_failures_are_counted_apart_and_their_keys_are_not_deleted() {
         _ => Reply::with_headers(503, "Retry-After: 1\r\n", ""),
     });
     let result = result(&server.measure("--no-fill --connections=1 --reads=0 --json"));
-    let (requests, failed) = (count(&result, "/requests"), count(&result, "/failed"));
+    let requests = count(&result, "/requests");
+    let failed = count(&result, "/failed");
     assert_eq!(failed, requests.div_ceil(2));
     assert_eq!(count(&result, "/failures/507 Store is full"), failed);
     assert_eq!(count(&result, "/statuses/507"), failed);

@@ -65,7 +65,8 @@ fn an_export_whose_replica_dies_ends_with_a_line_that_import_refuses() {
     assert_eq!(export.code, Some(1), "{}", export.stderr);
     assert!(failure(&export.stdout).contains("was interrupted"));
 
-    let (dir, target) = (temp_dir(), Replica::start());
+    let dir = temp_dir();
+    let target = Replica::start();
     let file = path_in(&dir, "backup.jsonl");
     fs::write(&file, export.stdout).unwrap();
     target.cli(&["import", &file]).expect_code(1);
@@ -183,7 +184,8 @@ fn under_a_terminal_the_output_has_only_key_lines() {
     terminal.args(["--quiet", "--return", "--command", &export, "/dev/null"]);
     terminal.stdin(std::process::Stdio::piped());
     let output = run(terminal).expect_code(0).stdout;
-    let (mut found, expected) = (output.lines().collect::<Vec<_>>(), lines(many()));
+    let mut found = output.lines().collect::<Vec<_>>();
+    let expected = lines(many());
     found.sort_unstable();
     assert_eq!(found, expected.lines().collect::<Vec<_>>());
 }

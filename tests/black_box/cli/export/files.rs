@@ -29,7 +29,8 @@ fn with_one_key() -> (Replica, String) {
 
 #[test]
 fn a_complete_export_replaces_the_file_and_a_failed_one_leaves_it() {
-    let (dir, (mut replica, expected)) = (temp_dir(), with_one_key());
+    let dir = temp_dir();
+    let (mut replica, expected) = with_one_key();
     let file = path_in(&dir, "backup.jsonl");
     fs::write(&file, "old").unwrap();
     let export = replica.cli(&["export", "--output", &file]).expect_code(0);
@@ -59,7 +60,8 @@ fn standard_output_gets_the_markers_if_it_is_named() {
 
 #[test]
 fn a_symbolic_link_stays_and_its_target_is_created_or_replaced() {
-    let (dir, (replica, expected)) = (temp_dir(), with_one_key());
+    let dir = temp_dir();
+    let (replica, expected) = with_one_key();
     let link = path_in(&dir, "latest");
     symlink("monday", &link).unwrap();
     for _ in 0..2 {
@@ -72,7 +74,8 @@ fn a_symbolic_link_stays_and_its_target_is_created_or_replaced() {
 
 #[test]
 fn a_named_pipe_is_written_in_place() {
-    let (dir, (replica, expected)) = (temp_dir(), with_one_key());
+    let dir = temp_dir();
+    let (replica, expected) = with_one_key();
     let pipe = path_in(&dir, "pipe");
     let Some(_) = require_program("mkfifo", &[&pipe]) else {
         return;
@@ -87,7 +90,8 @@ fn a_named_pipe_is_written_in_place() {
 
 #[test]
 fn a_path_that_cannot_be_a_file_is_refused_by_name() {
-    let (dir, replica) = (temp_dir(), Replica::start());
+    let dir = temp_dir();
+    let replica = Replica::start();
     for name in [".", "missing/backup.jsonl", "missing/"] {
         let path = path_in(&dir, name);
         let export = replica.cli(&["export", "--output", &path]).expect_code(1);

@@ -52,7 +52,8 @@ fn an_export_file_is_refused_wherever_it_is_cut_off() {
 #[test]
 fn an_altered_export_file_is_refused() {
     let replica = Replica::start();
-    let (export, first_key) = (export_file("k", 3), key_lines("k", 1));
+    let export = export_file("k", 3);
+    let first_key = key_lines("k", 1);
     let without_head = export.split_once(&first_key).unwrap().1;
     for (altered, cause) in [
         (export.replace("é1", "é7"), "checksum"),
@@ -82,7 +83,9 @@ fn an_export_file_verifies_with_other_line_ends_and_with_comments() {
 #[test]
 fn each_of_several_concatenated_exports_is_verified() {
     let replica = Replica::start();
-    let (first, second, plain) = (export_file("a", 2), export_file("b", 2), key_lines("c", 2));
+    let first = export_file("a", 2);
+    let second = export_file("b", 2);
+    let plain = key_lines("c", 2);
     let cut = &first[..first.find("{\"causet-export\":\"end").unwrap()];
     for parts in [
         [cut, &second],
@@ -147,7 +150,8 @@ fn a_cut_off_array_or_gzip_file_is_refused() {
 
 #[test]
 fn a_pipe_is_imported_without_a_temporary_directory() {
-    let (replica, dir) = (Replica::start(), temp_dir());
+    let replica = Replica::start();
+    let dir = temp_dir();
     let mut import = command(&replica, &[]);
     import.env("TMPDIR", path_in(&dir, "absent"));
     let line = format!("{{\"key\":\"k\",\"value\":\"{}\"}}", "x".repeat(200_000));

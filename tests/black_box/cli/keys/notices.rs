@@ -14,7 +14,8 @@ fn assert_says(output: &Finished, text: &str) {
 #[test]
 fn a_write_with_fewer_copies_than_requested_gets_a_warning() {
     let (cluster, proxy) = Cluster::with_proxy_and_settings(2, &[("replicas", "2")]);
-    let (node, directory) = (&cluster[0], temp_dir());
+    let node = &cluster[0];
+    let directory = temp_dir();
     // A node waits only briefly for copies, so a slow peer may miss some of these writes.
     let await_stderr = |flags: &[&str], expected: &str| {
         eventually(TIMEOUT, "a write reaches both replicas", || {

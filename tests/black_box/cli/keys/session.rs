@@ -21,7 +21,8 @@ fn a_key_that_a_running_command_has_printed_exists_for_the_next_command() {
     let (cluster, proxy) = Cluster::with_proxy(2);
     proxy.partition();
     cluster[0].create("a", &large_value());
-    let (current, lagging) = (cluster[0].url(), cluster[1].url());
+    let current = cluster[0].url();
+    let lagging = cluster[1].url();
     for first in [["list", "--values"], ["get", "a"]] {
         let directory = temp_dir();
         let session = path_in(&directory, "session");

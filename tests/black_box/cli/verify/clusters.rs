@@ -36,7 +36,8 @@ const CLAIMS: [&str; 10] = [
 #[test]
 fn a_cluster_passes_and_the_history_file_can_be_checked_again() {
     slots::HEAVY.take_slot();
-    let (dir, cluster) = (temp_dir(), Cluster::start(3));
+    let dir = temp_dir();
+    let cluster = Cluster::start(3);
     let path = path_in(&dir, "history");
     let run = spawn_against(&cluster, &["--history", &path]);
     let output = finish_verify(run, 600, || key_requests(cluster.iter())).expect_code(0);

@@ -100,7 +100,8 @@ fn a_sharded_cluster_passes_once_its_level_is_raised_and_keeps_no_key() {
     slots::HEAVY.take_slot();
     let dir = temp_dir();
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
-    let (nodes, path) = (nodes(&cluster), path_in(&dir, "history"));
+    let nodes = nodes(&cluster);
+    let path = path_in(&dir, "history");
     for mode in ["always", "auto"] {
         let flags = ["--nodes", &nodes, "--patches", mode, "--history", &path];
         let verify = spawn_verify(&[&flags[..], &VERIFY_FLAGS].concat());

@@ -21,7 +21,8 @@ fn a_node_whose_disk_hangs_goes_down_says_why_and_returns_with_the_disk() {
         healthy.chain([faulty.settings(&[("sync", "always")])]),
         &[""; 4],
     );
-    let (hung, fresh) = (&cluster[3], Metadata::none());
+    let hung = &cluster[3];
+    let fresh = Metadata::none();
     let mut contents = Contents::new();
     let mut write_through = |node: usize| {
         for number in contents.len()..contents.len() + 20 {

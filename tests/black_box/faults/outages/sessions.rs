@@ -45,7 +45,8 @@ impl<'a> Survivors<'a> {
         for node in (0..cluster.iter().len()).filter(|node| !up.contains(node)) {
             cluster[node].kill();
         }
-        let (cluster, up) = (&*cluster, up.collect::<Vec<_>>());
+        let cluster = &*cluster;
+        let up = up.collect::<Vec<_>>();
         cluster.await_views(TIMEOUT, &up, &up);
         Self {
             nodes: up.iter().map(|&node| &cluster[node]).collect(),
@@ -179,7 +180,8 @@ fn two_of_three_zones_take_five_times_the_store_limit_and_the_third_catches_up()
     cluster.await_convergence(TIMEOUT);
 
     let mut survivors = Survivors::of(&mut cluster, 0..4);
-    let (node, fresh) = (survivors.nodes[0], Metadata::none());
+    let node = survivors.nodes[0];
+    let fresh = Metadata::none();
     node.put_waiting("replaced", "2", &fresh).expect_status(200);
     node.delete_waiting("deleted", &fresh).expect_status(200);
     node.create("created", "3");

@@ -29,9 +29,12 @@ impl ApiServer {
         let etcd = tools::require_program("etcd", &["--version"])?;
         let mut command = tools::require_program("kube-apiserver", &["--version"])?;
         slots::HEAVY.take_slot();
-        let (dir, credentials, port) = (temp_dir(), Credentials::new(), ports::take());
+        let dir = temp_dir();
+        let credentials = Credentials::new();
+        let port = ports::take();
         let (etcd, etcd_url) = start_etcd(etcd, &dir);
-        let (key, token) = (KeyPair::generate().unwrap(), credentials.token());
+        let key = KeyPair::generate().unwrap();
+        let token = credentials.token();
         let file = |name: &str, contents: String| {
             fs::write(path_in(&dir, name), contents).unwrap();
             path_in(&dir, name)

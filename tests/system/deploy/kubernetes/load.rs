@@ -106,7 +106,8 @@ impl Drop for Load {
 /// Writes a new key in each round, and reads it and an old one at other pods. At the end, checks
 /// that every key is there.
 fn write_and_read(service: &Service, progress: &Progress) {
-    let (mut metadata, mut round) = (Metadata::none(), 0);
+    let mut metadata = Metadata::none();
+    let mut round = 0;
     while !progress.stops.load(Ordering::SeqCst) {
         let put = requests::put(&key(round), &round.to_string(), &metadata);
         metadata = service.request(round, put).expect_status(201).metadata();

@@ -102,7 +102,8 @@ impl Manifests {
         pod["spec"]["subdomain"] = set["spec"]["serviceName"].clone();
         pod["metadata"]["name"] = json!(name);
         pod["metadata"]["namespace"] = set["metadata"]["namespace"].clone();
-        (pod["apiVersion"], pod["kind"]) = (json!("v1"), json!("Pod"));
+        pod["apiVersion"] = json!("v1");
+        pod["kind"] = json!("Pod");
         pod
     }
 }

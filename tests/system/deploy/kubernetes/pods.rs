@@ -116,7 +116,8 @@ impl Pod {
 
     /// Runs the preStop hook and sends SIGTERM. The node must exit cleanly within the grace period.
     pub(super) fn terminate(self) {
-        let (start, spec) = (now(), &self.manifest["spec"]);
+        let start = now();
+        let spec = &self.manifest["spec"];
         let hook = items(&self.spec()["lifecycle"]["preStop"]["exec"]["command"]).map(text);
         let hook: Vec<&str> = hook.collect();
         if !hook.is_empty() {
@@ -153,10 +154,8 @@ fn check_fields(pod: &Value) {
 }
 
 fn network_flags(pod: &Value, placement: &Placement<'_>) -> [String; 6] {
-    let (host, subdomain) = (
-        text(&pod["spec"]["hostname"]),
-        text(&pod["spec"]["subdomain"]),
-    );
+    let host = text(&pod["spec"]["hostname"]);
+    let subdomain = text(&pod["spec"]["subdomain"]);
     let namespace = text(&pod["metadata"]["namespace"]);
     let port = &pod["spec"]["containers"][0]["ports"][0]["containerPort"];
     [
@@ -171,10 +170,8 @@ fn network_flags(pod: &Value, placement: &Placement<'_>) -> [String; 6] {
 }
 
 fn security_flags(pod: &Value) -> Vec<String> {
-    let (shared, container) = (
-        &pod["spec"]["securityContext"],
-        &pod["spec"]["containers"][0],
-    );
+    let shared = &pod["spec"]["securityContext"];
+    let container = &pod["spec"]["containers"][0];
     let own = &container["securityContext"];
     // Docker applies its default profile unasked.
     assert_eq!(shared["seccompProfile"], json!({"type": "RuntimeDefault"}));
@@ -209,7 +206,8 @@ fn mount_flags(pod: &Value, prefix: &str) -> Vec<String> {
         let volume = volumes.find(|it| it["name"] == mount["name"]).unwrap();
         let is_writable = volume["persistentVolumeClaim"].is_object() && mount["readOnly"] != true;
         let mode = if is_writable { "rw" } else { "ro" };
-        let (source, target) = (source_of(volume), text(&mount["mountPath"]));
+        let source = source_of(volume);
+        let target = text(&mount["mountPath"]);
         format!("--volume={prefix}-{source}:{target}:{mode},nocopy")
     };
     let mounts = items(&pod["spec"]["containers"][0]["volumeMounts"]);
@@ -231,7 +229,8 @@ fn variables(pod: &Value) -> Vec<(String, String)> {
 
 /// Returns a field of the downward API. A missing label is empty.
 fn field<'a>(pod: &'a Value, path: &str) -> &'a str {
-    let (metadata, path) = (&pod["metadata"], path.strip_prefix("metadata.").unwrap());
+    let metadata = &pod["metadata"];
+    let path = path.strip_prefix("metadata.").unwrap();
     match path.strip_prefix("labels['") {
         Some(label) => (metadata["labels"][label.trim_end_matches("']")].as_str()).unwrap_or(""),
         None => text(&metadata[path]),

@@ -27,7 +27,8 @@ fn start(nodes: [SocketAddr; 3]) -> Option<Nginx> {
 }
 
 fn start_edited(nodes: [SocketAddr; 3], server: &str, snippet: &str) -> Option<Nginx> {
-    let (prefix, address) = (temp_dir(), ports::loopback(ports::take()));
+    let prefix = temp_dir();
+    let address = ports::loopback(ports::take());
     let mut server = substitute(server, "listen 8080", &format!("listen {address}"));
     for (host, node) in (1..).zip(nodes) {
         server = substitute(&server, &format!("192.0.2.{host}:8090"), &node.to_string());
@@ -187,7 +188,8 @@ fn every_method_fails_over_from_killed_nodes() {
     let nodes = [0, 1, 2].map(|node| cluster[node].address());
     // A new nginx tries the killed nodes first.
     let send = |request: &Request| Some(start(nodes)?.endpoint.request(request));
-    let (none, value) = (Metadata::none(), json!("v".repeat(100_000)));
+    let none = Metadata::none();
+    let value = json!("v".repeat(100_000));
     for (killed, key) in ["a", "b"].into_iter().enumerate() {
         cluster[killed].kill();
         let Some(created) = send(&requests::put(key, &value.to_string(), &none)) else {
@@ -208,7 +210,9 @@ fn every_method_fails_over_from_killed_nodes() {
 #[test]
 fn only_a_read_is_repeated_after_a_node_has_received_it() {
     secured_mode::without_security();
-    let (fake, node, fresh) = (FakeNode::new(), Replica::start(), Metadata::none());
+    let fake = FakeNode::new();
+    let node = Replica::start();
+    let fresh = Metadata::none();
     node.create("k", "1");
     let lose = |request: &Request| -> Option<Response> {
         let nginx = start([fake.address(), node.address(), node.address()])?;

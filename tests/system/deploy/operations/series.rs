@@ -70,7 +70,8 @@ fn named_labels(query: &Query) -> BTreeSet<&str> {
 
 /// Returns the metrics, labels and label values that `query` names but no series has.
 fn unknown_names(query: &Query, all: &[Series<'_>]) -> Vec<String> {
-    let (mut unknown, mut known_labels) = (Vec::new(), BTreeSet::from(TARGET_LABELS));
+    let mut unknown = Vec::new();
+    let mut known_labels = BTreeSet::from(TARGET_LABELS);
     for selector in selectors(&query.expression) {
         let family: Vec<_> = all.iter().filter(|it| it.name == selector.name).collect();
         if family.is_empty() {
@@ -95,7 +96,9 @@ fn unknown_names(query: &Query, all: &[Series<'_>]) -> Vec<String> {
 #[test]
 fn every_metric_and_label_of_the_rules_and_the_dashboard_exists() {
     secured_mode::without_security();
-    let (dir, credentials, foreign) = (temp_dir(), Credentials::new(), Credentials::new());
+    let dir = temp_dir();
+    let credentials = Credentials::new();
+    let foreign = Credentials::new();
     let node = |credentials: &Credentials, cluster| {
         let builder = Replica::builder().settings(&credentials.settings());
         builder.settings(&[("cluster-name", cluster)])

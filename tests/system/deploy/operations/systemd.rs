@@ -59,7 +59,8 @@ fn systemd_accepts_every_line_of_the_unit() {
 
 #[test]
 fn the_command_and_environment_of_the_unit_start_a_secured_node_that_keeps_its_data() {
-    let (state, credentials) = (temp_dir(), Credentials::new());
+    let state = temp_dir();
+    let credentials = Credentials::new();
     let address = ports::loopback(ports::take());
     let endpoint = Endpoint::from(address).trusting(&credentials.authority.pem());
     let endpoint = endpoint.with_token(credentials.token());

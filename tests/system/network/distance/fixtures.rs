@@ -164,9 +164,11 @@ impl Regions {
     pub(super) fn run_client(&self, region: usize, keys: usize) -> Latencies {
         let nodes = self.nodes(region);
         let mut connections = self.wan.inside(region, || nodes.map(Replica::connect));
-        let (mut metadata, mut latencies) = (Metadata::none(), Latencies::default());
+        let mut metadata = Metadata::none();
+        let mut latencies = Latencies::default();
         for number in 0..keys {
-            let (key, node) = (format!("region-{region}-{number}"), number % 2);
+            let key = format!("region-{region}-{number}");
+            let node = number % 2;
             let put = requests::put(&key, "1", &metadata);
             metadata = timed(&mut connections[node], &put, &mut latencies.puts);
             let get = requests::get(&key, &metadata);

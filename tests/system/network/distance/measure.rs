@@ -57,7 +57,8 @@ fn replication() {
 
 /// Writes at `near`, and returns how long a read of that write then waits at `far`.
 fn arrival_delay(near: &Replica, far: &Replica, number: u32) -> Duration {
-    let (key, mut connection) = (format!("key-{number}"), far.connect());
+    let key = format!("key-{number}");
+    let mut connection = far.connect();
     let metadata: Metadata = near.create(&key, "1");
     let start = now();
     let read = requests::get(&key, &metadata).waiting();
@@ -174,8 +175,12 @@ fn idle(nodes: usize, shards: usize) {
             .map(|it| total(it, &["causet_link_breaks_total"]))
             .sum()
     };
-    let (breaks_before, cpu_before, start) = (breaks(), cpu(), now());
-    let (mut rounds, mut partial, mut failed) = (0, Vec::new(), Vec::new());
+    let breaks_before = breaks();
+    let cpu_before = cpu();
+    let start = now();
+    let mut rounds = 0;
+    let mut partial = Vec::new();
+    let mut failed = Vec::new();
     while start.elapsed() < RUN {
         sleep(Duration::from_secs(5));
         partial.extend(partial_views(&cluster));
@@ -185,7 +190,8 @@ fn idle(nodes: usize, shards: usize) {
     let cores = cpu()
         .saturating_sub(cpu_before)
         .div_duration_f64(start.elapsed());
-    let (checks, breaks) = (nodes * rounds as usize, breaks() - breaks_before);
+    let checks = nodes * rounds as usize;
+    let breaks = breaks() - breaks_before;
     println!("{nodes} nodes in {shards} shards, formed in {formed:.2?}");
     println!("  cores: {cores:.2}; link breaks: {breaks}");
     println!("  partial views: {} of {checks}", partial.len());

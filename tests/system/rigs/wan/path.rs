@@ -50,7 +50,8 @@ impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "round trip {:?}", self.round_trip)?;
         if self.loss_percent > 0 {
-            let (jitter, loss) = (self.jitter, self.loss_percent);
+            let jitter = self.jitter;
+            let loss = self.loss_percent;
             write!(f, ", each way ±{jitter:?} and {loss} % loss")?;
         }
         self.megabits

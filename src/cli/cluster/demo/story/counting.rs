@@ -78,7 +78,8 @@ impl Story {
 
     /// Waits until the replica has the increments of both sides, and shows its counter.
     async fn show_sum(&mut self, replica: Address) -> Result<(), String> {
-        let (read, sum) = (get(replica, KEY, None), SUM.to_string());
+        let read = get(replica, KEY, None);
+        let sum = SUM.to_string();
         wait_until("the counters have merged", async || {
             self.send(&read).await.is_ok_and(|it| it.value == sum)
         })

@@ -53,7 +53,8 @@ fn a_forgotten_node_is_not_a_member_until_it_returns_with_a_later_generation() {
 
 #[test]
 fn a_node_that_learns_that_it_was_forgotten_takes_a_later_generation() {
-    let (mut node, mut other) = (bootstrapped(0), cluster(2, 1_000));
+    let mut node = bootstrapped(0);
+    let mut other = cluster(2, 1_000);
     other.forget(Member::new(address(1)), decision_by(2));
     let (sender, effects) = merge(&mut node, identity(2, 1_000), &other, 1, 5_001);
     assert_eq!(sender, SenderState::Current);
@@ -96,7 +97,8 @@ fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
     assert_eq!(node.snapshot().links, [(address(2), false)]);
 
     let restarted = identity(1, 31_000);
-    let (stored, rng) = (node.cluster().clone(), ChaCha8Rng::seed_from_u64(1));
+    let stored = node.cluster().clone();
+    let rng = ChaCha8Rng::seed_from_u64(1);
     let mut node = Membership::new(CONFIG, restarted, &view(&[2, 3]), (stored, None), rng, 0);
     assert!(!calls(&run(&mut node, 5_000)), "although VIEW names it");
     assert!(calls(&node.add(address(3), 5_000, 36_000).1));
@@ -104,7 +106,8 @@ fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
 
 #[test]
 fn an_automatically_forgotten_address_is_probed() {
-    let (mut node, mut other) = (bootstrapped(0), cluster(2, 1_000));
+    let mut node = bootstrapped(0);
+    let mut other = cluster(2, 1_000);
     other.forget(Member::new(address(3)), decision_by(2));
     run(&mut node, 20_000);
     merge(&mut node, identity(2, 1_000), &other, 20_000, 20_000);
@@ -280,7 +283,8 @@ fn forgotten_members_do_not_count_against_the_member_limit() {
         members_max: 3,
         ..CONFIG
     };
-    let (mut node, mut now) = (node_with(config, 1), 0);
+    let mut node = node_with(config, 1);
+    let mut now = 0;
     for number in 2..30 {
         let effects = meet(&mut node, number, 1_000, now);
         assert!(events(&effects).contains(&MembershipEvent::Joined(address(number))));

@@ -98,7 +98,8 @@ fn adding_a_present_member_overrides_an_earlier_removal_that_arrives_later() {
 #[test]
 fn a_removal_of_an_earlier_generation_does_not_apply_after_a_restart() {
     for (marked_ms, is_removed) in [(999, false), (1_000, true)] {
-        let (mut node, mut theirs) = (node(2), cluster(2, 1_000));
+        let mut node = node(2);
+        let mut theirs = cluster(2, 1_000);
         theirs.set_removal_mark(Member::new(address(1)), generation(marked_ms), true, 1);
         merge(&mut node, identity(2, 1_000), &theirs, 1, 1);
         assert_eq!(node.snapshot().removed, is_removed);

@@ -59,7 +59,8 @@ fn the_two_sides_of_a_partition_drop_each_other_within_5_s() {
     assert_in_time(&[5, 7], 40, |size, seed| {
         let mut network = Network::of(size, seed);
         let here = network.rng.random_range(2..size);
-        let (here, there) = (addresses(here), addresses(size).split_off(here.into()));
+        let there = addresses(size).split_off(here.into());
+        let here = addresses(here);
         network.partitioned = there.iter().copied().collect();
         network.time_until(5_000, |n| {
             let sees = |side: &[Address]| side.iter().all(|a| n.view_of(*a) == side);

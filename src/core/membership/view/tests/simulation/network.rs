@@ -173,7 +173,8 @@ impl Network {
         else {
             return;
         };
-        let (from, snapshot) = (node.identity(), node.published.clone().unwrap());
+        let from = node.identity();
+        let snapshot = node.published.clone().unwrap();
         let report = node.announced.clone().unwrap();
         for (peer, _) in snapshot.links {
             let heartbeat = Event::Heartbeat(from, snapshot.cluster.clone(), report.clone());
@@ -207,7 +208,8 @@ impl Network {
 
     fn close(&mut self, address: Address, peer: Address, contact: Contact) {
         let link = self.links.entry((address, peer)).or_default();
-        (link.heard_at, link.report) = (None, None);
+        link.heard_at = None;
+        link.report = None;
         self.step(address, |node, now| {
             node.set_link(peer, Some(status(contact)), now)
         });
@@ -278,7 +280,8 @@ impl Network {
         limit: Millis,
         holds: impl Fn(&Self) -> bool,
     ) -> Option<Millis> {
-        let (start, mut since) = (self.now, None);
+        let start = self.now;
+        let mut since = None;
         loop {
             since = holds(self).then(|| since.unwrap_or(self.now - start));
             if !self.advance(start + limit) {
