@@ -230,7 +230,8 @@ impl Causality {
         let mut replica = match parts.checkpoint.take() {
             Some(checkpoint) => Replica::resume(
                 &checkpoint,
-                (parts.own, parts.generation),
+                parts.own,
+                parts.generation,
                 cluster,
                 config,
                 now,

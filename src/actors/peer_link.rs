@@ -135,7 +135,8 @@ pub struct PeerLink {
 }
 
 impl PeerLink {
-    /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a connection.
+    /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a
+    /// connection.
     pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
         let transport = parts.transport.clone();
         let sender = parts.sender.clone();
@@ -290,7 +291,8 @@ impl PeerLink {
         self.connection.as_mut().map(|it| &mut it.session)
     }
 
-    /// Stops offering the versions that lack the node's level, and ends a connection in one of them.
+    /// Stops offering the versions that lack the node's level, and ends a connection in one of
+    /// them.
     fn follow_level(&mut self) {
         let versions = self.parts.versions.at(self.announcement.heartbeat.level);
         let version = self.link.status(self.now()).version;
@@ -395,12 +397,10 @@ impl Handler<Mail<AcceptLink>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<AcceptLink>, _: &mut Context<Self>) {
-        let own = (
-            self.own_address(),
-            self.announcement.heartbeat.from.generation,
-        );
+        let own = self.own_address();
+        let generation = self.announcement.heartbeat.from.generation;
         if !self.has_left {
-            self.connector.answer(mail.open().offered, own);
+            self.connector.answer(mail.open().offered, own, generation);
         }
     }
 }

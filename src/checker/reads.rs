@@ -149,7 +149,8 @@ fn missed_all(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> O
     Some(violation(
         traced,
         order,
-        (Kind::WriteCoInitRead, guarantee),
+        Kind::WriteCoInitRead,
+        guarantee,
         &path,
         &message,
     ))
@@ -183,7 +184,7 @@ fn overwritten(
     let mut path = order.path(source, to_read[0], false);
     path.pop();
     path.extend(to_read);
-    Some(violation(traced, order, (kind, guarantee), &path, &message))
+    Some(violation(traced, order, kind, guarantee, &path, &message))
 }
 
 /// Chooses which of the `missed` writes to report. It prefers the earliest variant of `Guarantee`,
@@ -208,7 +209,8 @@ fn key_name<'h>(traced: &TracedHistory<'h>, order: &CausalOrder, rank: usize) ->
 fn violation(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,
-    (kind, guarantee): (Kind, Guarantee),
+    kind: Kind,
+    guarantee: Guarantee,
     path: &[usize],
     message: &str,
 ) -> Violation {

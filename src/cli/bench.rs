@@ -89,7 +89,10 @@ async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<End
                 let keys_remaining = bench.keys_remaining();
                 return Ok(Ended { outcome, was_interrupted, keys_remaining });
             }
-            () = line.tick() => line.show(bench.progress()),
+            () = line.tick() => {
+                let (phase, requests) = bench.progress();
+                line.show(phase, requests);
+            }
             _ = signals.next() => {
                 if was_interrupted {
                     let keys = keys_under(bench.keys_remaining(), settings);

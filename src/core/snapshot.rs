@@ -334,7 +334,8 @@ mod tests {
         fn apply(
             &mut self,
             id: WriteId,
-            (name, content): (&str, Content),
+            name: &str,
+            content: Content,
             deps: Dependencies,
         ) -> WriteId {
             let version = Arc::new(Version {
@@ -350,7 +351,7 @@ mod tests {
 
         /// Writes the time as the value.
         fn put(&mut self, name: &str, ms: u64, deps: Dependencies) -> WriteId {
-            self.apply(self.id(ms), (name, number(ms)), deps)
+            self.apply(self.id(ms), name, number(ms), deps)
         }
 
         fn id(&self, ms: u64) -> WriteId {
@@ -477,7 +478,7 @@ mod tests {
                 timestamp: at(1),
                 writer: writer(2),
             };
-            let cause = first.apply(id, ("a", number(1)), <_>::default());
+            let cause = first.apply(id, "a", number(1), <_>::default());
             second.put("b", 2, after(cause));
         });
         assert_eq!(listed, [1, 2]);
@@ -507,8 +508,8 @@ mod tests {
             owners[0].put("a", 1, <_>::default());
             owners[1].put("b", 1, <_>::default());
             let listed = list_around(owners, |first, second| {
-                let cause = first.apply(first.id(2), ("a", Content::Tombstone), <_>::default());
-                second.apply(second.id(3), ("b", Content::Tombstone), after(cause));
+                let cause = first.apply(first.id(2), "a", Content::Tombstone, <_>::default());
+                second.apply(second.id(3), "b", Content::Tombstone, after(cause));
             });
             assert!(listed.is_empty(), "{listed:?}");
         }
@@ -526,7 +527,7 @@ mod tests {
                     ..writer(2)
                 },
             };
-            first.apply(later, ("a", number(9)), <_>::default());
+            first.apply(later, "a", number(9), <_>::default());
             let cause = first.put("a", 2, <_>::default());
             second.put("b", 3, after(cause));
         });
@@ -544,7 +545,7 @@ mod tests {
             timestamp: at(9),
             writer: concurrent,
         };
-        owners[0].apply(id, ("a", number(9)), <_>::default());
+        owners[0].apply(id, "a", number(9), <_>::default());
         let listed = list_around(owners, |first, second| {
             let cause = first.put("a", 1, <_>::default());
             second.put("b", 2, after(cause));
@@ -574,14 +575,14 @@ mod tests {
         let overflow: fn(&mut Owner) -> WriteId = |owner| {
             let cause = owner.put("a", 2, <_>::default());
             let large = Content::Value(Value::new(&"1".repeat(17 << 20)).unwrap());
-            owner.apply(owner.id(3), ("c", large), <_>::default());
-            owner.apply(owner.id(4), ("c", Content::Tombstone), <_>::default());
+            owner.apply(owner.id(3), "c", large, <_>::default());
+            owner.apply(owner.id(4), "c", Content::Tombstone, <_>::default());
             cause
         };
         let restart: fn(&mut Owner) -> WriteId = |owner| {
             let cause = owner.id(2);
             let mut restarted = Owner::new(0);
-            restarted.apply(cause, ("a", number(2)), <_>::default());
+            restarted.apply(cause, "a", number(2), <_>::default());
             restarted.store.journal_mut().keep_running();
             restarted.writer.generation = writer(2).generation;
             *owner = restarted;
@@ -626,7 +627,7 @@ mod tests {
     fn expiry_is_judged_at_the_latest_time_of_all_parts() {
         let mut owners = owners();
         let expiring = Content::Expiring(Value::new("1").unwrap(), at(5));
-        owners[0].apply(owners[0].id(1), ("a", expiring), <_>::default());
+        owners[0].apply(owners[0].id(1), "a", expiring, <_>::default());
         owners[0].now = at(4);
         owners[1].now = at(6);
         let (snapshot, _) = read_with(&mut owners, &page(9, KeyOrder::Ascending), |_, _| {});

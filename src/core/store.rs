@@ -240,13 +240,13 @@ impl Store {
                 previous_until = old.deadline().unwrap_or(Timestamp::MAX);
             }
             let old = data.versions.version(hash, position, &self.shared);
-            self.ledger.untrack((hash.slot(), data), &key, &old);
+            self.ledger.untrack(hash.slot(), data, &key, &old);
         } else if let Some(index) = &mut self.index {
             index.add(key.clone());
         }
         data.newest = data.newest.max(version.id.timestamp);
-        self.ledger.track((hash.slot(), data), &key, &version);
-        (data.versions).set((hash, position), key, version, &mut self.shared);
+        self.ledger.track(hash.slot(), data, &key, &version);
+        (data.versions).set(hash, position, key, version, &mut self.shared);
         ApplyOutcome::Stored { previous_until }
     }
 
@@ -398,7 +398,7 @@ impl Store {
         if let Some((position, _)) = data.versions.find(hash, key) {
             let version = data.versions.version(hash, position, &self.shared);
             data.versions.remove(hash, position);
-            self.ledger.untrack((hash.slot(), data), key, &version);
+            self.ledger.untrack(hash.slot(), data, key, &version);
             if data.cells.contains_key(key) {
                 self.rebase_cells(key);
             } else if let Some(index) = &mut self.index {

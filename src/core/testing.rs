@@ -181,7 +181,8 @@ pub(crate) fn fields(pairs: &[(&str, &str)]) -> Patch {
 /// Returns the write that the replica with `store` makes for a patch, under the ID `id`.
 pub(crate) fn patch_write(
     store: &Store,
-    (key, patch): (&Key, &Patch),
+    key: &Key,
+    patch: &Patch,
     id: WriteId,
     ttl_ms: Option<u64>,
 ) -> Result<Write, PatchError> {

@@ -60,12 +60,8 @@ pub fn open(
         other => other.in_directory(path),
     })?;
     versions.start_change_log(log.oldest_slot());
-    let started = DataDirectory::start(
-        (log, format_file),
-        (path.to_owned(), generation),
-        locks,
-        failed,
-    );
+    let started =
+        DataDirectory::start(log, format_file, path.to_owned(), generation, locks, failed);
     Ok(RecoveredState {
         disk: started.map_err(|error| io_error(path, "start a thread for", error))?,
         directory_id,

@@ -178,6 +178,13 @@ impl StoredCluster {
                 };
                 (member, decision)
             });
-        ClusterState::from_parts(generations, decisions.collect(), self.removals, self.maps)
+        let (active_map, newest_map) = self.maps;
+        ClusterState::from_parts(
+            generations,
+            decisions.collect(),
+            self.removals,
+            active_map,
+            newest_map,
+        )
     }
 }

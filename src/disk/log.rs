@@ -693,11 +693,10 @@ mod tests {
         );
         let (failed, failure) = oneshot::channel();
         let disk = DataDirectory::start(
-            (
-                log,
-                format_file::FormatFile::open_or_create(directory.path(), None, 0).unwrap(),
-            ),
-            (directory.path().to_owned(), Generation::UNKNOWN),
+            log,
+            format_file::FormatFile::open_or_create(directory.path(), None, 0).unwrap(),
+            directory.path().to_owned(),
+            Generation::UNKNOWN,
             vec![segment],
             failed,
         )

@@ -65,7 +65,7 @@ pub(super) fn scan(
             }
             replay(record, &superseded);
             progress.advance(frame.length());
-            read = read + frame.length();
+            read += frame.length();
             synced = frame.synced;
         }
         files.check_length(number, &contents, read)?;

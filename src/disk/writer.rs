@@ -53,8 +53,10 @@ impl DataDirectory {
     /// Starts the writer thread, which holds `locks` until it exits. If the thread fails, it sends
     /// the error to `failed` before it drops the reply to its command.
     pub(super) fn start(
-        (log, format_file): (Log, FormatFile),
-        (path, generation): (PathBuf, Generation),
+        log: Log,
+        format_file: FormatFile,
+        path: PathBuf,
+        generation: Generation,
         locks: Vec<File>,
         failed: oneshot::Sender<DiskError>,
     ) -> io::Result<Self> {

@@ -48,7 +48,7 @@ pub(super) async fn read(
     if declared.is_some_and(|length| length > limit_bytes) {
         return Err(ApiError::BodyTooLarge { limit_bytes });
     }
-    collect(payload, (limits, declared), reservation).await
+    collect(payload, limits, declared, reservation).await
 }
 
 /// True if the headers announce a body.
@@ -59,7 +59,8 @@ pub(super) fn is_declared(headers: &HeaderMap) -> bool {
 
 async fn collect(
     mut payload: Payload,
-    (limits, declared): (BodyLimits, Option<usize>),
+    limits: BodyLimits,
+    declared: Option<usize>,
     reservation: &mut Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
     let limit_bytes = limits.bytes;

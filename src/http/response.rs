@@ -94,7 +94,9 @@ pub(super) fn push_causality(
 /// Completes the JSON object that `body` begins, and returns it with status 200.
 pub(super) fn with_causality(
     mut body: String,
-    (metadata, missing, lost): (&Metadata, &Clock, &LossReport),
+    metadata: &Metadata,
+    missing: &Clock,
+    lost: &LossReport,
     with_header: bool,
 ) -> HttpResponse {
     let metadata = metadata.to_json();

@@ -101,7 +101,7 @@ pub async fn serve(
     let handle = Arc::new(OnceLock::new());
     let (listener, address) = listen(&settings, &dialer).await?;
     let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
-    let started = start_http(listener, (&settings, security), &budget, new_router);
+    let started = start_http(listener, &settings, security, &budget, new_router);
     let (server, mut new_links) = started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
     let server_handle = server.handle();
@@ -165,7 +165,8 @@ async fn listen(
 /// Returns the HTTP server, and the receiver of the connections that turn out to be links.
 fn start_http(
     listener: TcpListener,
-    (settings, security): (&Settings, Security),
+    settings: &Settings,
+    security: Security,
     budget: &FileBudget,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, mpsc::Receiver<Stream>)> {

@@ -230,7 +230,7 @@ impl Forwarder {
             };
             round.tried.insert(owner);
             let wait = wait();
-            match self.attempt(owner, (operation, wait), &topology).await {
+            match self.attempt(owner, operation, wait, &topology).await {
                 Attempt::Responded(response) if response.is_transient_refusal() => {
                     if response.expects_missing_writes() {
                         round.expecting.insert(owner);
@@ -281,10 +281,11 @@ impl Forwarder {
     async fn attempt(
         &self,
         owner: Address,
-        (operation, wait): (&ForwardedOperation, Wait),
+        operation: &ForwardedOperation,
+        wait: Wait,
         topology: &Topology,
     ) -> Attempt {
-        let (label, attempt) = match self.on_link(owner, (operation, wait), topology).await {
+        let (label, attempt) = match self.on_link(owner, operation, wait, topology).await {
             Some(response) => classify_response(response),
             // Boxed so that the large future of a call does not add to the size of every request.
             None => Box::pin(self.call(owner, operation.with_wait(wait), topology)).await,
@@ -298,7 +299,8 @@ impl Forwarder {
     async fn on_link(
         &self,
         owner: Address,
-        (operation, wait): (&ForwardedOperation, Wait),
+        operation: &ForwardedOperation,
+        wait: Wait,
         topology: &Topology,
     ) -> Option<ForwardResponse> {
         let ForwardedOperation::Kvs(request) = operation else {

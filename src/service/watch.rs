@@ -132,7 +132,11 @@ impl Watch {
         Ok(Self {
             source,
             merge,
-            feeds: feeds.into_iter().enumerate().map(next_update).collect(),
+            feeds: feeds
+                .into_iter()
+                .enumerate()
+                .map(|(index, feed)| next_update(index, feed))
+                .collect(),
             pending: reset.into_iter().collect(),
         })
     }
@@ -149,7 +153,7 @@ impl Watch {
             match update {
                 FeedUpdate::Batch(batch) => {
                     self.pending.extend(self.merge.accept(index, batch));
-                    self.feeds.push(next_update((index, feed)));
+                    self.feeds.push(next_update(index, feed));
                 }
                 // Boxed so that the large future for opening does not add to every event's.
                 FeedUpdate::Reset(reason) => Box::pin(self.restart(reason)).await?,
@@ -172,7 +176,7 @@ impl Watch {
     }
 }
 
-fn next_update((index, mut feed): (usize, OpenFeed)) -> NextUpdate {
+fn next_update(index: usize, mut feed: OpenFeed) -> NextUpdate {
     let next = async move {
         let update = feed.next().await;
         (index, feed, update)

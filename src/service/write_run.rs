@@ -93,7 +93,7 @@ impl Execution<'_> {
             let result = match channels {
                 Ok((response, persisted)) => {
                     let response = response.await.map_err(|_| ServiceError::ActorStopped)?;
-                    self.record((*index, &response), &metadata, persisted)
+                    self.record(*index, &response, &metadata, persisted)
                 }
                 Err(error) => Err(error),
             };
@@ -107,7 +107,8 @@ impl Execution<'_> {
 
     fn record(
         &mut self,
-        (index, response): (usize, &ClientResponse),
+        index: usize,
+        response: &ClientResponse,
         sent: &Metadata,
         persisted: oneshot::Receiver<()>,
     ) -> Result<WriteEffect, ServiceError> {

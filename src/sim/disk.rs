@@ -165,7 +165,7 @@ impl Machine {
             let mut copy = snapshot.0.borrow_mut();
             copy.store = image.copy_store();
             copy.collected = image.collected.clone();
-            copy.checkpoint = image.checkpoint.clone();
+            copy.checkpoint.clone_from(&image.checkpoint);
             copy.generation = image.generation;
         }
         snapshot

@@ -185,7 +185,7 @@ impl Network {
     /// Resets the link connections between two nodes at both ends, as a firewall can.
     pub fn reset_connections(&self, one: Address, other: Address) {
         let mut state = self.0.borrow_mut();
-        state.stats.connections_reset += state.change_connections((one, other), |pair| {
+        state.stats.connections_reset += state.change_connections(one, other, |pair| {
             pair.sockets.iter_mut().for_each(Socket::discard);
         });
     }
@@ -195,12 +195,12 @@ impl Network {
     pub fn black_hole_connections(&self, one: Address, other: Address) {
         let mut state = self.0.borrow_mut();
         state.stats.connections_black_holed +=
-            state.change_connections((one, other), |pair| pair.is_black_holed = true);
+            state.change_connections(one, other, |pair| pair.is_black_holed = true);
     }
 
     /// Returns the number of link connections between two nodes that can still deliver bytes.
     pub fn connections_between(&self, one: Address, other: Address) -> u64 {
-        self.0.borrow().change_connections((one, other), |_| ())
+        self.0.borrow().change_connections(one, other, |_| ())
     }
 
     /// Holds all later bytes from `from` to `to` at the sender, and lets no connection between the

@@ -149,11 +149,11 @@ impl Watcher {
         let node = self.network.node(address)?;
         let router = self.network.router(address)?;
         let opening = router.watch(self.request()?);
-        let opened = self.receive((address, &node), opening).await?;
+        let opened = self.receive(address, &node, opening).await?;
         let refusal = |error: &_| log::debug!("{} at n{index}: {error}", self.describe());
         let mut watch = opened.inspect_err(refusal).ok()?;
         loop {
-            let mut update = self.receive((address, &node), watch.next()).await??;
+            let mut update = self.receive(address, &node, watch.next()).await??;
             let is_cut = cut_batch(&mut update.event, period);
             self.accept(update, index);
             if is_cut {
@@ -185,7 +185,8 @@ impl Watcher {
     /// paused node neither begins nor delivers a response.
     async fn receive<T>(
         &self,
-        (address, node): (Address, &Rc<Node>),
+        address: Address,
+        node: &Rc<Node>,
         response: impl Future<Output = T>,
     ) -> Option<T> {
         let delivered = async {

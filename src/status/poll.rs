@@ -91,7 +91,8 @@ pub(crate) async fn poll<S: ReportSource>(source: &S) -> Result<ClusterResponses
     responses.discard_foreign();
     if responses.has_silent_member() {
         sleep_until(start + FAILURE_DETECTION_TIME + allowance(among_members)).await;
-        responses.update_liveness(source.selected().await?);
+        let (later, gauges) = source.selected().await?;
+        responses.update_liveness(&later, gauges);
     }
     responses.measure_lag(source, timeout, among_members).await;
     Ok(responses)
@@ -160,7 +161,7 @@ impl ClusterResponses {
 
     /// Updates which members are up, from a newer response of the selected node. Ignores members
     /// that appear only in that response.
-    fn update_liveness(&mut self, (later, gauges): (ClusterStatus, Gauges)) {
+    fn update_liveness(&mut self, later: &ClusterStatus, gauges: Gauges) {
         for member in &mut self.status.members {
             member.up = later.member(member.address).is_some_and(|now| now.up);
         }

@@ -76,9 +76,16 @@ impl Setup {
         let members: Vec<Member> = (1..=self.size).map(member).collect();
         let view: Vec<Address> = (1..=self.size).map(address).collect();
         let cluster = ClusterState::new(member(1), generation(1), &members, self.map);
-        let state = (cluster, self.previous_identity);
         let rng = ChaCha8Rng::seed_from_u64(1);
-        Membership::new(self.config, identity(1), &view, state, rng, 0)
+        Membership::new(
+            self.config,
+            identity(1),
+            &view,
+            cluster,
+            self.previous_identity,
+            rng,
+            0,
+        )
     }
 }
 

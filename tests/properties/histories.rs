@@ -105,8 +105,8 @@ proptest! {
         for batch in interleaved_batches(&cluster, &choices) {
             cluster.nodes[OBSERVER].deliver(batch);
         }
-        for response in [response.clone(), response].into_iter().flatten() {
-            prop_assert_eq!(cluster.finish_repair(OBSERVER, response), 0);
+        for (number, response) in [response.clone(), response].into_iter().flatten() {
+            prop_assert_eq!(cluster.finish_repair(OBSERVER, number, response), 0);
             prop_assert_eq!(cluster.state(OBSERVER), cluster.expected_state(|_| true));
         }
     }

@@ -86,7 +86,7 @@ pub(crate) async fn count(caller: &Caller, prefix: &str) -> Result<u64, Error> {
     while let Some(key) = after {
         let query = [("prefix", prefix), ("after", &key), ("count", "true")];
         let counted = caller.call(&Operation::list(&query)).await?.body;
-        total = total + counted.count;
+        total += counted.count;
         after = counted.after;
     }
     Ok(total)

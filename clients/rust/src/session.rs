@@ -222,7 +222,7 @@ impl Session {
                 && let Some(key) = keys.next().await?
             {
                 batch = batch.delete(&key);
-                size = size + 1;
+                size += 1;
             }
             if size == 0 {
                 return Ok(deleted);

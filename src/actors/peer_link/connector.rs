@@ -146,12 +146,12 @@ impl Connector {
         self.next_dial_at = now + self.pause_ms;
     }
 
-    /// Answers the peer's hello. `own` is this node's address and generation.
-    pub(super) fn answer(&mut self, offered: OfferedLink, own: (Address, Generation)) {
-        if self.peer < own.0 {
+    /// Answers the peer's hello. `own` and `generation` are those of this node.
+    pub(super) fn answer(&mut self, offered: OfferedLink, own: Address, generation: Generation) {
+        if self.peer < own {
             self.cancel();
         }
-        let handshake = offered.answer(self.hello(own.1));
+        let handshake = offered.answer(self.hello(generation));
         self.inbound = Some(async { Ok(handshake.await?) }.boxed_local());
     }
 

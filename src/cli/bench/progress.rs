@@ -46,7 +46,7 @@ impl<'a> ProgressLine<'a> {
         self.ticks.tick().await;
     }
 
-    pub(super) fn show(&mut self, (phase, requests): (Phase, u64)) {
+    pub(super) fn show(&mut self, phase: Phase, requests: u64) {
         let is_new = phase != self.phase.0;
         if is_new {
             self.phase = (phase, Instant::now());

@@ -16,8 +16,7 @@ use std::collections::VecDeque;
 use crate::core::id::writer::WriteId;
 use crate::core::wire::link::{Frame, PUSH_MAX_BYTES, PUSH_WINDOW};
 use crate::core::wire::{ArrivingWrites, WireError, WriteBatch};
-use crate::core::write::PushedWrite;
-use crate::core::write::Write;
+use crate::core::write::{PushedWrite, Write};
 
 /// The outbox asks for an acknowledgement after this many pushes, long before the window is full.
 const UNREQUESTED_MAX: usize = PUSH_WINDOW / 8;
@@ -188,7 +187,7 @@ impl Outbox {
             if !follows || writes.len() >= self.limits.batch_writes || bytes + weight > bytes_max {
                 break;
             }
-            bytes = bytes + weight;
+            bytes += weight;
             last = id;
             writes.extend(self.waiting.pop_front().map(|pushed| pushed.write));
         }

@@ -72,7 +72,8 @@ impl ClusterState {
         generations: impl Iterator<Item = (Member, (Generation, bool))>,
         forget_decisions: BTreeMap<Member, ForgetDecision>,
         removals: BTreeMap<Member, RemovalMark>,
-        (active_map, newest_map): (ShardMap, ShardMap),
+        active_map: ShardMap,
+        newest_map: ShardMap,
     ) -> Self {
         let record = |(member, (generation, forgotten))| {
             (

@@ -140,7 +140,8 @@ impl Membership {
         config: MembershipConfig,
         identity: NodeIdentity,
         view: &[Address],
-        (cluster, previous_identity): (ClusterState, Option<(Member, Generation)>),
+        cluster: ClusterState,
+        previous_identity: Option<(Member, Generation)>,
         rng: ChaCha8Rng,
         now: Millis,
     ) -> Self {
@@ -518,7 +519,7 @@ mod tests {
             &members,
             ShardMap::unsharded(),
         );
-        let mut node = Membership::new(config, identity, &view, (cluster, None), rng, 0);
+        let mut node = Membership::new(config, identity, &view, cluster, None, rng, 0);
         node.tick(0);
         node
     }

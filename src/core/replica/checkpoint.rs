@@ -61,7 +61,8 @@ impl Replica {
     /// cannot reuse the ID of a write that was not persisted.
     pub fn resume(
         checkpoint: &ReplicaCheckpoint,
-        (own, generation): (Member, Generation),
+        own: Member,
+        generation: Generation,
         cluster: Arc<ClusterState>,
         config: ReplicaConfig,
         now: Millis,
@@ -219,7 +220,7 @@ mod tests {
         let next = generation.successor(3, 0);
         let resume_as = |own: Member| {
             let cluster = ClusterState::clone(&checkpoint.cluster).resumed(own, next, &[]);
-            Replica::resume(&checkpoint, (own, next), Arc::new(cluster), CONFIG, 0)
+            Replica::resume(&checkpoint, own, next, Arc::new(cluster), CONFIG, 0)
         };
         let mut same = resume_as(member(1));
         let key = Key::new("k").unwrap();

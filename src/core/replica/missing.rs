@@ -34,7 +34,7 @@ impl Replica {
         let mut missing = SlotSet::empty();
         for theirs in self.resolved(reported) {
             for own in self.range_states.iter().filter(|it| !it.includes(&theirs)) {
-                if !self.will_catch_up(own, (peer.latest.from.member, &theirs), now) {
+                if !self.will_catch_up(own, peer.latest.from.member, &theirs, now) {
                     missing = missing.union(&own.slots.intersection(&theirs.slots));
                 }
             }
@@ -46,7 +46,8 @@ impl Replica {
     fn will_catch_up(
         &self,
         own: &RangeState,
-        (peer, theirs): (Member, &RangeState),
+        peer: Member,
+        theirs: &RangeState,
         now: Millis,
     ) -> bool {
         let clock = &own.coverage.clock;

@@ -68,9 +68,7 @@ impl Replica {
             generation: self.cluster.generation(source.peer),
         };
         let from = self.identity();
-        let sent = self
-            .requests
-            .send((peer, source.purpose), source.slots, now);
+        let sent = self.requests.send(peer, source.purpose, source.slots, now);
         let request = RepairRequest {
             from,
             number: sent.number,

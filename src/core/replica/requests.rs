@@ -166,7 +166,8 @@ impl Requests {
     /// clock entries.
     pub(super) fn send(
         &mut self,
-        (peer, purpose): (NodeIdentity, Purpose),
+        peer: NodeIdentity,
+        purpose: Purpose,
         slots: SlotSet,
         now: Millis,
     ) -> &Request {

@@ -57,7 +57,7 @@ impl AdmittedQuery {
             journal.keep_running();
         }
         let position = journal.position(self.writer);
-        let changes = |resume| store.changes_since((resume, self.writer), &self.cut, reader);
+        let changes = |resume| store.changes_since(resume, self.writer, &self.cut, reader);
         let (kind, versions) = if let Some(changes) = self.query.resume.as_ref().and_then(changes) {
             (PartKind::Changes, changes)
         } else {

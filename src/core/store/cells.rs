@@ -68,10 +68,10 @@ struct Tally {
 impl Tally {
     fn count(&mut self, hash: u64, is_added: bool) {
         if is_added {
-            self.count = self.count + 1;
+            self.count += 1;
             self.hash = self.hash.wrapping_add(hash);
         } else {
-            self.count = self.count - 1;
+            self.count -= 1;
             self.hash = self.hash.wrapping_sub(hash);
         }
     }

@@ -48,11 +48,10 @@ impl Store {
             return false;
         };
         let mut version = data.versions.version(hash, position, &self.shared);
-        self.ledger.untrack((hash.slot(), data), key, &version);
+        self.ledger.untrack(hash.slot(), data, key, &version);
         version.content = Content::Expired(deadline);
-        self.ledger.track((hash.slot(), data), key, &version);
-        let place = (hash, Some(position));
-        (data.versions).set(place, key.clone(), version, &mut self.shared);
+        self.ledger.track(hash.slot(), data, key, &version);
+        (data.versions).set(hash, Some(position), key.clone(), version, &mut self.shared);
         true
     }
 

@@ -154,7 +154,8 @@ impl Store {
     /// if a key has had both a new version and cells.
     pub fn changes_since(
         &self,
-        (resume, writer): (&Resume, Writer),
+        resume: &Resume,
+        writer: Writer,
         cut: &Dependencies,
         reader: PartReader<'_>,
     ) -> Option<Versions> {
@@ -224,7 +225,7 @@ impl Store {
         }
         let id = newest.id();
         let detail = reader.selection.detail();
-        let content = (self.merged((&newest.key, &cells), id, reader.now, detail)).content;
+        let content = (self.merged(&newest.key, &cells, id, reader.now, detail)).content;
         let deps = Arc::new(deps);
         Some(Version { id, deps, content })
     }

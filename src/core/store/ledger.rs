@@ -40,12 +40,7 @@ pub(super) struct Ledger {
 impl Ledger {
     /// Adds a new current version to the summaries and to the expiry and tombstone queues. `slot`
     /// is the key's slot. The key's previous version must have been untracked.
-    pub(super) fn track(
-        &mut self,
-        (slot, data): (Slot, &mut SlotData),
-        key: &Key,
-        version: &Version,
-    ) {
+    pub(super) fn track(&mut self, slot: Slot, data: &mut SlotData, key: &Key, version: &Version) {
         let sizes = StoreSummary::of(key, version);
         self.add(slot, sizes);
         data.summary.add(sizes);
@@ -67,7 +62,8 @@ impl Ledger {
     /// [`track`](Self::track).
     pub(super) fn untrack(
         &mut self,
-        (slot, data): (Slot, &mut SlotData),
+        slot: Slot,
+        data: &mut SlotData,
         key: &Key,
         version: &Version,
     ) {
@@ -88,7 +84,8 @@ impl Ledger {
     /// the cells change. `summary` is that of the key's slot.
     pub(super) fn untrack_cells(
         &mut self,
-        (slot, summary): (Slot, &mut StoreSummary),
+        slot: Slot,
+        summary: &mut StoreSummary,
         key: &Key,
         cells: &KeyCells,
     ) {
@@ -104,7 +101,8 @@ impl Ledger {
     /// Reverses [`untrack_cells`](Self::untrack_cells), and updates the queues of tombstones.
     pub(super) fn track_cells(
         &mut self,
-        (slot, summary): (Slot, &mut StoreSummary),
+        slot: Slot,
+        summary: &mut StoreSummary,
         key: &Key,
         cells: &mut KeyCells,
     ) {

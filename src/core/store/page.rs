@@ -154,12 +154,12 @@ impl Store {
                 let stored = &self.slots[usize::from(slot)];
                 if part.full || stored.newest > complete_upto {
                     examined += stored.versions.len();
-                    bytes += self.read_slot(slot, (&query.peer_clock, part.full), &mut page);
+                    bytes += self.read_slot(slot, &query.peer_clock, part.full, &mut page);
                     let since = if part.full { None } else { Some(complete_upto) };
                     let (cells, weight) =
-                        self.read_cells(slot, (&query.peer_clock, since), &mut page);
-                    examined = examined + cells;
-                    bytes = bytes + weight;
+                        self.read_cells(slot, &query.peer_clock, since, &mut page);
+                    examined += cells;
+                    bytes += weight;
                 }
             }
             if let Some(last) = last {
@@ -181,7 +181,8 @@ impl Store {
     fn read_slot(
         &self,
         slot: Slot,
-        (peer_clock, full): (&VectorClock, bool),
+        peer_clock: &VectorClock,
+        full: bool,
         page: &mut RepairPage,
     ) -> usize {
         if self.slots[usize::from(slot)].versions.is_empty() {
@@ -208,7 +209,8 @@ impl Store {
     fn read_cells(
         &self,
         slot: Slot,
-        (peer_clock, complete_upto): (&VectorClock, Option<Timestamp>),
+        peer_clock: &VectorClock,
+        complete_upto: Option<Timestamp>,
         page: &mut RepairPage,
     ) -> (usize, usize) {
         let mut examined = 0;
@@ -241,7 +243,7 @@ impl Store {
         for part in &page.parts {
             self.collected.merge(&part.collected);
             for slot in part.range_state.slots.iter().filter(|_| part.full) {
-                self.drop_unlisted(slot, &part.range_state, (&page.retained, &listed));
+                self.drop_unlisted(slot, &part.range_state, &page.retained, &listed);
             }
         }
         self.recent_deletes.merge(page.deletes);
@@ -254,7 +256,8 @@ impl Store {
         &mut self,
         slot: Slot,
         peer: &RangeState,
-        (retained, listed): (&[WriteId], &ListedCells),
+        retained: &[WriteId],
+        listed: &ListedCells,
     ) {
         let data = &self.slots[usize::from(slot)];
         let clock = &peer.coverage.clock;

@@ -21,19 +21,20 @@ impl Store {
     pub fn read(&self, key: &Key, now: Timestamp, detail: Detail) -> Option<Version> {
         match self.key_cells(key) {
             None => self.version(key),
-            Some(cells) => Some(self.merged((key, cells), cells.newest()?, now, detail)),
+            Some(cells) => Some(self.merged(key, cells, cells.newest()?, now, detail)),
         }
     }
 
     /// Returns the state of a key at `now`, given these cells. It includes the write `id`.
     pub(super) fn merged(
         &self,
-        (key, cells): (&Key, &KeyCells),
+        key: &Key,
+        cells: &KeyCells,
         id: WriteId,
         now: Timestamp,
         detail: Detail,
     ) -> Version {
-        let mut state = cells.read((key, self.version(key).as_ref()), id, now, detail);
+        let mut state = cells.read(key, self.version(key).as_ref(), id, now, detail);
         // A part may be absent by a removal whose tombstone is gone.
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
@@ -68,7 +69,7 @@ impl Store {
         let key = write.key.clone();
         let id = write.id();
         self.apply(write);
-        self.merged((&key, &self.cells_or_none(&key)), id, now, Detail::Outline)
+        self.merged(&key, &self.cells_or_none(&key), id, now, Detail::Outline)
     }
 
     pub(super) fn key_cells(&self, key: &Key) -> Option<&KeyCells> {
@@ -129,9 +130,9 @@ impl Store {
         let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
         data.cells.extend(fresh.map(|cells| (key.clone(), cells)));
         let cells = Arc::make_mut(data.cells.get_mut(key).expect("the key has an entry"));
-        (self.ledger).untrack_cells((slot, &mut data.summary), key, cells);
+        (self.ledger).untrack_cells(slot, &mut data.summary, key, cells);
         let result = change(cells);
-        (self.ledger).track_cells((slot, &mut data.summary), key, cells);
+        (self.ledger).track_cells(slot, &mut data.summary, key, cells);
         let newest = cells.newest().map(|id| id.timestamp);
         data.newest = data.newest.max(newest.unwrap_or_default());
         data.has_unpruned_cells |= cells.has_unpruned();

@@ -96,9 +96,9 @@ impl Store {
         data.has_unpruned_cells = false;
         for (key, cells) in data.cells.iter_mut().filter(|it| it.1.has_unpruned()) {
             if let Some(cells) = Arc::get_mut(cells) {
-                (self.ledger).untrack_cells((slot, &mut data.summary), key, cells);
+                (self.ledger).untrack_cells(slot, &mut data.summary, key, cells);
                 cells.prune(gc_horizon, stable);
-                (self.ledger).track_cells((slot, &mut data.summary), key, cells);
+                (self.ledger).track_cells(slot, &mut data.summary, key, cells);
             }
             data.has_unpruned_cells |= cells.has_unpruned();
         }

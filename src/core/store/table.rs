@@ -249,7 +249,8 @@ impl VersionTable {
     /// Sets the version of a key. `position` is that of the key's record, if it has one.
     pub(super) fn set(
         &mut self,
-        (hash, position): (KeyHash, Option<Position>),
+        hash: KeyHash,
+        position: Option<Position>,
         key: Key,
         version: Version,
         shared: &mut SharedParts,

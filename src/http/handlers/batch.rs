@@ -24,10 +24,11 @@ pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, 
     let snapshot = &served.response;
     let mut body = r#"{"results":"#.to_owned();
     push_array(&mut body, &keys, |body, key| push_read(body, key, snapshot));
-    let causality = (&snapshot.metadata, &served.missing, &snapshot.lost);
     Ok(response::with_causality(
         body,
-        causality,
+        &snapshot.metadata,
+        &served.missing,
+        &snapshot.lost,
         request.has_metadata_header(),
     ))
 }
@@ -47,10 +48,11 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
         push_written(body, key, result, may_read);
     });
     response::push_replicas(&mut body, done.replicas, batch.write_concern.replicas);
-    let causality = (&done.metadata, &served.missing, &done.lost);
     Ok(response::with_causality(
         body,
-        causality,
+        &done.metadata,
+        &served.missing,
+        &done.lost,
         request.has_metadata_header(),
     ))
 }

@@ -278,7 +278,7 @@ fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> Http
         Some(value) if value.size() > CHUNK_BYTES => {
             let head = ["{", start, r#","value":"#].concat();
             let mut tail = String::new();
-            push_tail(&mut tail, (served, wanted), ttl_ms, &metadata);
+            push_tail(&mut tail, served, wanted, ttl_ms, &metadata);
             let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
             response::json_text(status, SharedBody::new(parts))
         }
@@ -291,7 +291,7 @@ fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> Http
             if let Some(value) = value {
                 body.extend([r#","value":"#, value.json()]);
             }
-            push_tail(&mut body, (served, wanted), ttl_ms, &metadata);
+            push_tail(&mut body, served, wanted, ttl_ms, &metadata);
             response::json_text(status, body)
         }
     };
@@ -336,7 +336,8 @@ fn describe(outcome: &KvsOutcome) -> (StatusCode, &'static str, Option<&StoredVa
 /// Appends the JSON fields that follow the value, and the closing brace.
 fn push_tail(
     body: &mut String,
-    (served, wanted): (&Served<KvsResponse>, usize),
+    served: &Served<KvsResponse>,
+    wanted: usize,
     ttl_ms: Option<u64>,
     metadata: &str,
 ) {

@@ -35,15 +35,21 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
         let count = &served.response;
         let mut body = format!(r#"{{"result":"counted","count":{}"#, count.count);
         push_after(&mut body, count.after.as_ref());
-        let causality = (&count.metadata, &served.missing, &count.lost);
-        return Ok(response::with_causality(body, causality, with_header));
+        return Ok(response::with_causality(
+            body,
+            &count.metadata,
+            &served.missing,
+            &count.lost,
+            with_header,
+        ));
     };
     let served = request.router().list(&query, order, &context).await?;
     let page = &served.response;
-    let causality = (&page.metadata, &served.missing, &page.lost);
     Ok(response::with_causality(
         print(page, query.values),
-        causality,
+        &page.metadata,
+        &served.missing,
+        &page.lost,
         with_header,
     ))
 }

@@ -65,7 +65,8 @@ impl Clients {
     pub(in crate::sim) fn record_read(
         &mut self,
         sent: &PendingRead,
-        (snapshot, waiver): (Snapshot, &Waiver),
+        snapshot: Snapshot,
+        waiver: &Waiver,
         now_ms: u64,
     ) {
         let mut parents = sent.read.parents.clone();

@@ -55,7 +55,7 @@ impl Exchange {
                 progressed.set(Instant::now());
             }
         };
-        self.travel((from, to), self.body.clone(), on_request_piece)
+        self.travel(from, to, self.body.clone(), on_request_piece)
             .await;
         let response = self.execute().await?;
         if self.call == Call::Join {
@@ -69,7 +69,7 @@ impl Exchange {
                 state.response_bytes.insert((to, from), Instant::now());
             }
         };
-        self.travel((to, from), response.clone(), on_response_piece)
+        self.travel(to, from, response.clone(), on_response_piece)
             .await;
         Ok(response)
     }
@@ -88,7 +88,7 @@ impl Exchange {
     }
 
     async fn duplicate(self) {
-        self.travel((self.from, self.to), self.body.clone(), |_| ())
+        self.travel(self.from, self.to, self.body.clone(), |_| ())
             .await;
         // The caller only sees the response to the original.
         let _ = self.execute().await;
@@ -96,12 +96,7 @@ impl Exchange {
 
     /// Waits until a message has arrived, which is forever if the network drops it. Calls
     /// `on_piece` when a piece arrives, with true for the last one.
-    async fn travel(
-        &self,
-        (from, to): (Address, Address),
-        message: Bytes,
-        on_piece: impl Fn(bool),
-    ) {
+    async fn travel(&self, from: Address, to: Address, message: Bytes, on_piece: impl Fn(bool)) {
         let state = &self.network.0;
         let kind = self.call.name();
         if state.borrow_mut().roll_drop(from, to, kind) {

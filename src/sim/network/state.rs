@@ -189,7 +189,7 @@ impl NetworkState {
         let mut losses = 0;
         while losses < RETRANSMISSIONS_MAX && self.roll(chance) {
             chance = permille;
-            losses = losses + 1;
+            losses += 1;
         }
         if losses == 0 {
             return Duration::ZERO;
@@ -244,7 +244,8 @@ impl NetworkState {
     /// Applies `change` to each connection between two nodes. Returns the number of connections.
     pub(super) fn change_connections(
         &self,
-        (one, other): (Address, Address),
+        one: Address,
+        other: Address,
         change: fn(&mut SocketPair),
     ) -> u64 {
         let mut count = 0;

@@ -219,7 +219,8 @@ impl PatchClients {
     /// Records the result of a request for one key.
     pub(in crate::sim) fn record_response(
         &mut self,
-        (sent, key): (&Sent, &Key),
+        sent: &Sent,
+        key: &Key,
         result: &Result<KvsResponse, ServiceError>,
         now_ms: u64,
     ) {
@@ -248,11 +249,11 @@ impl PatchClients {
             } => {
                 let json = counter.as_ref().map(|it| it.value.json());
                 let after = json.and_then(|json| self.history.view(key, Some(json), token));
-                answer = self.acknowledge((sent, id), (*is_created, after), now_ms);
+                answer = self.acknowledge(sent, id, *is_created, after, now_ms);
             }
             KvsOutcome::Created | KvsOutcome::Replaced | KvsOutcome::Deleted => {
                 let is_created = *outcome == KvsOutcome::Created;
-                answer = self.acknowledge((sent, id), (is_created, None), now_ms);
+                answer = self.acknowledge(sent, id, is_created, None, now_ms);
             }
         }
         let answer = self.history.push(answer);
@@ -265,8 +266,10 @@ impl PatchClients {
     /// about the moment after it.
     fn acknowledge(
         &mut self,
-        (sent, id): (&Sent, RequestId),
-        (is_created, after): (bool, Option<View>),
+        sent: &Sent,
+        id: RequestId,
+        is_created: bool,
+        after: Option<View>,
         now_ms: u64,
     ) -> Answer {
         let request = &mut self.history.requests[id];
@@ -329,8 +332,8 @@ impl PatchClients {
             match results.next() {
                 Some(Ok(WriteEffect::Rejected(error))) => self.record_rejection(id, error),
                 Some(Ok(effect)) if effect.written().is_some() => {
-                    let state = self.state_after(id, effect);
-                    let answer = self.acknowledge((sent, id), state, now_ms);
+                    let (is_created, after) = self.state_after(id, effect);
+                    let answer = self.acknowledge(sent, id, is_created, after, now_ms);
                     answers.push(self.history.push(answer));
                     self.count("writes in batches of patches");
                 }
@@ -361,7 +364,8 @@ impl PatchClients {
     /// Records a snapshot or a page. A page that is no snapshot makes one answer for each key.
     pub(in crate::sim) fn record_read(
         &mut self,
-        (sent, selection): (&Sent, &Selection),
+        sent: &Sent,
+        selection: &Selection,
         snapshot: Snapshot,
         now_ms: u64,
     ) {

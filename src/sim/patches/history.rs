@@ -177,7 +177,8 @@ impl History {
         &mut self,
         key: &Key,
         reads: &[(usize, Option<String>, u64)],
-        (at_ms, clock_ms): (u64, u64),
+        at_ms: u64,
+        clock_ms: u64,
     ) {
         let states: BTreeSet<_> = reads.iter().map(|(_, json, token)| (json, token)).collect();
         if states.len() > 1 {

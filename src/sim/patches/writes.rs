@@ -108,7 +108,7 @@ pub(super) fn executed(
             at_ms: recorded.at_ms,
             effect: Effect::of(&history.requests[id].planned.edit),
             deadline: deadline(&history.requests[id], recorded.id, &earlier),
-            dated: total_start(history, (id, recorded.id), &earlier),
+            dated: total_start(history, id, recorded.id, &earlier),
             excuses: excuses(recorded),
         };
         writes.insert(id, write);
@@ -166,11 +166,7 @@ fn deadline(request: &Request, id: WriteId, earlier: &[&Write]) -> Deadline {
 
 /// Returns the first write of the total that an increment without `id` may have continued. That is
 /// an increment of the same writer, and the response shows it.
-fn total_start(
-    history: &History,
-    (request, id): (RequestId, WriteId),
-    earlier: &[&Write],
-) -> WriteId {
+fn total_start(history: &History, request: RequestId, id: WriteId, earlier: &[&Write]) -> WriteId {
     let digit = |request: RequestId| match history.requests[request].planned.edit {
         Edit::Increment(digit) => Some(digit.to_string()),
         _ => None,

@@ -52,12 +52,7 @@ impl PlanBuilder {
 
     /// Schedules `fault` for each of `nodes` in turn, `every_ms` apart. The fault must stop the
     /// node. Each node starts again 50 to 400 ms later.
-    fn restart_each(
-        &mut self,
-        nodes: &[usize],
-        (at, every_ms): (u64, u64),
-        fault: fn(usize) -> Fault,
-    ) {
+    fn restart_each(&mut self, nodes: &[usize], at: u64, every_ms: u64, fault: fn(usize) -> Fault) {
         for (turn, node) in (0..).zip(nodes) {
             self.schedule(at + turn * every_ms, fault(*node));
             let down_ms = self.rng.random_range(50..400);
@@ -67,9 +62,9 @@ impl PlanBuilder {
 
     fn add_empty_start(&mut self, at: u64, end: u64) {
         let nodes = self.one_node_or_all();
-        self.restart_each(&nodes, (at, 0), Fault::Unmount);
+        self.restart_each(&nodes, at, 0, Fault::Unmount);
         let every_ms = self.rng.random_range(0..1_300);
-        self.restart_each(&nodes, (end, every_ms), Fault::Remount);
+        self.restart_each(&nodes, end, every_ms, Fault::Remount);
     }
 
     fn add_old_snapshot(&mut self, at: u64, end: u64) {
@@ -79,7 +74,7 @@ impl PlanBuilder {
             self.schedule(later, Fault::Snapshot(*node));
         }
         let every_ms = self.rng.random_range(0..2) * self.rng.random_range(0..1_300);
-        self.restart_each(&nodes, (end, every_ms), Fault::Restore);
+        self.restart_each(&nodes, end, every_ms, Fault::Restore);
     }
 
     /// Crashes all owners of one shard and makes the other nodes stop waiting for them. In an
@@ -98,7 +93,7 @@ impl PlanBuilder {
             let back = end + self.rng.random_range(0..2_000);
             self.schedule(back, Fault::Start(*owner));
         }
-        self.forget_all(&others, &owners, (at + 1_000, end));
+        self.forget_all(&others, &owners, at + 1_000, end);
     }
 
     fn add_mutual_forgetting(&mut self, at: u64, end: u64) {
@@ -107,8 +102,8 @@ impl PlanBuilder {
         side.truncate(self.rng.random_range(1..side.len()));
         let others = self.all_but(&side);
         self.isolate(&side, at, end);
-        self.forget_all(&side, &others, (at + 1_000, end));
-        self.forget_all(&others, &side, (at + 1_000, end));
+        self.forget_all(&side, &others, at + 1_000, end);
+        self.forget_all(&others, &side, at + 1_000, end);
     }
 
     /// Isolates a node until `end` and makes the others stop waiting for it. Then cuts the power of
@@ -117,11 +112,11 @@ impl PlanBuilder {
         let away = [self.random_node()];
         let others = self.all_but(&away);
         self.isolate(&away, at, end);
-        self.forget_all(&others, &away, (at + 1_000, end));
+        self.forget_all(&others, &away, at + 1_000, end);
         for _ in 0..self.rng.random_range(1..=3) {
             let node = self.random_node();
             let later = end + self.rng.random_range(0..6_000);
-            self.restart_each(&[node], (later, 0), Fault::PowerCut);
+            self.restart_each(&[node], later, 0, Fault::PowerCut);
         }
     }
 
@@ -155,7 +150,7 @@ impl PlanBuilder {
 
     /// Picks one of `deciders` at random. That node stops waiting for all `targets` at `at`, and
     /// adds them to its view again at `end`.
-    fn forget_all(&mut self, deciders: &[usize], targets: &[usize], (at, end): (u64, u64)) {
+    fn forget_all(&mut self, deciders: &[usize], targets: &[usize], at: u64, end: u64) {
         let decider = deciders[self.rng.random_range(0..deciders.len())];
         for target in targets {
             self.schedule(at, Fault::Forget(decider, *target));

@@ -134,7 +134,7 @@ impl PlanBuilder {
     /// Slows down the copy that `node` begins at `at`, and adds a fault in its first seconds.
     fn add_interrupted_copy(&mut self, node: usize, at: u64) {
         for key in LASTING_KEYS {
-            self.put_between((at - 5_500, at - 2_500), key, None, 500);
+            self.put_between(at - 5_500, at - 2_500, key, None, 500);
         }
         let bytes_per_s = self.rng.random_range(2_000..12_000);
         self.schedule(at - 500, Fault::SlowCopies(bytes_per_s));
@@ -184,9 +184,9 @@ impl PlanBuilder {
         self.plan.cluster.tombstones_max.get_or_insert(budget);
         self.add_sessions(at, end, 500);
         for key in LASTING_KEYS.take(8) {
-            self.put_between((at - 3_000, at), key, None, 0);
-            self.put_between((at, at + 3_000), key, None, 0).node = node;
-            self.put_between((at + 3_000, end), key, None, 0).action = Action::Delete;
+            self.put_between(at - 3_000, at, key, None, 0);
+            self.put_between(at, at + 3_000, key, None, 0).node = node;
+            self.put_between(at + 3_000, end, key, None, 0).action = Action::Delete;
         }
     }
 
@@ -198,14 +198,15 @@ impl PlanBuilder {
         let shards = self.plan.cluster.shards.as_ref().map_or(1, |it| it.count);
         for key in SESSION_KEYS {
             let bytes = SESSION_BYTES * usize::from(shards);
-            self.put_between((from_ms, to_ms), key, Some(ttl_ms), bytes);
+            self.put_between(from_ms, to_ms, key, Some(ttl_ms), bytes);
         }
     }
 
     /// Adds a PUT without dependencies, at a random node and time.
     fn put_between(
         &mut self,
-        (from_ms, to_ms): (u64, u64),
+        from_ms: u64,
+        to_ms: u64,
         key: u32,
         ttl_ms: Option<u64>,
         padding_bytes: usize,

@@ -99,7 +99,7 @@ impl PlanBuilder {
         let habit = HABITS[self.rng.random_range(0..HABITS.len())];
         self.add_watcher(habit);
         if let Some(watcher) = self.plan.watchers.last_mut() {
-            watcher.prefix = PATCH_PREFIX.to_owned();
+            PATCH_PREFIX.clone_into(&mut watcher.prefix);
             watcher.values = true;
         }
     }

@@ -28,7 +28,7 @@ pub(super) struct ClockHistory {
 
 impl ClockHistory {
     /// Moves the clock of `node` by `by_ms`, and records the effect.
-    pub(super) fn jump(&mut self, cluster: &Cluster, (node, by_ms): (usize, i64), at_ms: u64) {
+    pub(super) fn jump(&mut self, cluster: &Cluster, node: usize, by_ms: i64, at_ms: u64) {
         self.observe(cluster, &Forgetting::default());
         cluster.jump_clock(node, by_ms);
         self.observe(cluster, &Forgetting::default());

@@ -46,8 +46,7 @@ impl Run {
                 self.network.slow_down(address(node), by);
             }
             Fault::ClockJump(node, by_ms) if self.grants_excuses => {
-                self.clocks
-                    .jump(&self.cluster, (node, by_ms), self.now_ms());
+                self.clocks.jump(&self.cluster, node, by_ms, self.now_ms());
             }
             Fault::ClockJump(node, by_ms) => self.cluster.jump_clock(node, by_ms),
             Fault::Remove(via, target) => self.change_view(via, target, false).await,

@@ -43,7 +43,7 @@ impl Run {
                 }
             }
             let history = &mut clients.borrow_mut().history;
-            history.add_final_reads(&key, &reads, (self.now_ms(), clock_ms));
+            history.add_final_reads(&key, &reads, self.now_ms(), clock_ms);
         }
         let history = &mut clients.borrow_mut().history;
         for (index, watcher) in self.watchers.iter().enumerate() {
@@ -114,7 +114,7 @@ impl Exchange {
         };
         let (map, result) = self.connection.call(execute).await?;
         let now_ms = self.connection.now_ms();
-        (self.clients.borrow_mut()).record_response((&sent, &key), &result, now_ms);
+        (self.clients.borrow_mut()).record_response(&sent, &key, &result, now_ms);
         (result == Err(ServiceError::StoreFull)).then_some(Claim::StoreFull { key, map, sent_ms })
     }
 
@@ -145,7 +145,7 @@ impl Exchange {
         };
         if let Some(Ok(served)) = self.connection.call(read).await {
             let now_ms = self.connection.now_ms();
-            (self.clients.borrow_mut()).record_read((&sent, &selection), served.response, now_ms);
+            (self.clients.borrow_mut()).record_read(&sent, &selection, served.response, now_ms);
         }
     }
 }

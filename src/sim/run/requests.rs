@@ -113,9 +113,10 @@ impl ClientConnection {
             (served, context.waiver.unwrap_or_default())
         };
         if let Some((Ok(served), waiver)) = self.call(read).await {
-            let result = (served.response, &waiver);
             let now_ms = self.now_ms();
-            self.clients.borrow_mut().record_read(&sent, result, now_ms);
+            self.clients
+                .borrow_mut()
+                .record_read(&sent, served.response, &waiver, now_ms);
         }
     }
 

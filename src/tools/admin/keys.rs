@@ -128,7 +128,8 @@ impl AdminClient {
     pub(crate) async fn send_batch(
         &self,
         node: &Endpoint,
-        (path, body): (&str, String),
+        path: &str,
+        body: String,
         wait_s: Option<u64>,
     ) -> Result<Response, RequestError> {
         let http = self.request(Method::POST, node, path);

@@ -87,7 +87,7 @@ impl Load {
         while let Some((start, now)) = self.next_start().await {
             let (operation, key) = self.workload.borrow_mut().choose();
             let deadline = (now + REQUEST_TIMEOUT).min(self.end + GRACE);
-            let reply = match session.send(operation, (key, self.batch), deadline).await {
+            let reply = match session.send(operation, key, self.batch, deadline).await {
                 Ok(reply) => reply,
                 Err(denial @ RequestError::Denied(_)) => return Err(session.error(denial)),
                 Err(cause) => {

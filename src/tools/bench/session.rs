@@ -108,7 +108,8 @@ impl Session {
     pub(super) async fn send(
         &mut self,
         operation: Operation,
-        (key, batch): (usize, Option<usize>),
+        key: usize,
+        batch: Option<usize>,
         deadline: Instant,
     ) -> Result<Reply, RequestError> {
         if deadline >= self.headers_expiry {
@@ -151,7 +152,7 @@ impl Session {
     ) -> Result<(), BenchError> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
-            let result = self.send(operation, (key, None), deadline).await;
+            let result = self.send(operation, key, None, deadline).await;
             if self.conclude(result, deadline).await? {
                 return Ok(());
             }

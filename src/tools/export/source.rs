@@ -43,7 +43,7 @@ impl Sources<'_> {
                         transient.get_or_insert(refusal);
                     }
                     Err(SourceRefusal::Failed(error @ AdminError::Denied { .. })) => {
-                        denied = Some(error)
+                        denied = Some(error);
                     }
                     Err(refusal) => permanent = Some(refusal),
                 }

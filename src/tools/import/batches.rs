@@ -24,7 +24,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub(super) fn push(&mut self, (place, entry): (Place, ImportEntry)) {
+    pub(super) fn push(&mut self, place: Place, entry: ImportEntry) {
         self.bytes += entry.key.len() + entry.value.len();
         self.entries.push((place, entry));
     }
@@ -82,7 +82,7 @@ pub(super) async fn write(
         }
     }
     let (results, lacks_copies) = match client
-        .send_batch(node, ("/batch/write", body + "]}"), None)
+        .send_batch(node, "/batch/write", body + "]}", None)
         .await
     {
         Ok(response) => {

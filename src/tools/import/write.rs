@@ -42,8 +42,8 @@ pub(super) async fn write_all(
     let mut singles = VecDeque::new();
     loop {
         if !writes.is_full() {
-            if let Some(single) = singles.pop_front() {
-                writes.start_put(single);
+            if let Some((place, entry)) = singles.pop_front() {
+                writes.start_put(place, entry);
                 continue;
             } else if batch.is_full() || pending.is_done() && !batch.is_empty() {
                 writes.start_batch(std::mem::take(&mut batch));
@@ -51,7 +51,7 @@ pub(super) async fn write_all(
             } else if !pending.is_done() {
                 match pending.read_record(report)? {
                     Some(it) if it.1.value.len() > BATCHED_VALUE_MAX_BYTES => singles.push_back(it),
-                    Some(it) => batch.push(it),
+                    Some((place, entry)) => batch.push(place, entry),
                     None => {}
                 }
                 // Reading must not starve the requests in flight.
@@ -92,7 +92,7 @@ impl Writes {
         self.load.requests >= CONCURRENCY || self.load.bytes >= IN_FLIGHT_MAX_BYTES
     }
 
-    fn start_put(&mut self, (place, entry): (Place, ImportEntry)) {
+    fn start_put(&mut self, place: Place, entry: ImportEntry) {
         let client = self.client.clone();
         let node = self.node.clone();
         let bytes = entry.value.len();

@@ -276,8 +276,11 @@ impl Run<'_> {
                 &node.to_string(),
                 self.uptime.now(),
             );
-            let request = ("/batch/get", pending.body());
-            let response = self.client.send_batch(node, request, planned.wait_s).await;
+            let body = pending.body();
+            let response = self
+                .client
+                .send_batch(node, "/batch/get", body, planned.wait_s)
+                .await;
             let response = response.inspect_err(|error| self.note_denial(node, error));
             return (recorder.borrow_mut()).finish_snapshot(
                 &pending,

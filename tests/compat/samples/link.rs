@@ -40,7 +40,8 @@ pub(crate) fn table() -> ClusterTable {
         records,
         [(member(2), decision(false)), (member(3), decision(true))].into(),
         [(member(3), removal)].into(),
-        (samples::first_map(), samples::resharded_map()),
+        samples::first_map(),
+        samples::resharded_map(),
     )))
 }
 

@@ -220,19 +220,33 @@ impl Node {
     pub(crate) fn restart(&mut self, checkpoint: &ReplicaCheckpoint, generation: Generation) {
         let own = checkpoint.member;
         let cluster = ClusterState::clone(&checkpoint.cluster).resumed(own, generation, &[]);
-        let run = (own, generation);
-        self.resume(Replica::resume(checkpoint, run, cluster.into(), CONFIG, 0));
+
+        self.resume(Replica::resume(
+            checkpoint,
+            own,
+            generation,
+            cluster.into(),
+            CONFIG,
+            0,
+        ));
     }
 
     /// Puts the replica into a state that would take a long history to reach, by resuming its
-    /// present run from a changed checkpoint. The replica loses what a checkpoint omits, such as its
-    /// links, its buffered writes and its peers' heartbeats.
+    /// present run from a changed checkpoint. The replica loses what a checkpoint omits, such as
+    /// its links, its buffered writes and its peers' heartbeats.
     pub(crate) fn amend(&mut self, now: Millis, change: impl FnOnce(&mut ReplicaCheckpoint)) {
         let mut checkpoint = self.checkpoint(now);
         change(&mut checkpoint);
-        let run = (checkpoint.member, checkpoint.generation);
+
         let cluster = checkpoint.cluster.clone();
-        self.resume(Replica::resume(&checkpoint, run, cluster, CONFIG, now));
+        self.resume(Replica::resume(
+            &checkpoint,
+            checkpoint.member,
+            checkpoint.generation,
+            cluster,
+            CONFIG,
+            now,
+        ));
     }
 
     /// [Amends](Self::amend) the replica, so that it waits for no write of member `n` up to

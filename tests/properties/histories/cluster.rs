@@ -212,15 +212,16 @@ impl Cluster {
     pub(super) fn finish_repair(
         &mut self,
         to: usize,
-        (number, response): (u64, RepairResponse),
+        number: u64,
+        response: RepairResponse,
     ) -> usize {
         let applied = self.nodes[to].finish_repair(number, response, self.now);
         applied.unwrap_or(0)
     }
 
     pub(super) fn repair(&mut self, from: usize, to: usize) {
-        if let Some(response) = self.begin_repair(from, to) {
-            self.finish_repair(to, response);
+        if let Some((number, response)) = self.begin_repair(from, to) {
+            self.finish_repair(to, number, response);
         }
     }
 

@@ -165,7 +165,7 @@ impl World {
         let has_losses = !admission.lost.is_empty() || admission.base_is_lost;
         let lost = admission.lost.clone();
         let Some(content) = content else {
-            self.check_read(at, key, current.as_deref(), (client, has_losses));
+            self.check_read(at, key, current.as_deref(), client, has_losses);
             if let Some(version) = &current {
                 let recorded = self.writes.iter().find(|it| it.id == version.id);
                 client

@@ -66,7 +66,8 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn start(
-        (own, generation): (Member, Generation),
+        own: Member,
+        generation: Generation,
         view: &[Member],
         map: ShardMap,
         page_bytes: usize,
@@ -170,7 +171,8 @@ impl Host {
         &mut self,
         from: NodeIdentity,
         theirs: &ClusterState,
-        (now, wall_ms): (Millis, u64),
+        now: Millis,
+        wall_ms: u64,
     ) -> bool {
         let known = self.cluster.clone();
         self.cluster.merge(theirs);
@@ -184,16 +186,12 @@ impl Host {
         !self.cluster.has_ended(from)
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        message: Message,
-        (now, wall_ms): (Millis, u64),
-    ) -> Vec<Outgoing> {
+    pub(crate) fn receive(&mut self, message: Message, now: Millis, wall_ms: u64) -> Vec<Outgoing> {
         match message {
             Message::Heartbeat(heartbeat) => {
                 let from = heartbeat.from;
                 let known = self.cluster.clone();
-                if !self.merge_cluster(from, &heartbeat.cluster, (now, wall_ms)) {
+                if !self.merge_cluster(from, &heartbeat.cluster, now, wall_ms) {
                     let replica = &self.node.replica;
                     let table = Message::Table(replica.identity(), replica.cluster().clone());
                     return vec![(from.member, table)];
@@ -207,7 +205,7 @@ impl Host {
                 sent
             }
             Message::Table(from, cluster) => {
-                self.merge_cluster(from, &cluster, (now, wall_ms));
+                self.merge_cluster(from, &cluster, now, wall_ms);
                 Vec::new()
             }
             Message::Push(batch) => {

@@ -87,7 +87,8 @@ impl World {
         at: usize,
         key: &Key,
         found: Option<&Version>,
-        (client, has_losses): (&Client, bool),
+        client: &Client,
+        has_losses: bool,
     ) {
         let seen = self.writes.iter().enumerate();
         let seen = seen

@@ -140,11 +140,11 @@ impl World {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Message(to, message) => {
-                let at = (self.now, self.wall(to));
+                let wall_ms = self.wall(to);
                 if let Some(host) = &mut self.hosts[to] {
                     let renewals = host.renewals;
                     let members = host.cluster.members().count();
-                    let sent = host.receive(message, at);
+                    let sent = host.receive(message, self.now, wall_ms);
                     let renewed = host.renewals > renewals;
                     if renewed || host.cluster.members().count() != members {
                         self.find_lost(0);
@@ -229,8 +229,15 @@ impl World {
         let generation = Generation::new(self.wall(at), self.rng.next_u64());
         self.trace(|| format!("START n{at} {generation}"));
         let (view, map) = self.startup[at].clone();
-        let identity = (self.members[at], generation);
-        self.hosts[at] = Some(Host::start(identity, &view, map, self.page_bytes, self.now));
+        let own = self.members[at];
+        self.hosts[at] = Some(Host::start(
+            own,
+            generation,
+            &view,
+            map,
+            self.page_bytes,
+            self.now,
+        ));
         self.schedule(1, Event::Tick(at, generation));
     }
 

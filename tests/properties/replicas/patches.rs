@@ -122,8 +122,9 @@ fn a_pushed_patch_waits_for_its_causes_from_before_a_reshard_and_for_its_base() 
     let mut with_base = write_after(2, 6, &[]).version.deps.clone();
     Arc::make_mut(&mut with_base).base = Timestamp::from_ms(5);
     for deps in [write_after(2, 6, &[old]).version.deps.clone(), with_base] {
-        let patch = (&key("x"), &members(&["a"]));
-        let mut write = patch_write(&Store::default(), patch, write_id(2, 6), None).unwrap();
+        let patch = members(&["a"]);
+        let mut write =
+            patch_write(&Store::default(), &key("x"), &patch, write_id(2, 6), None).unwrap();
         Arc::make_mut(&mut write.version).deps = deps;
         let delivery = replica(1, &[2, 3]).deliver(batch(0, vec![write]));
         assert_eq!((delivery.ready.len(), delivery.waiting), (0, 1));

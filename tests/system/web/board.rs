@@ -56,7 +56,7 @@ struct Window<'a>(&'a Browser, Value);
 
 impl<'a> Window<'a> {
     /// The cookies of a host are those of one user.
-    fn log_in(browser: &'a Browser, (host, port): (&str, u16), name: &str) -> Self {
+    fn log_in(browser: &'a Browser, host: &str, port: u16, name: &str) -> Self {
         let window = browser.open_window(&format!("http://{host}:{port}/"));
         browser.evaluate(WATCH_REPLIES);
         browser.press("#login input", &format!("{name}{ENTER}"));
@@ -111,8 +111,8 @@ fn users_like_and_comment_at_both_sites_through_a_cut_and_the_loss_of_a_site() {
     let first = board.ports.start;
     let controls = browser.open_window(&format!("http://127.0.0.1:{}/controls.html", first + 6));
     let controls = Window(&browser, controls);
-    let ann = Window::log_in(&browser, ("127.0.0.1", first), "ann");
-    let bob = Window::log_in(&browser, (INSECURE_HOST, first + 1), "bob");
+    let ann = Window::log_in(&browser, "127.0.0.1", first, "ann");
+    let bob = Window::log_in(&browser, INSECURE_HOST, first + 1, "bob");
     ann.post(MARKUP);
     bob.reply(MARKUP, "Yes");
     ann.page().await_texts(".comment .text", &["Yes", MARKUP]);

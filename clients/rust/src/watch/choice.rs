@@ -5,6 +5,7 @@
 //! watch moves only to a node with a lower count. It then accepts that count until the count rises
 //! or a growing pause has passed, so a long outage causes few surveys and no further moves.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -12,15 +13,16 @@ use tokio::time::Instant;
 /// A survey starts after this many bad reports in a row. A single one may be a passing fault.
 const BAD_REPORTS_MIN: u32 = 2;
 /// The first and the longest pause between surveys while the count does not rise.
-const SURVEY_PAUSES: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(600));
+const SURVEY_PAUSES: RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(600);
 /// The first and the longest pause between connections that fail or do not last.
-const RECONNECT_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+const RECONNECT_PAUSES: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(2);
 /// After a stream that lasted this long, the watch reconnects without a pause.
 const LASTING: Duration = Duration::from_secs(2);
 
 /// Returns the pause that follows `previous`, which is zero at first.
-fn doubled(previous: Duration, (first, longest): (Duration, Duration)) -> Duration {
-    (previous * 2).clamp(first, longest)
+fn doubled(previous: Duration, pauses: RangeInclusive<Duration>) -> Duration {
+    (previous * 2).clamp(*pauses.start(), *pauses.end())
 }
 
 /// The number of unreachable replicas that a node reports. Better reports are ordered first.

@@ -7,8 +7,8 @@ use crate::core::write::patch::Patch;
 impl Owner {
     fn patch(&mut self, name: &str, patch: &Patch, ms: u64, deps: Dependencies) -> WriteId {
         let key = key(self.writer.range.shard().0, name);
-        let write = patch_write(&self.store, (&key, patch), self.id(ms), None).unwrap();
-        self.apply(write.id(), (name, write.version.content.clone()), deps)
+        let write = patch_write(&self.store, &key, patch, self.id(ms), None).unwrap();
+        self.apply(write.id(), name, write.version.content.clone(), deps)
     }
 }
 
@@ -45,7 +45,7 @@ fn a_reset_between_the_rounds_replaces_the_counter() {
     let listed = list_around(owners, |first, second| {
         let mut reset = first.id(5);
         reset.writer.member = writer(2).member;
-        first.apply(reset, ("a", number(70)), <_>::default());
+        first.apply(reset, "a", number(70), <_>::default());
         second.put("b", 10, after(reset));
     });
     assert_eq!(listed, [70, 10]);
@@ -56,11 +56,12 @@ fn a_part_that_expires_between_the_owners_times_is_left_out() {
     let mut owners = owners();
     let first = &mut owners[0];
     let key = key(0, "a");
-    let expiring = patch_write(&first.store, (&key, &increment(5)), first.id(2), Some(8)).unwrap();
+    let expiring = patch_write(&first.store, &key, &increment(5), first.id(2), Some(8)).unwrap();
     first.put("a", 1, <_>::default());
     first.apply(
         expiring.id(),
-        ("a", expiring.version.content.clone()),
+        "a",
+        expiring.version.content.clone(),
         <_>::default(),
     );
     owners[1].now = at(10);

@@ -56,7 +56,8 @@ impl KeyCells {
     /// that the result should include.
     pub(in crate::core::store) fn read(
         &self,
-        (key, version): (&Key, Option<&Version>),
+        key: &Key,
+        version: Option<&Version>,
         id: WriteId,
         now: Timestamp,
         detail: Detail,

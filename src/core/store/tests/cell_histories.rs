@@ -54,7 +54,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
             let patch = random_patch(rng);
             let empty = Store::default();
             let origin = if kind == 5 { &empty } else { &*store };
-            let write = patch_write(origin, (&key(number), &patch), write_id(n, ms), ttl_ms);
+            let write = patch_write(origin, &key(number), &patch, write_id(n, ms), ttl_ms);
             store.apply_all(write.into_iter().collect());
         }
     }
@@ -171,7 +171,7 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
                 ended += usize::from(plan.total.is_some());
                 plan = checked.unwrap_or_default();
             }
-            match patch_write(&store, (&key, &patch), id, Some(7)) {
+            match patch_write(&store, &key, &patch, id, Some(7)) {
                 Ok(write) => drop(store.apply(write)),
                 Err(_) => continue,
             }

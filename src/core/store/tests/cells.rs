@@ -30,16 +30,17 @@ impl Store {
     fn try_patch(
         &mut self,
         patch: &Patch,
-        (n, ms): (u16, u64),
+        n: u16,
+        ms: u64,
         ttl_ms: Option<u64>,
     ) -> Result<Write, PatchError> {
-        let write = patch_write(self, (&key(), patch), write_id(n, ms), ttl_ms)?;
+        let write = patch_write(self, &key(), patch, write_id(n, ms), ttl_ms)?;
         self.apply(write.clone());
         Ok(write)
     }
 
     fn patch(&mut self, patch: &Patch, n: u16, ms: u64) -> Write {
-        self.try_patch(patch, (n, ms), None).unwrap()
+        self.try_patch(patch, n, ms, None).unwrap()
     }
 
     fn text(&self) -> String {
@@ -170,7 +171,7 @@ fn a_patch_of_another_type_is_refused() {
         (r#"{"\ud800":1}"#, None),
     ] {
         for (index, patch) in patches.iter().enumerate() {
-            let error = holding(json).try_patch(patch, (1, 2), None).err();
+            let error = holding(json).try_patch(patch, 1, 2, None).err();
             let expected = (taken != Some(index)).then_some(PatchError::WrongType);
             assert_eq!(error, expected, "{patch:?} of {json}");
         }
@@ -180,10 +181,8 @@ fn a_patch_of_another_type_is_refused() {
 #[test]
 fn a_ttl_applies_only_at_creation_and_a_later_total_does_not_revive_an_expired_one() {
     let mut store = Store::default();
-    store.try_patch(&increment(1), (1, 10), Some(20)).unwrap();
-    store
-        .try_patch(&with_id(2, "x"), (1, 20), Some(99))
-        .unwrap();
+    store.try_patch(&increment(1), 1, 10, Some(20)).unwrap();
+    store.try_patch(&with_id(2, "x"), 1, 20, Some(99)).unwrap();
     assert_eq!(store.state(29).absent_from(), Some(at(30)));
     assert_eq!([29, 30].map(|ms| text_at(&store, &key(), ms)), ["3", ""]);
     assert_eq!(store.hidden_count(&SlotSet::all(), at(30)), 1);
@@ -242,7 +241,7 @@ fn a_key_that_a_patch_has_created_disappears_with_its_last_member() {
 fn a_read_observes_all_cells_and_the_causes_of_every_increment() {
     let mut store = Store::default();
     let cause = write_id(7, 1);
-    let mut first = patch_write(&store, (&key(), &increment(1)), write_id(1, 2), None).unwrap();
+    let mut first = patch_write(&store, &key(), &increment(1), write_id(1, 2), None).unwrap();
     Arc::make_mut(&mut first.version).deps = write_after(1, 2, &[cause]).version.deps.clone();
     store.apply(first);
     store.patch(&increment(1), 1, 3);
@@ -256,13 +255,13 @@ fn a_read_observes_all_cells_and_the_causes_of_every_increment() {
 #[test]
 fn a_counter_overflows_only_by_merging_and_may_then_only_move_back() {
     let mut store = store_with([apart(&with_id(i64::MAX, "x"), 1, 1)]);
-    let mut attempt = |patch, ms| store.try_patch(&patch, (1, ms), None).err();
+    let mut attempt = |patch, ms| store.try_patch(&patch, 1, ms, None).err();
     assert_eq!(attempt(increment(1), 2), Some(PatchError::Overflow));
     assert_eq!(attempt(with_id(i64::MAX, "x"), 3), None);
     store.apply(apart(&increment(i64::MAX), 2, 4));
     assert_eq!(store.text(), "18446744073709551614");
     let mut imported = holding(&store.text());
-    let error = imported.try_patch(&increment(1), (1, 5), None).err();
+    let error = imported.try_patch(&increment(1), 1, 5, None).err();
     assert_eq!(error, Some(PatchError::Overflow));
     imported.patch(&increment(-4), 1, 6);
     assert_eq!(imported.text(), "18446744073709551610");
@@ -273,7 +272,7 @@ fn a_full_key_takes_only_patches_that_do_not_grow_it() {
     let large = format!("{:?}", "x".repeat(KEY_BYTES_MAX / 2 - 100));
     let mut store = holding(&format!(r#"{{"old":{large}}}"#));
     store.patch(&fields(&[("a", &large)]), 1, 2);
-    let grown = store.try_patch(&fields(&[("b", &"1".repeat(99))]), (1, 3), None);
+    let grown = store.try_patch(&fields(&[("b", &"1".repeat(99))]), 1, 3, None);
     assert_eq!(grown.err(), Some(PatchError::KeyFull));
     store.patch(&fields(&[("a", &large), ("old", "")]), 1, 4);
     store.patch(&fields(&[("a", ""), ("b", "1")]), 1, 5);

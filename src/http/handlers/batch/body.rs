@@ -39,7 +39,7 @@ impl BatchParser<'_> {
     pub(super) fn keys(&self) -> Result<(Vec<Key>, Metadata), ApiError> {
         let ([keys, _], metadata) = self.members(["keys", METADATA_MEMBER])?;
         let keys = each("keys", keys, BATCH_MAX, |json| self.key(json))?;
-        self.check_grants(("keys", "read"), keys.iter(), Grants::may_read)?;
+        self.check_grants("keys", "read", keys.iter(), Grants::may_read)?;
         Ok((keys, metadata))
     }
 
@@ -59,7 +59,7 @@ impl BatchParser<'_> {
             )));
         }
         let keys = writes.iter().map(|write| &write.key);
-        self.check_grants(("writes", "write"), keys, Grants::may_write)?;
+        self.check_grants("writes", "write", keys, Grants::may_write)?;
         let replicas = self.0.preferred_replicas();
         let wait_ms = self.0.preferred_wait_ms();
         let batch = Batch {
@@ -137,7 +137,8 @@ impl BatchParser<'_> {
 
     fn check_grants<'k>(
         &self,
-        (array, grant): (&str, &str),
+        array: &str,
+        grant: &str,
         mut keys: impl Iterator<Item = &'k Key>,
         is_granted: fn(&Grants, &str) -> bool,
     ) -> Result<(), ApiError> {

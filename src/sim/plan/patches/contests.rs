@@ -68,17 +68,17 @@ impl Contest<'_> {
         let counter = self.key;
         let set = self.key + 1;
         let mut at_ms = self.at_ms.saturating_sub(600);
-        self.write((at_ms, node), counter, Edit::Increment(0));
-        self.write((at_ms, node), set, members(&["a", "b"], true));
-        self.write((self.at_ms + 50, node), set, members(&["b", "c"], true));
+        self.write(at_ms, node, counter, Edit::Increment(0));
+        self.write(at_ms, node, set, members(&["a", "b"], true));
+        self.write(self.at_ms + 50, node, set, members(&["b", "c"], true));
         for digit in 1..=ROUNDS {
             at_ms += self.rng.random_range(700..6_000);
-            self.write((at_ms, node), counter, Edit::Increment(digit));
+            self.write(at_ms, node, counter, Edit::Increment(digit));
             let reader = self
                 .rng
                 .random_range(0..usize::from(self.plan.cluster.nodes));
             let read = PatchAction::Snapshot(vec![counter, set]);
-            self.send((at_ms + 300, reader), read, MetadataSource::Own);
+            self.send(at_ms + 300, reader, read, MetadataSource::Own);
         }
     }
 
@@ -89,22 +89,27 @@ impl Contest<'_> {
         } else {
             Edit::Put(ValueType::Counter, ROUNDS + 1)
         };
-        self.write((at_ms, node), self.key, reset);
-        self.write((at_ms, node), self.key + 1, members(&["a", "c"], false));
+        self.write(at_ms, node, self.key, reset);
+        self.write(at_ms, node, self.key + 1, members(&["a", "c"], false));
     }
 
     /// A write has no dependencies, so that either side takes it.
-    fn write(&mut self, place: (u64, usize), key: u32, edit: Edit) {
+    fn write(&mut self, at_ms: u64, node: usize, key: u32, edit: Edit) {
         let write = PlannedWrite {
             key,
             edit,
             ttl_ms: None,
             is_conditional: false,
         };
-        self.send(place, PatchAction::Write(write), MetadataSource::Fresh);
+        self.send(
+            at_ms,
+            node,
+            PatchAction::Write(write),
+            MetadataSource::Fresh,
+        );
     }
 
-    fn send(&mut self, (at_ms, node): (u64, usize), action: PatchAction, metadata: MetadataSource) {
+    fn send(&mut self, at_ms: u64, node: usize, action: PatchAction, metadata: MetadataSource) {
         let event = PlannedPatchRequest {
             client: self.key as usize % CLIENTS,
             node,

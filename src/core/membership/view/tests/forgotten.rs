@@ -99,7 +99,7 @@ fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
     let restarted = identity(1, 31_000);
     let stored = node.cluster().clone();
     let rng = ChaCha8Rng::seed_from_u64(1);
-    let mut node = Membership::new(CONFIG, restarted, &view(&[2, 3]), (stored, None), rng, 0);
+    let mut node = Membership::new(CONFIG, restarted, &view(&[2, 3]), stored, None, rng, 0);
     assert!(!calls(&run(&mut node, 5_000)), "although VIEW names it");
     assert!(calls(&node.add(address(3), 5_000, 36_000).1));
 }

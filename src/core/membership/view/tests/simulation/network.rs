@@ -110,7 +110,7 @@ impl Network {
         let members: Vec<Member> = view.iter().copied().map(Member::new).collect();
         let cluster = ClusterState::new(member, generation, &members, ShardMap::unsharded());
         let identity = NodeIdentity { member, generation };
-        let node = Membership::new(CONFIG, identity, view, (cluster, None), rng, self.now);
+        let node = Membership::new(CONFIG, identity, view, cluster, None, rng, self.now);
         self.nodes.insert(address, node);
         self.runs.insert(address, generation);
         self.links.retain(|(node, _), _| *node != address);
@@ -187,7 +187,8 @@ impl Network {
         &mut self,
         address: Address,
         from: NodeIdentity,
-        (cluster, report): (&Arc<ClusterState>, Arc<LivenessReport>),
+        cluster: &Arc<ClusterState>,
+        report: Arc<LivenessReport>,
     ) {
         let peer = from.member.address();
         let link = self.links.entry((address, peer)).or_default();
@@ -220,7 +221,7 @@ impl Network {
         match event {
             Event::Send(run) => self.send_heartbeats(address, run),
             Event::Heartbeat(from, cluster, report) => {
-                self.receive_heartbeat(address, from, (&cluster, report));
+                self.receive_heartbeat(address, from, &cluster, report);
             }
             Event::Goodbye(peer) => self.close(address, peer, Contact::Left),
             Event::CheckSilence(peer) => {
