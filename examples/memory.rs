@@ -5,9 +5,9 @@
 //! cargo run --release --example memory -- --keys 1000000
 //! ```
 //!
-//! The store keeps the dependencies of a write until they are stable. The program therefore measures
-//! three cases: writes without dependencies, and writes that each depend on the previous one, before
-//! and after they have become stable.
+//! The store keeps the dependencies of a write until they are stable. The program therefore
+//! measures three cases: writes without dependencies, and writes that each depend on the previous
+//! one, before and after they have become stable.
 
 use std::sync::Arc;
 

@@ -61,7 +61,8 @@ use crate::transport::{LinkStream, PeerTransport};
 /// notices the closed connection instead.
 const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A node's network, clock, randomness, disk and protocol versions. The simulator replaces all five.
+/// A node's network, clock, randomness, disk and protocol versions. The simulator replaces all
+/// five.
 #[derive(Debug)]
 pub struct Environment {
     /// The transport that carries calls and links to peers.
@@ -169,8 +170,7 @@ impl Node {
             },
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),
-            condition_confirmed: graph.to_causality(),
-            patch_checked: graph.to_causality(),
+            write_checked: graph.to_causality(),
             store_full: graph.to_causality(),
             tombstones_full: graph.to_causality(),
             digest_computed: graph.to_causality(),

@@ -2,8 +2,8 @@
 //!
 //! It assigns timestamps to local writes, delivers peers' writes in causal order, and decides
 //! whether a client's dependencies are met. It also runs the heartbeat tick, which advances
-//! watermarks and starts repairs. The protocol's rules are in [`Replica`]; this actor feeds it
-//! messages and the time, and carries out its decisions.
+//! watermarks and starts repairs. The rules are in the [`Gate`] and the [`Replica`]; this actor
+//! feeds them messages and the time, and carries out their decisions.
 //!
 //! Invariants:
 //! - A write is sent to `Store` before any request that depends on it. Both go into the same
@@ -13,21 +13,18 @@
 //!
 //! The actor holds no values (`Store` does) and decides nothing about membership (`View` does).
 
-mod availability;
 mod catch_up;
 mod clients;
 mod copies;
 mod level;
 mod maintenance;
 mod merging;
-mod parking;
-mod patches;
 mod peers;
 mod persistence;
 mod repair;
 mod waiting;
 mod wall_time;
-mod watching;
+
 #[cfg(feature = "sim")]
 pub(crate) mod write_tap;
 
@@ -39,9 +36,7 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use self::waiting::Waiters;
 use crate::core::Millis;
-use crate::core::gate::parking::ParkingLot;
-use crate::core::gate::pauses::PauseDetector;
-use crate::core::gate::turns::Turns;
+use crate::core::gate::{Gate, GateConfig, GateEvent};
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
@@ -50,14 +45,14 @@ use crate::core::membership::view::MembershipSnapshot;
 use crate::core::replica::persistence::{PersistSchedule, SyncPolicy};
 use crate::core::replica::{CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
 use crate::core::wire::{Level, ServingStatus};
-use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
+use crate::messages::causality::{AwaitCopies, ClientChannel, Drain, PersistTick};
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
-    CheckPatch, CollectGarbage, ComputeDigest, OpenFeed, PendingPatch, Persist, ReadKey, ReadPage,
-    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite,
+    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
+    ReadSummary, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::metrics::{Metrics, as_gauge};
@@ -96,10 +91,8 @@ pub struct CausalityEdges {
     pub apply_page: Edge<ApplyPage>,
     /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
-    /// Has `Store` check the condition of a DELETE or a conditional PUT.
-    pub check_condition: Edge<CheckCondition>,
-    /// Has `Store` check a patch against the state of its key.
-    pub check_patch: Edge<CheckPatch>,
+    /// Has `Store` check a write against the state of its key.
+    pub check_write: Edge<CheckWrite>,
     /// Has `Store` read a part of a snapshot.
     pub read_part: Edge<ReadPart>,
     /// Has `Store` open the feed of a watch.
@@ -173,46 +166,27 @@ pub struct CausalityParts {
 
 /// The actor that orders all writes and admits or refuses clients' requests.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+
 pub struct Causality {
     replica: Replica,
+    gate: Gate<ClientChannel>,
     catch_up: CatchUp,
-    generation: Generation,
-    /// Requests that wait for dependencies, each with its deadline. A request that is retried and
-    /// has to wait again keeps that deadline.
-    parking: ParkingLot<(ClientRequest, Millis)>,
-    /// Requests that wait while this node checks its wall clock against its peers' clocks.
-    awaiting_time: Vec<ClientRequest>,
-    /// The patches that wait for an earlier one of their key.
-    turns: Turns<Box<PendingPatch>>,
-    /// The level that the metrics and the next checkpoint show.
-    reported_level: Level,
-    /// The peers that have applied the same writes as this node but hold different values, as last
-    /// reported in the metrics.
-    differing_peers: BTreeSet<Member>,
     reported: peers::Reported,
     waiters: Waiters,
     /// Requests that wait for a write to reach a number of replicas.
     copy_waiters: Vec<AwaitCopies>,
     removed: bool,
     stopping: bool,
-    /// The value of the last `BootstrapChanged` sent to `View`: true if the replica had finished
-    /// its initial copy of the data.
-    reported_bootstrapped: bool,
-    store_full: bool,
     /// True while the tombstones are over their budget.
     tombstones_full: bool,
     /// The time at which the store became stuck at its tombstone limit, with a down member blocking
     /// garbage collection. `None` if the store is not stuck.
     tombstones_blocked_since: Option<Millis>,
-    /// The members that the metrics currently show as down.
-    down_members: BTreeSet<Member>,
     /// The peers to which this node pushes its writes.
     shard_peers: Arc<BTreeSet<Address>>,
     /// The latest garbage-collection limit sent to `Store`. `Store` may remove the tombstones whose
     /// timestamps are at or below this limit. The limit never decreases.
     gc_horizon: Timestamp,
-    pauses: PauseDetector,
     /// The timer for the earliest deadline among the waiting requests, as (firing time, handle).
     deadline_timer: Option<(Millis, SpawnHandle)>,
     /// The schedule of checkpoints; `None` if the node has no data directory.
@@ -242,29 +216,34 @@ impl Causality {
             replica.enable_persistence();
         }
         parts.metrics.level.set(replica.level().number().into());
+        let gate = GateConfig {
+            parked_max: parts.config.parked_max,
+            wait_max_ms: parts.config.wait_max_ms,
+            wait_default_ms: parts.config.wait_default_ms,
+            max_drift_ms: config.max_drift_ms,
+            tick_ms: parts.config.heartbeat_ms,
+        };
         Self {
-            reported_level: replica.level(),
+            reported: peers::Reported {
+                level: replica.level(),
+                ..peers::Reported::default()
+            },
             replica,
+            gate: Gate::new(gate, now),
             catch_up: CatchUp::new(now),
             persistence: parts.sync.map(|sync| PersistSchedule::new(sync, now)),
-            generation: parts.generation,
-            parking: ParkingLot::new(parts.config.parked_max),
-            awaiting_time: Vec::new(),
-            turns: Turns::default(),
-            differing_peers: BTreeSet::new(),
-            reported: peers::Reported::default(),
+
             waiters: Waiters::default(),
             copy_waiters: Vec::new(),
             removed: false,
             stopping: false,
-            reported_bootstrapped: false,
-            store_full: false,
+
             tombstones_full: false,
             tombstones_blocked_since: None,
-            down_members: BTreeSet::new(),
+
             shard_peers: Arc::default(),
             gc_horizon: Timestamp::ZERO,
-            pauses: PauseDetector::new(parts.config.heartbeat_ms, now),
+
             deadline_timer: None,
             parts,
         }
@@ -274,24 +253,16 @@ impl Causality {
         self.parts.uptime.now()
     }
 
+    fn generation(&self) -> Generation {
+        self.replica.identity().generation
+    }
+
     fn status(&self) -> ServingStatus {
         status_of(self.replica.is_bootstrapped(), self.removed, self.stopping)
     }
 
-    /// Returns the reason to refuse clients if the replica is starting, removed or stopping.
-    /// Returns `None` while it is serving.
-    fn status_refusal(&self) -> Option<ClientRefusal> {
-        match self.status() {
-            ServingStatus::Serving => None,
-            ServingStatus::Starting => Some(ClientRefusal::Starting),
-            ServingStatus::Removed => Some(ClientRefusal::Removed),
-            ServingStatus::Stopping => Some(ClientRefusal::Stopping),
-        }
-    }
-
     /// Does the periodic work, sends a heartbeat, and schedules the next tick.
     fn heartbeat_tick(&mut self, ctx: &mut Context<Self>) {
-        self.pauses.tick(self.now());
         self.advance_watermarks();
         self.check_deadlines(ctx);
         self.persist_progress();
@@ -325,11 +296,11 @@ impl Causality {
     /// whether the replica is bootstrapped.
     fn report_bootstrap_state(&mut self) {
         let bootstrapped = self.replica.is_bootstrapped();
-        if std::mem::replace(&mut self.reported_bootstrapped, bootstrapped) != bootstrapped {
+        if std::mem::replace(&mut self.reported.is_bootstrapped, bootstrapped) != bootstrapped {
             let changed = BootstrapChanged { bootstrapped };
             self.parts.edges.bootstrap_changed.tell(changed);
             if bootstrapped {
-                log::info!("serving as {}@{}", self.parts.own, self.generation);
+                log::info!("serving as {}@{}", self.parts.own, self.generation());
             }
             self.send_heartbeat();
         }
@@ -340,7 +311,6 @@ impl Causality {
     fn rejoin(&mut self, generation: Generation) {
         self.parts.metrics.rejoins.inc();
         self.replica.renew(generation);
-        self.generation = generation;
     }
 
     /// Adopts the membership that `View` reports. If this node has been removed or the active shard
@@ -350,11 +320,11 @@ impl Causality {
         metrics.members_up.set(as_gauge(membership.view.len()));
         self.removed = membership.removed;
         self.shard_peers = Arc::new(membership.shard_peers);
-        if membership.generation != self.generation {
+        if membership.generation != self.generation() {
             self.rejoin(membership.generation);
         }
         if membership.removed {
-            self.refuse_parked();
+            self.pass_to_gate(GateEvent::Closed);
         }
         let cluster_changed = *membership.cluster != **self.replica.cluster();
         let previous_map = self.replica.cluster().active_map().id();
@@ -363,7 +333,7 @@ impl Causality {
         self.update_down_gauges();
         self.update_map_gauges();
         if self.replica.cluster().active_map().id() != previous_map {
-            self.refuse_parked_as_moved();
+            self.pass_to_gate(GateEvent::MapChanged);
         }
         self.report_bootstrap_state();
         self.answer_waiters();
@@ -398,7 +368,7 @@ impl Handler<Mail<Drain>> for Causality {
 
     fn handle(&mut self, mail: Mail<Drain>, _: &mut Context<Self>) {
         self.stopping = true;
-        self.refuse_parked();
+        self.pass_to_gate(GateEvent::Closed);
         self.send_heartbeat();
         let _ = mail.open().reply.send(());
     }

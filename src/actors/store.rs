@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
+use crate::core::gate::ClientOutcome;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::store::{
     Collection, DeleteRetention, PageLimits, Store as VersionStore, StoreLimits,
@@ -27,13 +28,13 @@ use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::{Digest, RepairResponse};
 use crate::disk::Disk;
 use crate::messages::causality::{
-    ClientOutcome, DigestComputed, Persisted, StoreLimitCrossed, TombstoneLimitCrossed,
+    DigestComputed, Persisted, StoreLimitCrossed, TombstoneLimitCrossed,
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
-    ApplyPage, ApplyWrites, CollectGarbage, ComputeDigest, ConditionConfirmed, PatchChecked,
-    ReadPage, ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots,
+    ApplyPage, ApplyWrites, CollectGarbage, ComputeDigest, ReadPage, ReadPart, ReadSnapshot,
+    ReadSummary, ReleaseSlots, WriteChecked,
 };
 use crate::metrics::{Metrics, as_gauge};
 
@@ -57,10 +58,8 @@ pub struct StoreParts {
     /// The IDs of feeds and their readers count up from this. It must be far from the IDs of the
     /// node's earlier runs.
     pub first_feed_id: u64,
-    /// To `Causality`: the condition of a delete or conditional write holds.
-    pub condition_confirmed: Edge<ConditionConfirmed>,
-    /// To `Causality`: the result of the check of a patch.
-    pub patch_checked: Edge<PatchChecked>,
+    /// To `Causality`: the result of the check of a write.
+    pub write_checked: Edge<WriteChecked>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
     /// To `Causality`: the tombstones have used up their budget, or are within it again.
@@ -220,7 +219,7 @@ impl Handler<Mail<ReadPart>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadPart>, _: &mut Context<Self>) {
         let ReadPart { read, reply } = mail.open();
-        let outcome = match read.run(&mut self.versions, reply.now(), &reply.admission().stable) {
+        let outcome = match read.run(&mut self.versions, reply.now(), &reply.admitted.stable) {
             Ok(part) => ClientOutcome::Part(Box::new(part)),
             Err(error) => ClientOutcome::Refused(error.into()),
         };

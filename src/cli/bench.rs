@@ -75,7 +75,8 @@ struct Ended {
     keys_remaining: usize,
 }
 
-/// Runs the benchmark and shows its progress. The first signal stops it, and the second abandons it.
+/// Runs the benchmark and shows its progress. The first signal stops it, and the second abandons
+/// it.
 async fn supervise(settings: &Settings, credentials: &Credentials) -> Result<Ended, String> {
     let mut signals =
         Signals::listen().map_err(|error| format!("cannot handle signals: {error}"))?;

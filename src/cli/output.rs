@@ -30,8 +30,8 @@ impl From<io::Error> for OutputError {
     }
 }
 
-/// Writes `text` to standard output and flushes it. The caller must [`escape`](crate::terminal::escape) any part that comes
-/// from a user or a server.
+/// Writes `text` to standard output and flushes it. The caller must
+/// [`escape`](crate::terminal::escape) any part that comes from a user or a server.
 pub(super) fn print(text: &str) -> Result<(), OutputError> {
     let mut out = io::stdout().lock();
     Ok(out.write_all(text.as_bytes()).and_then(|()| out.flush())?)

@@ -11,11 +11,9 @@ use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::core::id::Address;
 use crate::prose::pluralize;
-use crate::status::report::ClusterStatus;
-use crate::status::report::CopyProgress;
+use crate::status::report::{ClusterStatus, CopyProgress};
 use crate::terminal::{eprint_line, escape};
-use crate::tools::admin::{AdminClient, AdminError, Endpoint};
-use crate::tools::admin::{NODE_HINT, Target, with_hint};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint, NODE_HINT, Target, with_hint};
 
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -10,8 +10,7 @@ use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
 use crate::core::id::Address;
 use crate::terminal::escape;
-use crate::tools::admin::AdminError;
-use crate::tools::admin::{Target, with_hint};
+use crate::tools::admin::{AdminError, Target, with_hint};
 
 /// Print the shards, with their replicas and key counts
 #[derive(Debug, clap::Args)]

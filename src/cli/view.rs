@@ -7,8 +7,7 @@ use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::core::id::Address;
 use crate::terminal::escape;
-use crate::tools::admin::{AdminError, ViewOutcome};
-use crate::tools::admin::{Target, with_hint};
+use crate::tools::admin::{AdminError, Target, ViewOutcome, with_hint};
 
 /// Print the replicas that are considered up, or add or remove one
 #[derive(Debug, clap::Args)]

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::core::id::ShardId;
+use crate::core::request::ClientWrite;
 use crate::core::sharding::map::ShardMap;
-use crate::core::wire::forward::ClientWrite;
 
 /// The most keys that a snapshot reads, and the most writes of a batch that is not ordered.
 pub const BATCH_MAX: usize = 1_000;

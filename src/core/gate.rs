@@ -1,5 +1,326 @@
-//! Holds client requests until they may be served.
+//! The gate: takes a client's request from its arrival to the store, and a write to its write ID.
+//!
+//! A request passes these steps, and may be refused at each:
+//!
+//! 1. The node must be serving, have room, and know the time.
+//! 2. The replica must have the request's dependencies. Otherwise the request waits (`waiting`).
+//! 3. A read goes to the store. A write claims its room, is checked by the store if it depends on
+//!    its key's state, and gets its ID (`writing`).
+//!
+//! Invariants:
+//! - The store gets a write before any request that depends on it, if the caller performs the
+//!   effects in their order, and before it changes the replica again.
+//! - A request whose client has gone gets no write ID.
+//!
+//! The gate holds no values and sends nothing. The caller passes it a [`GateEvent`] with the
+//! [`NodeState`], and then takes each [`GateEffect`] from [`Gate::next_effect`].
 
+mod checks;
+mod effect;
+mod node_state;
 pub mod parking;
-pub mod pauses;
-pub mod turns;
+mod pauses;
+mod request;
+mod turns;
+mod waiting;
+mod writing;
+
+pub use self::checks::CheckStamp;
+use self::effect::Effects;
+pub use self::effect::{Commit, GateEffect, GateEvent, Occurrence, PendingWrite, WriteCheck};
+pub use self::node_state::NodeState;
+use self::pauses::PauseDetector;
+pub use self::request::{
+    ClientOutcome, ClientResponse, FeedStart, GateRequest, Operation, ReplyChannel, ReplyTo,
+};
+use self::waiting::WaitingRoom;
+use self::writing::{WriteContext, Writing};
+use crate::core::Millis;
+use crate::core::clock::wall_time::{TimeSupport, WallTime};
+use crate::core::id::writer::{ShardRange, Writer};
+use crate::core::metadata::Metadata;
+use crate::core::replica::persistence::ValueSource;
+use crate::core::replica::{Admission, AdmitError, Replica};
+use crate::core::request::{ClientRefusal, ClientWrite};
+use crate::core::snapshot::AdmittedQuery;
+use crate::core::wire::forward::{PartQuery, Wait};
+
+/// The limits of a [`Gate`]. Times are in milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub struct GateConfig {
+    /// The most requests that may wait for dependencies at once. The same number may also wait for
+    /// the wall time.
+    pub parked_max: usize,
+    /// The longest wait for dependencies.
+    pub wait_max_ms: u64,
+    /// The wait of a request that states none. `None` selects the short wait.
+    pub wait_default_ms: Option<u64>,
+    /// How far a client's timestamp may be ahead of the wall time.
+    pub max_drift_ms: u64,
+    /// The usual time between two [`GateEvent::Tick`]s. A much longer gap is a pause of the
+    /// process.
+    pub tick_ms: u64,
+}
+
+/// The requests that are in progress at one node. `C` is their [`ReplyChannel`].
+#[derive(Debug)]
+pub struct Gate<C> {
+    waiting: WaitingRoom<C>,
+    writing: Writing<C>,
+    pauses: PauseDetector,
+    is_store_full: bool,
+    effects: Effects<C>,
+}
+
+impl<C: ReplyChannel> Gate<C> {
+    /// Returns the gate of a node that starts at `now`.
+    pub fn new(config: GateConfig, now: Millis) -> Self {
+        Self {
+            waiting: WaitingRoom::new(config),
+            writing: Writing::new(config.max_drift_ms),
+            pauses: PauseDetector::new(config.tick_ms, now),
+            is_store_full: false,
+            effects: Effects::new(),
+        }
+    }
+
+    /// Processes an event, and then the parked requests that it has satisfied.
+    pub fn handle(&mut self, event: GateEvent<C>, node: &mut NodeState<'_>) {
+        match event {
+            GateEvent::Request(request) => self.admit(request, node),
+            GateEvent::Checked(check, verdict) => {
+                let mut context = WriteContext {
+                    wall: node.wall_time(),
+                    node,
+                    effects: &mut self.effects,
+                };
+                self.writing.finish_check(check, verdict, &mut context);
+            }
+            GateEvent::Delivered(writes) => self.writing.apply_writes(writes, &mut self.effects),
+            GateEvent::Repaired(page, released) => {
+                self.writing.apply_page(page, &mut self.effects);
+                self.writing.apply_writes(released, &mut self.effects);
+            }
+            GateEvent::Tick => self.pauses.tick(node.now),
+            GateEvent::Timer => self.end_waits(node),
+            GateEvent::MapChanged => {
+                for request in self.waiting.take_parked() {
+                    self.effects.refuse(request.reply, ClientRefusal::Moved);
+                }
+            }
+            GateEvent::Closed => {
+                let parked = self.waiting.take_parked();
+                for request in parked.into_iter().chain(self.waiting.take_awaiting_time()) {
+                    let refusal = node.status_refusal().unwrap_or(ClientRefusal::Overloaded);
+                    self.effects.refuse(request.reply, refusal);
+                }
+            }
+            GateEvent::StoreFull(is_full) => self.is_store_full = is_full,
+        }
+        self.release_parked(node);
+    }
+
+    /// Removes and returns the oldest effect.
+    pub fn next_effect(&mut self) -> Option<GateEffect<C>> {
+        self.effects.pop()
+    }
+
+    /// Returns the time at which the next [`GateEvent::Timer`] is due, if any.
+    pub fn next_deadline(&self, replica: &Replica) -> Option<Millis> {
+        self.waiting.next_deadline(replica)
+    }
+
+    /// Returns the number of requests that wait for a dependency or for the wall time.
+    pub fn waiting_requests(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// True if a request waits for the wall time, which a peer's heartbeat may settle.
+    pub fn awaits_time(&self) -> bool {
+        self.waiting.awaits_time()
+    }
+
+    /// Returns the number of patches that wait for an earlier one of their key.
+    pub fn waiting_patches(&self) -> usize {
+        self.writing.waiting()
+    }
+
+    /// Tries each parked request again once the write that it waits for is no longer missing.
+    ///
+    /// Such a request may make a write that another request waits for. This loops instead of
+    /// recursing, so that a long chain cannot overflow the stack.
+    fn release_parked(&mut self, node: &mut NodeState<'_>) {
+        while self.waiting.has_parked() {
+            let released = self.waiting.take_released(node.replica, node.now);
+            if released.is_empty() {
+                break;
+            }
+            self.admit_all(released, node);
+        }
+    }
+
+    /// Tries the requests again whose deadline has passed, or whose wall time has become known.
+    fn end_waits(&mut self, node: &mut NodeState<'_>) {
+        let expired = self.waiting.take_expired(node.now);
+        self.admit_all(expired, node);
+        if self.waiting.awaits_time() && node.wall_time().support != TimeSupport::Pending {
+            let delayed = self.waiting.take_awaiting_time();
+            self.admit_all(delayed, node);
+        }
+    }
+
+    fn admit_all(&mut self, requests: Vec<GateRequest<C>>, node: &mut NodeState<'_>) {
+        for request in requests {
+            self.admit(request, node);
+        }
+    }
+
+    /// Performs a request, refuses it, or holds it.
+    fn admit(&mut self, request: GateRequest<C>, node: &mut NodeState<'_>) {
+        if request.reply.channel.is_closed() {
+            return;
+        }
+        if let Some(refusal) = self.node_refusal(&request, node) {
+            return self.effects.refuse(request.reply, refusal);
+        }
+        let wall = node.wall_time();
+        if wall.support == TimeSupport::Pending {
+            return self.waiting.await_time(request, &mut self.effects);
+        }
+        match node
+            .replica
+            .admit(request.operation.subject(), &request.metadata)
+        {
+            Ok(admission) => self.perform(request, admission, wall, node),
+            Err(AdmitError::Unmet(missing)) => {
+                self.waiting
+                    .park(request, missing, wall.ms, node, &mut self.effects);
+            }
+            Err(error) => self.effects.refuse(request.reply, error.into()),
+        }
+    }
+
+    /// Returns the reason, if any, why the node takes no such request at the moment.
+    fn node_refusal(
+        &self,
+        request: &GateRequest<C>,
+        node: &NodeState<'_>,
+    ) -> Option<ClientRefusal> {
+        let is_write = matches!(request.operation, Operation::Write(_));
+        // A request that is forwarded or was parked always has a wait. Without one, the client's
+        // patience is unknown.
+        let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), node.now);
+        if let Some(refusal) = node.status_refusal() {
+            Some(refusal)
+        } else if is_write && node.disk.as_ref().is_some_and(|disk| disk.is_hung()) {
+            Some(ClientRefusal::DiskHung)
+        } else if node.room == 0 {
+            Some(ClientRefusal::Overloaded)
+        } else if is_write && request.wait.is_some_and(has_expired) {
+            Some(ClientRefusal::Paused)
+        } else {
+            None
+        }
+    }
+
+    /// Carries out a request whose dependencies are met.
+    fn perform(
+        &mut self,
+        request: GateRequest<C>,
+        admission: Admission,
+        wall: WallTime,
+        node: &mut NodeState<'_>,
+    ) {
+        let GateRequest {
+            operation,
+            metadata,
+            mut reply,
+            ..
+        } = request;
+        node.room -= 1;
+        // A feed that depends on lost writes resets its watch, and reports no loss.
+        if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
+            self.effects.push(GateEffect::Count(Occurrence::LostWrites));
+        }
+        let now = node.replica.time_for(&metadata, wall);
+        let metadata = admission.without_losses(metadata);
+        reply.admitted = Admission { now, ..admission };
+        reply.shard = node.replica.shard();
+        let effect = match operation {
+            Operation::Write(write) if self.claim_room(&write, node) => {
+                let mut context = WriteContext {
+                    node,
+                    effects: &mut self.effects,
+                    wall,
+                };
+                return self.writing.start(
+                    PendingWrite {
+                        write,
+                        metadata,
+                        reply,
+                    },
+                    &mut context,
+                );
+            }
+            Operation::Write(_) => {
+                GateEffect::Respond(reply, ClientOutcome::Refused(ClientRefusal::StoreFull))
+            }
+            Operation::Get { key } => GateEffect::ReadKey(key, reply),
+            Operation::ReadPart(query) => read_part(*query, metadata, reply, node.replica),
+            Operation::OpenFeed(start) => open_feed(start, reply, wall, node),
+            Operation::CheckDependencies => {
+                GateEffect::Respond(reply, ClientOutcome::DependenciesMet)
+            }
+        };
+        self.effects.push(effect);
+    }
+
+    /// Claims room for a write. Returns false if the write adds data, and the store is full or the
+    /// disk has no room for it.
+    fn claim_room(&self, write: &ClientWrite, node: &mut NodeState<'_>) -> bool {
+        let sizes = write.added_bytes().into_iter();
+        let is_refused = self.is_store_full && sizes.len() > 0;
+        let disk = node.disk.as_mut();
+        !is_refused && disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
+    }
+}
+
+/// Returns the replica's writer if the replica owns the shard range that a request was made for.
+fn writer_in(range: ShardRange, replica: &Replica) -> Option<Writer> {
+    replica.writer().filter(|writer| writer.range == range)
+}
+
+fn read_part<C>(
+    query: PartQuery,
+    cut: Metadata,
+    reply: ReplyTo<C>,
+    replica: &Replica,
+) -> GateEffect<C> {
+    let Some(writer) = writer_in(query.shard_range, replica) else {
+        return GateEffect::Respond(reply, ClientOutcome::Refused(ClientRefusal::Moved));
+    };
+    let read = AdmittedQuery {
+        query,
+        cut: cut.deps,
+        writer,
+        coverage: replica.coverage(),
+    };
+    GateEffect::ReadPart(Box::new(read), reply)
+}
+
+/// Opens a feed whose dependencies are met, unless the watch needs a reset.
+fn open_feed<C>(
+    start: Box<FeedStart>,
+    reply: ReplyTo<C>,
+    wall: WallTime,
+    node: &NodeState<'_>,
+) -> GateEffect<C> {
+    if writer_in(start.shard_range, node.replica).is_none() {
+        return GateEffect::Respond(reply, ClientOutcome::Refused(ClientRefusal::Moved));
+    }
+    if let Some(reason) = node.replica.check_cursor(&start.cursor, &reply.admitted) {
+        return GateEffect::Respond(reply, ClientOutcome::CursorRejected(reason));
+    }
+    let progress = node.replica.feed_progress(true, wall, node.now);
+    GateEffect::OpenFeed(start, Box::new(progress), reply)
+}

@@ -10,9 +10,9 @@
 //!
 //! [`Link::had_long_outage_since`] decides whether the slow response to a call is still usable.
 //!
-//! The deadlines follow the [`round_trip`]. A [`session`] is the protocol on one connection, with an
-//! [`outbox`] and an [`inbox`] of pushes, and the [`forwards`] in progress. [`cadence`] spaces its
-//! heartbeats.
+//! The deadlines follow the [`round_trip`]. A [`session`] is the protocol on one connection, with
+//! an [`outbox`] and an [`inbox`] of pushes, and the [`forwards`] in progress. [`cadence`] spaces
+//! its heartbeats.
 
 pub mod cadence;
 pub mod forwards;

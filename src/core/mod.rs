@@ -12,17 +12,20 @@
 //! - [`clock`]: vector clocks, watermarks and wall time.
 //! - [`write`](mod@write): versions, values, cells and patches.
 //! - [`metadata`]: the writes that a client has observed.
+//! - [`request`]: a client's write, its outcome and its refusal.
 //! - [`membership`]: the cluster's members, and which of them are up.
 //! - [`store`]: the current version of each key.
 //! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
 //! - [`snapshot`], [`batch`]: reads and writes of many keys, across shards.
+//! - [`compat`]: everything that this release does only for nodes of protocol 7.
 //! - [`link`]: one connection to a peer.
 //! - [`replica`]: the writes that this node has and owes: pushes, repairs and watermarks.
 //! - [`gate`]: a client's request, from its admission to its write ID.
 
 pub mod batch;
 pub mod clock;
+pub mod compat;
 pub mod gate;
 pub mod id;
 mod json_pairs;
@@ -30,6 +33,7 @@ pub mod link;
 pub mod membership;
 pub mod metadata;
 pub mod replica;
+pub mod request;
 pub mod sharding;
 pub mod snapshot;
 pub mod store;

@@ -6,31 +6,36 @@
 //!   later read finds the write or a newer version.
 //! - A new write's timestamp is larger than every timestamp that its client has seen. It is also
 //!   larger than the closed timestamp and the watermark.
-//! - Each member reports a *closed timestamp*, up to which it makes no more writes. The *watermark*
-//!   rises to the least of these once the replica has all writes that the members reported.
-//! - The replica stops waiting for writes at or below the watermark. Only the vector clock proves
-//!   that it has applied them.
 //!
-//! Values live in the store, and membership is decided elsewhere and passed to
-//! [`Replica::set_cluster`]. Each submodule implements one part of the protocol on [`Replica`].
+//! A [`Replica`] is made of parts. Each part owns its fields, and its module states its invariant.
+//! The replica passes events between them: here, in `repair` and in `checkpoint`. `queries` has its
+//! read-only methods. Rules without state take the parts that they need as arguments: `admission`,
+//! `availability`, `short_wait`, `causes`, `pushes`, `missing` and `member_progress`.
+//!
+//! A push may be lost, and by default a client's write does not wait for it. Replicas still
+//! converge, because each one fetches its missing writes in a *repair*.
+//!
+//! Values live in the store, and membership is decided elsewhere. [`persistence`] schedules the
+//! checkpoints, and a [`survey`] tells an export which writes it must hold.
 
+mod admission;
 mod availability;
 mod bootstrap;
 pub mod buffer;
 mod catch_up;
+mod causes;
 mod checkpoint;
-mod clients;
 mod copies;
 mod digests;
-mod lag;
+mod held_slots;
 mod level;
-mod links;
-mod maintenance;
 mod member_progress;
 mod merging;
 mod missing;
+mod peers;
 pub mod persistence;
 mod pushes;
+mod queries;
 mod repair;
 mod requests;
 mod retention;
@@ -40,36 +45,49 @@ mod stable_clocks;
 pub mod survey;
 mod time;
 mod watching;
+mod watermarks;
 mod window;
+mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::bootstrap::Bootstrap;
-use self::digests::Comparisons;
-use self::lag::Lag;
-use self::repair::is_current;
-use self::requests::Requests;
+use self::buffer::{BufferLimits, CausalBuffer};
+use self::copies::Copies;
+use self::digests::Digests;
+use self::held_slots::HeldSlots;
+use self::level::Levels;
+use self::merging::{MergeStep, Merging};
+use self::peers::Peers;
+use self::requests::{Purpose, RepairRequests};
+use self::retention::Retention;
 use self::stable_clocks::StableClocks;
+use self::time::Timekeeper;
 use self::watching::WatchHistory;
+use self::watermarks::Watermarks;
+use self::writer::LocalWriter;
 use crate::core::Millis;
-use crate::core::clock::range_state::{RangeState, RangeStates};
-use crate::core::clock::wall_time::ClockVote;
-use crate::core::clock::watermark::Watermark;
+use crate::core::clock::wall_time::WallTime;
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Generation, Member, ShardRange, Writer};
+use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LinkStatus;
-use crate::core::replica::buffer::{BufferLimits, CausalBuffer};
-use crate::core::replica::stability::StabilityTracker;
+use crate::core::metadata::Metadata;
+use crate::core::sharding::map::MapId;
+use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::slot_counters::SlotCounters;
-use crate::core::wire::{ArrivingWrites, Heartbeat, Level, ProgressReport, ServingStatus};
+use crate::core::store::DeleteRetention;
+use crate::core::wire::{
+    ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, ServingStatus,
+    WriteBatch,
+};
+use crate::core::write::{Content, Version, Write};
 
+pub use self::admission::{Admission, AdmitError, AwaitedWrite, RequestScope};
 pub use self::catch_up::{CatchUp, CatchUpStatus};
 pub use self::checkpoint::ReplicaCheckpoint;
-pub use self::clients::{Admission, AdmitError, RequestScope};
-pub use self::maintenance::Maintenance;
 pub use self::member_progress::MemberProgress;
 pub use self::merging::MergeMarks;
 pub use self::pushes::Delivery;
@@ -102,86 +120,59 @@ pub struct ReplicaConfig {
     pub buffer: BufferLimits,
 }
 
+/// The work that the caller has to perform after a [`Replica::tick`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Maintenance {
+    /// Values whose deadline is at most this time can be removed.
+    pub expire_upto: Timestamp,
+    /// The writers that may still write, or whose last write is recent. The store must remember the
+    /// latest tombstone that it has collected for each of them.
+    pub recent_writers: BTreeSet<Writer>,
+    /// If set, the store must hash the values in these slots. The `DigestScope` says which expiring
+    /// values to omit.
+    pub digest: Option<(DigestScope, SlotSet)>,
+    /// True if the replica has just finished comparing all its data with the other owners, after
+    /// old data returned to the cluster.
+    pub has_merged: bool,
+    /// Tombstones at or below this timestamp can be collected.
+    pub collect_upto: Timestamp,
+    /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
+    pub delete_retention: DeleteRetention,
+    /// Slots that this node no longer owns and that the store can drop, because their new owners
+    /// have them.
+    pub released_slots: SlotSet,
+    /// The slots that the store must keep until their new owners have them.
+    pub handoff_copies: SlotSet,
+    /// The shard map that the caller must activate. It is set once all members that are up have
+    /// copied the slots that this map assigns to them.
+    pub activate_map: Option<MapId>,
+}
+
 /// The replication state machine of one node. It tracks which writes the node has applied, and
 /// tells the caller which writes to store and which messages to send.
 #[derive(Debug)]
 pub struct Replica {
-    own: Member,
-    generation: Generation,
-    cluster: Arc<ClusterState>,
-    /// The members that the failure detector considers up.
-    up: BTreeSet<Member>,
-    /// The latest status of the link to each peer.
-    links: BTreeMap<Member, LinkStatus>,
-    /// For each peer whose pushes are delayed on its link, the first delayed write.
-    arriving: BTreeMap<Member, ArrivingWrites>,
-    /// The state of the slots that this node owns under the active or the pending shard map.
-    range_states: RangeStates,
-    /// The state of the slots that this node no longer owns. The node keeps these slots until their
-    /// new owners have copied them.
-    handoff_copies: RangeStates,
-    stability: StabilityTracker,
+    peers: Peers,
+    slots: HeldSlots,
     buffer: CausalBuffer,
-    stable_clocks: StableClocks,
-    /// True if the vector clocks may list writers that cannot write to any of this replica's slots.
-    /// The next tick removes those entries.
-    has_foreign_writers: bool,
-    merge_marks: MergeMarks,
-    /// `Some` while the replica compares all its data with the other owners because old data has
-    /// returned to the cluster. Holds the time of that return.
-    settling: Option<Timestamp>,
-    /// For each peer, the slots whose whole content this replica still has to compare with that
-    /// peer.
-    full_repairs: BTreeMap<Member, SlotSet>,
-    comparisons: Comparisons,
-    clock_vote: ClockVote,
-    /// The latest reading of the hybrid logical clock.
-    hlc: Timestamp,
-    closed_timestamp: Timestamp,
-    /// The latest wall time that other members have checked, in milliseconds, and when this node
-    /// took it. `None` until there is one.
-    checked_time: Option<(u64, Millis)>,
-    /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
-    keep_deletes_until: Timestamp,
-    /// The stable watermark: all owners have the writes at or below it. It is in an `Arc` so that
-    /// each request can hold it without a copy.
-    stable: Arc<Watermark>,
-    /// The writer identity that this node puts into new write IDs, or `None` if the active shard
-    /// map gives the node no shard.
-    writer: Option<Writer>,
-    /// The `generation` that this node will put into its write IDs after its next change of shard
-    /// range.
-    next_writer_generation: Generation,
-    last_written: Timestamp,
-    /// Increments do not continue the totals that began at or below this timestamp.
-    totals_ended: Timestamp,
-    level: Level,
-    /// The level whose format the data directory has. Unused without a directory.
-    persisted_level: Level,
-    /// A cache of the slots of recently used shard ranges.
-    range_slots: BTreeMap<ShardRange, Arc<SlotSet>>,
-    /// True once a peer's heartbeat has listed this node's current generation (run), or the node
-    /// has given up looking for a peer. Until then the node must not write: peers that do not know
-    /// of this run would not wait for its writes.
-    is_acknowledged: bool,
+    time: Timekeeper,
+    watermarks: Watermarks,
+    writer: LocalWriter,
+    copies: Copies,
     bootstrap: Bootstrap,
-    requests: Requests,
-    /// When this node last received a repair request. The node does not drop slots that it no
-    /// longer owns while that repair may still be reading them.
-    last_repair_served_at: Option<Millis>,
-    /// For each peer, the writer and timestamp of the latest write that this node pushed and the
-    /// peer acknowledged.
-    push_acks: BTreeMap<Member, (Writer, Timestamp)>,
-    /// The peers that lacked some of this node's writes at the last tick.
-    lags: BTreeMap<Member, Lag>,
+    requests: RepairRequests,
+    stable_clocks: StableClocks,
+    merging: Merging,
+    digests: Digests,
+    retention: Retention,
+    levels: Levels,
+    watch_history: WatchHistory,
     /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
     /// if the node has no data directory.
     persisted_report: Option<Arc<ProgressReport>>,
-    slot_counters: SlotCounters,
-    watch_history: WatchHistory,
-    config: ReplicaConfig,
 }
 
+/// Membership and links.
 impl Replica {
     /// Creates an empty replica, which still has to copy the data of its slots from the peers.
     pub fn new(
@@ -191,224 +182,282 @@ impl Replica {
         config: ReplicaConfig,
         now: Millis,
     ) -> Self {
-        let mut replica = Self {
-            own,
+        let own = NodeIdentity {
+            member: own,
             generation,
-            up: BTreeSet::new(),
-            links: BTreeMap::new(),
-            arriving: BTreeMap::new(),
-            range_states: RangeStates::default(),
-            handoff_copies: RangeStates::default(),
-            stability: StabilityTracker::default(),
-            buffer: CausalBuffer::new(config.buffer),
-            stable_clocks: StableClocks::default(),
-            has_foreign_writers: true,
-            merge_marks: MergeMarks::default(),
-            settling: None,
-            full_repairs: BTreeMap::new(),
-            comparisons: Comparisons::default(),
-            clock_vote: ClockVote::new(config.max_drift_ms, cluster.members().count(), now),
-            hlc: Timestamp::ZERO,
-            closed_timestamp: Timestamp::ZERO,
-            checked_time: None,
-            keep_deletes_until: Timestamp::MAX,
-            stable: Arc::default(),
-            writer: None,
-            next_writer_generation: generation,
-            last_written: Timestamp::ZERO,
-            totals_ended: Timestamp::ZERO,
-            level: Level::Plain,
-            persisted_level: Level::Plain,
-            range_slots: BTreeMap::new(),
-            is_acknowledged: false,
-            bootstrap: Bootstrap::default(),
-            requests: Requests::numbered_after(generation.wall_ms() % 1_024),
-            last_repair_served_at: None,
-            push_acks: BTreeMap::new(),
-            lags: BTreeMap::new(),
-            persisted_report: None,
-            slot_counters: SlotCounters::new(
-                u32::try_from(generation.wall_ms() & 0xffff_ffff).unwrap_or(0),
-            ),
-            watch_history: WatchHistory::default(),
-            config,
-            cluster,
         };
-        let assigned = replica.cluster.slots_of(own);
-        replica.range_states.add_slots(&assigned);
-        replica.bootstrap.restart(&assigned, now);
-        replica.update_writer();
-        replica
+        let mut slots = HeldSlots::new(config.handoff_hold_ms);
+        slots.assign(&cluster.slots_of(own.member));
+        let mut writer = LocalWriter::new(own);
+        writer.follow(cluster.active_map());
+        Self {
+            time: Timekeeper::new(config.max_drift_ms, cluster.members().count(), now),
+            peers: Peers::new(own, cluster, config.silence_ms),
+            slots,
+            buffer: CausalBuffer::new(config.buffer),
+            watermarks: Watermarks::new(config.margin_ms),
+            writer,
+            copies: Copies::default(),
+            bootstrap: Bootstrap::new(config.bootstrap_ms, config.pending_max_ms, now),
+            requests: RepairRequests::numbered_after(generation.wall_ms() % 1_024),
+            stable_clocks: StableClocks::new(config.clock_page_entries),
+            merging: Merging::default(),
+            digests: Digests::default(),
+            retention: Retention::new(),
+            levels: Levels::default(),
+            watch_history: WatchHistory::default(),
+            persisted_report: None,
+        }
     }
 
     /// Switches this node to a later generation (run ID), as a restart would. New write IDs contain
     /// the new generation. The node keeps all its data.
     pub fn renew(&mut self, generation: Generation) {
-        debug_assert!(generation > self.generation, "generations only grow");
-        self.generation = generation;
-        self.next_writer_generation = generation;
-        self.writer = None;
+        self.peers.renew(generation);
+        self.writer
+            .renew(generation, self.peers.cluster().active_map());
         self.requests.cancel(|_| true);
-        self.update_writer();
-    }
-
-    /// Returns this node's member and generation.
-    pub fn identity(&self) -> NodeIdentity {
-        NodeIdentity {
-            member: self.own,
-            generation: self.generation,
-        }
-    }
-
-    /// Returns this replica's copy of the membership state.
-    pub fn cluster(&self) -> &Arc<ClusterState> {
-        &self.cluster
     }
 
     /// Updates the membership state and the set of members that are up. If the node loses slots, it
     /// keeps their data until the new owners have it. If it gains slots, it starts to copy them
     /// from the peers.
     pub fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
-        self.up = up;
-        if self.cluster == cluster {
+        self.peers.set_up(up);
+        let before = self.peers.cluster();
+        if *before == cluster {
             return;
         }
-        self.record_ended_runs(&cluster);
-        self.note_absences(&cluster);
-        let agreed = self.cluster.agrees_with(&cluster);
-        self.comparisons.prune(self.own, &self.cluster, &cluster);
-        // A peer that has restarted may have lost the writes that it acknowledged.
-        self.push_acks.retain(|peer, _| {
-            cluster.is_member(*peer) && cluster.generation(*peer) == self.cluster.generation(*peer)
-        });
-        self.requests.cancel(|it| !is_current(&cluster, it.peer));
-        self.cluster = cluster;
-        self.update_voters(now);
-        self.stability.retain_members(&self.cluster);
-        let owned = self.cluster.slots_of(self.own);
-        let held = self.range_states.slots();
-        if owned != held {
-            self.handoff_copies
-                .take_from(&mut self.range_states, &held.difference(&owned));
-            self.range_states
-                .take_from(&mut self.handoff_copies, &owned);
-            self.range_states.add_slots(&owned);
-            self.bootstrap.restart(&owned, now);
-            self.has_foreign_writers = true;
+        self.watch_history.record_ended_runs(
+            &self.slots,
+            self.watermarks.stable(),
+            before,
+            &cluster,
+        );
+        self.retention.note_absences(before, &cluster);
+        self.digests.prune(self.peers.own(), before, &cluster);
+        self.copies.prune(before, &cluster);
+        self.time.update_voters(&cluster, now);
+        self.writer.follow(cluster.active_map());
+        let assigned = cluster.slots_of(self.peers.own());
+        self.peers.set_cluster(cluster);
+        self.requests.cancel(|it| !self.peers.is_current(it.peer));
+        if assigned != self.slots.assigned().slots() {
+            self.slots.assign(&assigned);
+            self.bootstrap.restart(&assigned, now);
             // The requests in flight were made for the old set of slots.
             self.requests.cancel(|_| true);
         }
-        self.update_writer();
-        if !agreed || !owned.difference(&held).is_empty() {
-            self.stability.reset_agreement();
+    }
+
+    /// Records the status of the link to `peer`. `None` means that the link no longer exists.
+    pub fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
+        self.peers.set_link(peer, status);
+        if status.is_none() {
+            // A link that has stopped reports the end of no request.
+            self.requests.cancel(|request| request.peer.member == peer);
         }
+    }
+
+    /// Records which of a peer's writes are delayed on its link, if any.
+    pub fn set_arriving(&mut self, peer: Member, arriving: Option<ArrivingWrites>) {
+        self.peers.set_arriving(peer, arriving);
     }
 
     /// Processes a peer's heartbeat. The caller must have checked that it comes from the sender's
     /// current generation (run).
     pub fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
-        // The watermark must not wait for a report whose clocks this replica cannot read.
-        let is_resolved = self.resolve_heartbeat(&mut heartbeat, now);
-        let agrees = is_resolved && self.stability.agrees(&heartbeat, &self.cluster);
+        let is_readable = self
+            .stable_clocks
+            .resolve_heartbeat(&self.slots, &mut heartbeat, now);
         let from = heartbeat.from.member;
-        self.clock_vote.record(from, heartbeat.raw_wall_ms, now);
-        self.level = self.level.max(heartbeat.level);
+        self.time.record_heartbeat(&heartbeat, now);
+        self.levels.adopt(heartbeat.level);
         self.watch_history.record_merge_mark(heartbeat.merge_mark);
-        self.adopt_merge_mark(&heartbeat);
+        self.merging
+            .adopt_mark(&self.slots, self.watermarks.stable(), &heartbeat);
         if let Some(digest) = heartbeat.digest {
-            self.compare(from, digest, now);
+            let is_running = self.merging.has_full_repair_with(from);
+            if self.digests.compare(from, digest, is_running, now) {
+                self.merging
+                    .start_full_repair(from, self.slots.assigned().slots());
+            }
         }
-        // Later local writes must be above the peer's closed timestamp, even if this node's wall
-        // clock is slow, or the peer would drop their pushes.
-        self.hlc = self.hlc.max(heartbeat.report.closed_timestamp);
-        // A peer that knows this generation waits for it before raising its watermark.
-        self.is_acknowledged |= heartbeat.cluster.generation(self.own) == self.generation;
-        self.stability.record_heartbeat(heartbeat, now, agrees);
-        self.record_offer(from, now);
-    }
-
-    fn other_members(&self) -> impl Iterator<Item = Member> {
-        self.cluster.members().filter(|member| *member != self.own)
-    }
-
-    /// Returns the slots that the active shard map assigns to this node.
-    pub fn owned_slots(&self) -> SlotSet {
-        self.cluster.active_map().slots_of(self.own)
-    }
-
-    /// Returns the slots that this node keeps only until their new owners have them.
-    pub fn handoff_slots(&self) -> SlotSet {
-        self.handoff_copies.slots()
-    }
-
-    /// Gives this node a new writer identity for its write IDs if its shard range has changed. Each
-    /// identity thus writes to only one shard range, whose owners receive all its writes without
-    /// gaps.
-    fn update_writer(&mut self) {
-        let range = self.cluster.active_map().range_of(self.own);
-        if range == self.writer.map(|writer| writer.range) {
-            return;
+        let own = self.identity();
+        if heartbeat.cluster.generation(own.member) == own.generation {
+            self.bootstrap.acknowledge();
         }
-        self.last_written = Timestamp::ZERO;
-        self.writer = range.map(|range| Writer {
-            range,
-            member: self.own,
-            generation: self.next_writer_generation,
+        self.peers.record_heartbeat(heartbeat, is_readable, now);
+        self.bootstrap
+            .record_offer(&self.peers, &self.slots, from, now);
+    }
+
+    /// Raises the level to at least `level`.
+    ///
+    /// # Errors
+    /// The members, including those that are away, that have no link in a version with that level.
+    pub fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
+        self.levels.raise(&self.peers, level)
+    }
+}
+
+/// Writes.
+impl Replica {
+    /// Creates a write and records it in the vector clocks. The caller must pass the write to the
+    /// store.
+    ///
+    /// Returns the new write and the timestamp of the same writer's previous write. Returns `None`
+    /// if the key is outside this node's shard range.
+    pub fn write(
+        &mut self,
+        key: Key,
+        content: Content,
+        metadata: &Metadata,
+        wall_ms: u64,
+    ) -> Option<(Write, Timestamp)> {
+        self.write_with(key, |_| content, metadata, wall_ms)
+    }
+
+    /// Like [`Replica::write`], for a content that includes the new write ID.
+    pub fn write_with(
+        &mut self,
+        key: Key,
+        content: impl FnOnce(WriteId) -> Content,
+        metadata: &Metadata,
+        wall_ms: u64,
+    ) -> Option<(Write, Timestamp)> {
+        let slot = slot_of(&key);
+        let writer = self.writer().filter(|writer| writer.range.contains(slot))?;
+        let states = self.slots.assigned().iter();
+        let watermarks = states.map(|it| it.coverage.watermark.highest());
+        let closed = self.watermarks.closed_timestamp();
+        let seen = watermarks.fold(metadata.timestamp.max(closed), Timestamp::max);
+        let timestamp = self.time.next_timestamp(seen, wall_ms);
+        let id = WriteId { timestamp, writer };
+        let previous = self.writer.record_write(timestamp);
+        self.slots.record_own_write(id);
+        let version = Arc::new(Version {
+            id,
+            deps: metadata.deps.clone(),
+            content: content(id),
         });
-        self.next_writer_generation = self.next_writer_generation.next();
+        Some((Write { key, version }, previous))
     }
 
-    /// Returns the writer identity that this node puts into new write IDs, or `None` if the node
-    /// owns no shard.
-    pub fn writer(&self) -> Option<Writer> {
-        self.writer
+    /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
+    /// buffered writes that were waiting for this batch.
+    pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
+        self.levels.learn_from(&batch.writes);
+        self.time.observe(&batch.writes);
+        let closed = self.watermarks.closed_timestamp();
+        pushes::deliver(batch, closed, &mut self.slots, &mut self.buffer)
     }
 
-    /// Returns the state of the slots that this node owns under the active or the pending map.
-    pub fn range_states(&self) -> &RangeStates {
-        &self.range_states
+    /// Returns the timestamp up to which this replica can acknowledge the writes of `writer`.
+    pub fn applied_upto(&mut self, writer: Writer) -> Timestamp {
+        self.slots.applied_upto(writer)
     }
 
-    /// Returns the replication state of the owned slots, followed by that of the handoff copies
-    /// (slots kept until their new owners have them).
-    pub fn held_states(&self) -> impl Iterator<Item = &RangeState> {
-        self.range_states.iter().chain(self.handoff_copies.iter())
+    /// Records that the peer `by` has acknowledged all writes up to `upto` that this node made as
+    /// `writer`.
+    pub fn record_push_ack(&mut self, by: Member, writer: Writer, upto: Timestamp) {
+        self.copies.record_push_ack(by, writer, upto);
+    }
+}
+
+/// Time, and the periodic work (protocol §6).
+impl Replica {
+    /// Returns the wall time that this node should use. This is `raw_ms`, the reading of its own
+    /// clock, unless a majority of the members agrees on a very different time.
+    pub fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
+        self.time.wall_time(raw_ms, now)
     }
 
-    /// Returns the stable watermark: all owners have the writes at or below it.
-    pub fn stable(&self) -> &Arc<Watermark> {
-        &self.stable
-    }
-
-    /// Returns the timestamp up to which all owners have every member's writes. This is the
-    /// smallest entry of the stable watermark.
-    fn stable_watermark(&self) -> Timestamp {
-        let watermarks = self.cluster.members().map(|it| self.stable.get(&it));
-        watermarks.min().unwrap_or_default()
-    }
-
-    /// Returns the number of entries in the largest vector clock.
-    pub fn clock_entries(&self) -> usize {
-        let sizes = self
-            .held_states()
-            .map(|range_state| range_state.coverage.clock.len());
-        sizes.max().unwrap_or_default()
-    }
-
-    /// Returns the causal buffer, where pushed writes wait for the writes that precede them.
-    pub fn buffer(&self) -> &CausalBuffer {
-        &self.buffer
-    }
-
-    fn slots_of(&mut self, range: ShardRange) -> Arc<SlotSet> {
-        const CACHED_RANGES_MAX: usize = 64;
-        if self.range_slots.len() > CACHED_RANGES_MAX {
-            self.range_slots.clear();
+    /// Advances the replica's progress as far as the peers' reports allow, and returns the work
+    /// that is now due. Call this once per heartbeat interval.
+    ///
+    /// It raises the closed timestamp, up to which this node makes no more writes. It also raises
+    /// the watermarks, up to which this node no longer waits for writes.
+    pub fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
+        self.time.update_voters(self.peers.cluster(), now);
+        self.watermarks
+            .advance(&mut self.peers, &mut self.slots, wall);
+        self.buffer.discard_upto(self.watermarks.closed_timestamp());
+        self.slots.compact_clocks(self.peers.cluster());
+        self.register_own_clocks(now);
+        // A page names the stable clocks of the time when it was read, however long it travels.
+        let oldest_request = self.requests.oldest_sent_at();
+        self.stable_clocks.prune(oldest_request.unwrap_or(now));
+        let stable_upto = self.stable_upto();
+        let gc_horizon = self.slots.gc_horizon(self.peers.cluster());
+        let recent = self
+            .slots
+            .iter()
+            .flat_map(|it| it.coverage.clock.recent().iter());
+        Maintenance {
+            recent_writers: recent.map(|(writer, _)| writer).collect(),
+            expire_upto: self
+                .time
+                .expired_upto(&self.peers, stable_upto, gc_horizon, now, wall),
+            has_merged: self.settle_merge() == MergeStep::Completed,
+            digest: self.digest_due(now, wall.ms),
+            collect_upto: gc_horizon,
+            delete_retention: self
+                .retention
+                .decide(&self.peers, &self.watermarks, now, wall.ms),
+            released_slots: self.slots.release_handoff_copies(&self.peers, now),
+            handoff_copies: self.slots.handoff().slots(),
+            activate_map: member_progress::map_to_activate(&self.peers, &self.slots),
         }
-        let slots = self.range_slots.entry(range);
-        slots
-            .or_insert_with(|| Arc::new(SlotSet::of_range(range)))
-            .clone()
+    }
+
+    fn stable_upto(&self) -> Timestamp {
+        self.watermarks.stable_upto(self.peers.cluster())
+    }
+
+    /// Lets peers fetch the stable parts of all clocks that this replica reports.
+    fn register_own_clocks(&mut self, now: Millis) {
+        let persisted = self.persisted_report.iter().flat_map(|it| &it.range_states);
+        self.stable_clocks
+            .register_own(self.slots.iter().chain(persisted), now);
+    }
+
+    fn settle_merge(&mut self) -> MergeStep {
+        let stable_upto = self.stable_upto();
+        let step = self.merging.settle(&self.peers, &self.slots, stable_upto);
+        if step == MergeStep::Began {
+            self.requests.cancel(|it| it.purpose == Purpose::Compare);
+        }
+        step
+    }
+
+    fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<(DigestScope, SlotSet)> {
+        // Replicas may differ until a merge has settled.
+        if self.merging.pending().is_some() || !self.slots.uncopied().is_empty() {
+            self.digests.discard_own_digest();
+            return None;
+        }
+        let scope = self
+            .digests
+            .due(self.slots.hash_of_clocks(), now, wall_ms)?;
+        Some((scope, self.slots.assigned().slots()))
+    }
+
+    /// Records the digest that the store has computed, unless it has become outdated meanwhile.
+    pub fn set_digest(&mut self, digest: Digest) {
+        self.digests.set_own(digest);
+    }
+
+    /// Returns for how many milliseconds each of `peers` has lacked a write that this replica
+    /// accepted. Call it at every tick; the results are up to one tick too low.
+    pub fn measure_lags(
+        &mut self,
+        peers: impl IntoIterator<Item = Member>,
+        wall_ms: u64,
+        now: Millis,
+    ) -> BTreeMap<Member, Millis> {
+        self.copies
+            .measure_lags(&self.peers, &self.slots, peers, wall_ms, now)
     }
 }
 

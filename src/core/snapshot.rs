@@ -6,20 +6,25 @@
 //! part's *coverage* lacks something in the cut. This follows the two rounds of COPS-GT (Lloyd et
 //! al., SOSP 2011), with a journal in place of old versions.
 //!
-//! [`SnapshotRead`] only decides whom to ask, and for what. The caller sends the requests.
+//! [`SnapshotRead`] only decides which shards to ask, and for what, and
+//! [`preferred_sources`] which of their owners. The caller sends the requests.
 
 mod owner;
+mod sources;
 
 use std::collections::BTreeSet;
 
 pub use self::owner::{AdmittedQuery, PartContents};
+pub use self::sources::{PartSource, preferred_sources};
+use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
 use crate::core::sharding::placement::slot_of;
 use crate::core::store::{JournalPosition, KeyOrder, PartEntry, Resume, Selection};
-use crate::core::wire::forward::{ListPage, LossReport, Part, PartKind, PartQuery, PartRequest};
+use crate::core::wire::forward::{LossReport, Part, PartKind, PartQuery, PartRequest};
 use crate::core::write::Dependencies;
 
 /// A read that needs more rounds fails.
@@ -55,22 +60,6 @@ impl Snapshot {
             self.entries.truncate(limit);
             self.after = self.entries.last().map(|entry| entry.key.clone());
         }
-    }
-}
-
-impl From<Snapshot> for ListPage {
-    fn from(snapshot: Snapshot) -> Self {
-        let mut page = Self {
-            after: snapshot.after,
-            metadata: snapshot.metadata,
-            lost: snapshot.lost,
-            ..Self::default()
-        };
-        for entry in snapshot.entries {
-            page.keys.push(entry.key);
-            page.values.extend(entry.value);
-        }
-        page
     }
 }
 
@@ -119,6 +108,17 @@ impl ShardRead {
     }
 }
 
+/// The next step of a read that has had its first round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadStep {
+    /// Every part covers the cut.
+    Finish,
+    /// Another round is needed.
+    Round,
+    /// The parts will not become a snapshot.
+    GiveUp,
+}
+
 /// The state of one snapshot read between its rounds.
 #[derive(Debug, Clone)]
 pub struct SnapshotRead {
@@ -129,6 +129,8 @@ pub struct SnapshotRead {
     /// The latest time of any part.
     now: Timestamp,
     lost: LossReport,
+    waived: Waiver,
+    has_later_rounds: bool,
 }
 
 impl SnapshotRead {
@@ -158,6 +160,8 @@ impl SnapshotRead {
             rounds: 0,
             now: Timestamp::ZERO,
             lost: LossReport::default(),
+            waived: Waiver::default(),
+            has_later_rounds: true,
         }
     }
 
@@ -166,9 +170,38 @@ impl SnapshotRead {
         self.rounds
     }
 
-    /// Returns the cut, for a waiver to lower.
-    pub fn cut_mut(&mut self) -> &mut Metadata {
-        &mut self.cut
+    /// Returns the cut.
+    pub fn cut(&self) -> &Metadata {
+        &self.cut
+    }
+
+    /// Lowers the cut by a waiver. The result gets the waived entries back, and is no snapshot.
+    pub fn waive(&mut self, waiver: &Waiver) {
+        waiver.lower(&mut self.cut);
+        self.waived.missing.merge(&waiver.missing);
+    }
+
+    /// Returns the entries that the read has done without.
+    pub fn waived(&self) -> &Clock {
+        &self.waived.missing
+    }
+
+    /// Records that a part comes from an owner which cannot take part in later rounds.
+    pub fn forgo_later_rounds(&mut self) {
+        self.has_later_rounds = false;
+    }
+
+    /// Returns what the caller must do after a round.
+    pub fn next_step(&self) -> ReadStep {
+        if !self.has_later_rounds {
+            ReadStep::GiveUp
+        } else if self.is_complete() {
+            ReadStep::Finish
+        } else if self.rounds < ROUNDS_MAX {
+            ReadStep::Round
+        } else {
+            ReadStep::GiveUp
+        }
     }
 
     fn is_behind(&self, shard: &ShardRead) -> bool {
@@ -226,9 +259,17 @@ impl SnapshotRead {
         }
     }
 
+    /// Combines the parts of the first round, for a list that does without a snapshot.
+    pub fn finish_early(self) -> Snapshot {
+        Snapshot {
+            is_consistent: false,
+            ..self.finish()
+        }
+    }
+
     /// Combines the parts. The page ends where the first part ends, or it could skip keys.
     pub fn finish(self) -> Snapshot {
-        let is_consistent = self.is_complete();
+        let is_consistent = self.is_complete() && self.waived.missing.is_empty();
         let order = self.order;
         let compare = |a: &Key, b: &Key| order.compare(a.as_bytes(), b.as_bytes());
         let ends = self.shards.iter().filter_map(|shard| shard.end.clone());
@@ -243,6 +284,7 @@ impl SnapshotRead {
             entry.exists && expired_at.is_none() && is_in_page
         });
         entries.sort_by(|a, b| compare(&a.key, &b.key));
+        self.waived.restore(&mut metadata);
         Snapshot {
             entries,
             after,

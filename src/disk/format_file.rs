@@ -110,7 +110,8 @@ impl FormatFile {
         }
     }
 
-    /// Gives the directory the format of `level`. Call this before writing any record of that level.
+    /// Gives the directory the format of `level`. Call this before writing any record of that
+    /// level.
     pub(super) fn raise(&mut self, path: &Path, level: Level) -> io::Result<()> {
         if level > self.level() {
             self.write(path, FORMAT)?;

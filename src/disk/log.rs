@@ -359,8 +359,7 @@ mod tests {
     use crate::core::sharding::slots::SlotSet;
     use crate::core::store::{Store, StoreChanges};
     use crate::core::testing::{member, write_after, write_id};
-    use crate::core::wire::Level;
-    use crate::core::wire::{ProgressReport, ServingStatus};
+    use crate::core::wire::{Level, ProgressReport, ServingStatus};
 
     fn open(path: &Path, replay: impl FnMut(Record, &Arc<SlotSet>)) -> Result<Log, LogError> {
         Ok(Log::resume(scan(path, replay)?).unwrap())

@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use super::response;
 use crate::core::metadata::deps_to_json;
+use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::patch::PatchError;
@@ -61,13 +62,15 @@ pub(super) enum ApiError {
     /// The replica is starting, and this is what holds it up. Only `/ready` may use this variant,
     /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
     CannotStart(String),
-    /// The replica serves, but has not caught up since its start. Only `/ready?caught-up` uses this.
+    /// The replica serves, but has not caught up since its start. Only `/ready?caught-up` uses
+    /// this.
     CatchingUp(Option<String>),
     Service(#[from] ServiceError),
 }
 
 /// The reason why a sender may not use a route. The text is the `"detail"` of the response, and is
-/// also logged, so it quotes nothing of the request. The body was not read, and nothing was applied.
+/// also logged, so it quotes nothing of the request. The body was not read, and nothing was
+/// applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AccessRefusal {
     #[error("this node serves plain HTTP only for /health and /ready; use https://")]
@@ -93,6 +96,7 @@ const NOT_FOUND: StatusCode = StatusCode::NOT_FOUND;
 const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
 
 const NOT_GRANTED: &str = "Token does not grant this request";
+const CANNOT_FORWARD: &str = "Cannot forward request";
 
 /// The JSON body of an error response.
 #[derive(Debug, Default, Serialize)]
@@ -204,7 +208,7 @@ impl ApiError {
                 "Content-Encoding is not supported",
             ),
             Self::BodyTooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "Value is too large"),
-            Self::BodyBudgetExceeded => service_status_and_text(&ServiceError::Overloaded),
+            Self::BodyBudgetExceeded => client_refusal_status_and_text(&ClientRefusal::Overloaded),
             Self::BodyWithoutLength => (BAD_REQUEST, "Request body has no Content-Length"),
             Self::BodyTimeout => (
                 StatusCode::REQUEST_TIMEOUT,
@@ -224,7 +228,7 @@ impl ApiError {
             Self::MalformedShardCount(_) => (BAD_REQUEST, "shard-count is missing or malformed"),
             Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
             Self::MalformedPeerMessage(_) => (BAD_REQUEST, "Peer message is not understood"),
-            Self::CannotStart(_) => service_status_and_text(&ServiceError::Starting),
+            Self::CannotStart(_) => client_refusal_status_and_text(&ClientRefusal::Starting),
             Self::CatchingUp(_) => (UNAVAILABLE, "Replica is catching up"),
             Self::Service(error) => service_status_and_text(error),
         }
@@ -245,34 +249,15 @@ fn refusal_status_and_text(refusal: &AccessRefusal) -> (StatusCode, &'static str
 fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
     match error {
         ServiceError::Invalid(error) => (BAD_REQUEST, invalid_request_text(error)),
-        ServiceError::UnmetDependencies { .. } => (
-            UNAVAILABLE,
-            "Causal dependencies not satisfied; try again later",
-        ),
-        ServiceError::Starting => (UNAVAILABLE, "Replica is starting"),
-        ServiceError::Removed => (UNAVAILABLE, "Replica was removed from the view"),
-        ServiceError::Stopping => (UNAVAILABLE, "Replica is shutting down"),
-        ServiceError::Paused => (UNAVAILABLE, "Replica was paused; try again later"),
-        ServiceError::Moved | ServiceError::NoOwnerAvailable | ServiceError::ForwardUnanswered => {
-            (UNAVAILABLE, "Cannot forward request")
+        ServiceError::Refused(refusal) => client_refusal_status_and_text(refusal),
+        ServiceError::NoOwnerAvailable | ServiceError::ForwardUnanswered => {
+            (UNAVAILABLE, CANNOT_FORWARD)
         }
-        ServiceError::ClockSkew { .. } => (
-            UNAVAILABLE,
-            "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
-        ),
-        ServiceError::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
-        ServiceError::DiskHung => (UNAVAILABLE, "Disk does not respond; try again later"),
-        ServiceError::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
-        ServiceError::ValuesTooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "Values are too large"),
         ServiceError::NoSnapshot => (
             UNAVAILABLE,
             "No snapshot within the limit of rounds; try again later",
         ),
         ServiceError::OutdatedOwners(_) => (UNAVAILABLE, "Nodes must be upgraded for this request"),
-        ServiceError::LevelBlocked(_) => (
-            UNAVAILABLE,
-            "Nodes must be up and upgraded to raise the level",
-        ),
         ServiceError::TooManyWatchers => (UNAVAILABLE, "Too many watchers; try again later"),
         ServiceError::ActorStopped => (UNAVAILABLE, "Replica is stopping or has failed"),
         ServiceError::NoSuchShard => (NOT_FOUND, "No such shard"),
@@ -294,6 +279,32 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
         ServiceError::ReshardSuperseded => (
             UNAVAILABLE,
             "Another reshard has taken the place of this one",
+        ),
+    }
+}
+
+fn client_refusal_status_and_text(refusal: &ClientRefusal) -> (StatusCode, &'static str) {
+    match refusal {
+        ClientRefusal::UnmetDependencies { .. } => (
+            UNAVAILABLE,
+            "Causal dependencies not satisfied; try again later",
+        ),
+        ClientRefusal::Starting => (UNAVAILABLE, "Replica is starting"),
+        ClientRefusal::Removed => (UNAVAILABLE, "Replica was removed from the view"),
+        ClientRefusal::Stopping => (UNAVAILABLE, "Replica is shutting down"),
+        ClientRefusal::Paused => (UNAVAILABLE, "Replica was paused; try again later"),
+        ClientRefusal::Moved => (UNAVAILABLE, CANNOT_FORWARD),
+        ClientRefusal::ClockSkew { .. } => (
+            UNAVAILABLE,
+            "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
+        ),
+        ClientRefusal::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
+        ClientRefusal::DiskHung => (UNAVAILABLE, "Disk does not respond; try again later"),
+        ClientRefusal::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
+        ClientRefusal::ValuesTooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "Values are too large"),
+        ClientRefusal::LevelBlocked(_) => (
+            UNAVAILABLE,
+            "Nodes must be up and upgraded to raise the level",
         ),
     }
 }
@@ -363,12 +374,17 @@ impl ErrorBody {
                 | InvalidRequest::MalformedTtl(detail)
                 | InvalidRequest::MalformedCondition(detail),
             ) => self.detail = Some(detail),
-            ServiceError::UnmetDependencies { missing, .. } => {
+            ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) => {
                 self.missing = RawValue::from_string(deps_to_json(&missing)).ok();
             }
-            ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),
-            ServiceError::ValuesTooLarge(limit) => self.limit_bytes = Some(limit as u64),
-            ServiceError::OutdatedOwners(nodes) | ServiceError::LevelBlocked(nodes) => {
+            ServiceError::Refused(ClientRefusal::ClockSkew { ahead_ms }) => {
+                self.ahead_ms = Some(ahead_ms);
+            }
+            ServiceError::Refused(ClientRefusal::ValuesTooLarge(limit)) => {
+                self.limit_bytes = Some(limit as u64);
+            }
+            ServiceError::OutdatedOwners(nodes)
+            | ServiceError::Refused(ClientRefusal::LevelBlocked(nodes)) => {
                 self.nodes = Some(response::strings(nodes));
             }
             ServiceError::ShardDown(shard) => self.shard_id = Some(shard.to_string()),

@@ -2,10 +2,10 @@
 //!
 //! Values have no entity tags, so a list of tags never matches. Only `*` depends on the key.
 
+use actix_web::http::Method;
 use actix_web::http::header::{HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};
 
 use super::error::ApiError;
-use crate::core::wire::forward::KvsMethod;
 
 /// The condition that a write's headers put on its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,14 +16,14 @@ pub(super) enum Precondition {
 
 impl Precondition {
     /// Fails if the condition is false for every key, or if the store cannot evaluate it.
-    pub(super) fn of(headers: &HeaderMap, method: KvsMethod) -> Result<Self, ApiError> {
+    pub(super) fn of(headers: &HeaderMap, method: &Method) -> Result<Self, ApiError> {
         if headers.contains_key(IF_MATCH) {
             if !has_wildcard(headers, IF_MATCH) {
                 let detail = "values have no entity tags; use \"if-unchanged\" in the body";
                 return Err(ApiError::PreconditionFailed(detail));
             }
             // A DELETE needs an existing key anyway.
-            if method == KvsMethod::Put {
+            if method != Method::DELETE {
                 return Err(ApiError::UnsupportedPrecondition);
             }
         }

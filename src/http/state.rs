@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 use super::budget::BodyBudget;
 use super::shedding::{LoadDecision, Shedder};
 use crate::config::Limits;
+use crate::core::request::ClientRefusal;
 use crate::metrics::Metrics;
 use crate::security::Security;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
@@ -115,7 +116,7 @@ impl Worker {
             LoadDecision::ServeAndProbe => drop(actix_rt::spawn(self.clone().probe())),
             LoadDecision::Refuse => {
                 router.handle().count_overload();
-                return Err(ServiceError::Overloaded);
+                return Err(ServiceError::Refused(ClientRefusal::Overloaded));
             }
         }
         Ok(())

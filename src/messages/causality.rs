@@ -6,10 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-pub use self::clients::{
-    ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientResponse, ClientWrite,
-    FeedStart, Operation,
-};
+pub use self::clients::{ClientChannel, ClientReply, ClientRequest};
 use super::mailbox::Reply;
 use crate::core::clock::range_state::RangeState;
 use crate::core::id::timestamp::Timestamp;
@@ -212,7 +209,8 @@ pub struct PushAcknowledged {
     pub upto: Timestamp,
 }
 
-/// Service → `Causality`: subscribes to the number of replicas that have some of this node's writes.
+/// Service → `Causality`: subscribes to the number of replicas that have some of this node's
+/// writes.
 #[derive(Debug)]
 pub struct AwaitCopies {
     /// The key and ID of each write. The count is the least of any of them, among its key's owners.

@@ -145,6 +145,11 @@ impl<M: Send + 'static> Edge<M> {
         }
     }
 
+    /// Returns the number of messages that the mailbox takes before it is full.
+    pub fn room(&self) -> usize {
+        self.depth.limit.saturating_sub(self.depth.waiting())
+    }
+
     /// True if the mailbox is below its limit.
     pub fn has_room(&self) -> bool {
         self.depth.has_room()

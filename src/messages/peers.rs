@@ -13,8 +13,7 @@ use crate::core::link::session::Announcement;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
 use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, RepairRequest, WriteRequest};
-use crate::core::write::PushedWrite;
-use crate::core::write::Write;
+use crate::core::write::{PushedWrite, Write};
 use crate::transport::handshake::OfferedLink;
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
@@ -87,8 +86,8 @@ pub struct ForwardOnLink {
     pub reply: Reply<Option<ForwardResponse>>,
 }
 
-/// Node → `Broadcaster` → every `PeerLink`: tells the peers that this node is shutting down, so that
-/// they drop it from their views at once. The links make no new connections afterwards.
+/// Node → `Broadcaster` → every `PeerLink`: tells the peers that this node is shutting down, so
+/// that they drop it from their views at once. The links make no new connections afterwards.
 #[derive(Debug, Clone)]
 pub struct SayGoodbye {
     /// Each link holds a clone until it has written its goodbye. The channel then closes.

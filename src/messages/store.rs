@@ -1,26 +1,27 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
 //! `Causality` sends all requests to `Store`, apart from [`PollFeeds`], and they arrive in order. A
-//! read therefore sees every write that `Causality` had recorded as applied before it sent the read.
+//! read therefore sees every write that `Causality` had recorded as applied before it sent the
+//! read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::causality::{ClientOutcome, ClientReply, ClientWrite, DigestReport};
+use super::causality::{ClientChannel, ClientReply, DigestReport};
 use super::mailbox::Reply;
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
+use crate::core::gate::WriteCheck;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
-use crate::core::metadata::Metadata;
 use crate::core::replica::ReplicaCheckpoint;
+use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::{DeleteRetention, OpenTotals, PageQuery, StoreSnapshot};
+use crate::core::store::{DeleteRetention, PageQuery, StoreSnapshot, WritePlan};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
-use crate::core::write::patch::{Patch, PatchPlan};
 use crate::core::write::{Dependencies, Write};
 
 /// Applies writes that peers have pushed. A write is ignored if its key already has a version with
@@ -56,6 +57,8 @@ pub struct ApplyPage {
 pub struct ApplyLocalWrite {
     /// The write. Its timestamp is later than that of every write applied at this node.
     pub write: Write,
+    /// True if the check of a patch has found that it creates its key.
+    pub creates_key: bool,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
@@ -71,69 +74,18 @@ pub struct ReadKey {
     pub reply: ClientReply,
 }
 
-/// Checks a delete or a conditional write against the current version of its key.
-///
-/// If the condition fails, or a delete finds no value, `Store` responds to the client and no write
-/// is made. Otherwise it returns the request to `Causality` as
-/// [`ConditionConfirmed`], and `Causality` makes the write.
+/// Checks a DELETE, a patch or a conditional PUT against the state of its key. `Store` always
+/// responds with [`WriteChecked`], and writes nothing.
 #[derive(Debug)]
-pub struct CheckCondition {
-    /// The write that the client requested.
-    pub write: ClientWrite,
-    /// The client's causal metadata. `Causality` has already checked that its dependencies are met.
-    pub metadata: Metadata,
-    /// The time of the request. A value that expires at or before this time counts as absent.
-    pub now: Timestamp,
-    /// The value of the slot's write counter when `Causality` sent this message. The counter
-    /// changes whenever a key in the same slot may have been written. If it has changed when
-    /// `Store` confirms the condition, `Causality` repeats the check.
-    pub write_counter: (u32, u32),
-    /// Delivers the outcome to the client.
-    pub reply: ClientReply,
-}
+pub struct CheckWrite(pub WriteCheck<ClientChannel>);
 
-/// `Store` → `Causality`: the condition of a [`CheckCondition`] holds, so `Causality` can now make
-/// the write.
+/// `Store` → `Causality`: the result of a [`CheckWrite`].
 #[derive(Debug)]
-pub struct ConditionConfirmed(pub CheckCondition);
-
-/// A client's patch whose dependencies are met.
-#[derive(Debug)]
-pub struct PendingPatch {
-    /// The key to change.
-    pub key: Key,
-    /// The change.
-    pub patch: Arc<Patch>,
-    /// The time to live if the patch creates the key, in milliseconds.
-    pub ttl_ms: Option<u64>,
-    /// The read token that the key must have, if the patch is conditional.
-    pub if_unchanged: Option<u64>,
-    /// The client's causal metadata.
-    pub metadata: Metadata,
-    /// Delivers the outcome to the client. It holds the time of the request.
-    pub reply: ClientReply,
-}
-
-/// Checks a patch against the state of its key. `Store` always responds with [`PatchChecked`].
-#[derive(Debug)]
-pub struct CheckPatch {
-    /// The patch.
-    pub pending: Box<PendingPatch>,
-    /// The totals that an increment may continue.
-    pub totals: OpenTotals,
-    /// The slot's write counter, as in [`CheckCondition`]. It matters only with a condition.
-    pub write_counter: (u32, u32),
-    /// The number of patches behind this one that may share its check.
-    pub followers: usize,
-}
-
-/// `Store` → `Causality`: the result of a [`CheckPatch`].
-#[derive(Debug)]
-pub struct PatchChecked {
+pub struct WriteChecked {
     /// The request.
-    pub check: CheckPatch,
-    /// The plan for the write, or the outcome for the client if the key does not take the patch.
-    pub verdict: Result<PatchPlan, ClientOutcome>,
+    pub check: WriteCheck<ClientChannel>,
+    /// The plan for the write, or the result for the client if the write must not be made.
+    pub verdict: Result<WritePlan, KeyResult>,
 }
 
 /// Reads a part of a snapshot: the current versions, or the changes to an earlier part. `Store`
@@ -160,8 +112,8 @@ pub struct OpenFeed {
     pub reply: ClientReply,
 }
 
-/// Service → `Store`: asks for the updates of open feeds. `Store` responds once a wanted feed has an
-/// update, when the same reader polls again, or after a second.
+/// Service → `Store`: asks for the updates of open feeds. `Store` responds once a wanted feed has
+/// an update, when the same reader polls again, or after a second.
 #[derive(Debug)]
 pub struct PollFeeds {
     /// The reader and its feeds.

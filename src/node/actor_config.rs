@@ -94,8 +94,8 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
     }
 }
 
-/// An owner holds feeds for the watches at all nodes, so it accepts this many for each watch that it
-/// may serve itself.
+/// An owner holds feeds for the watches at all nodes, so it accepts this many for each watch that
+/// it may serve itself.
 const FEEDS_PER_WATCHER: usize = 8;
 
 pub(super) fn feed_limits(limits: &Limits) -> FeedLimits {

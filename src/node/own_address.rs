@@ -61,7 +61,8 @@ pub(super) async fn is_used_by_another(
     Ok(timeout(PROBE_TIMEOUT, is_used).await.unwrap_or(false))
 }
 
-/// True if a node responds at `address` and confirms that its data directory has the ID `directory`.
+/// True if a node responds at `address` and confirms that its data directory has the ID
+/// `directory`.
 pub(super) async fn serves_directory(dialer: &Dialer, address: Address, directory: &str) -> bool {
     let question = format!("{DIRECTORY_HEADER}: {directory}\r\n");
     let Some(health) = get(dialer, address, "/health", &question).await else {

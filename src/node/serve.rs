@@ -84,8 +84,8 @@ pub enum ServeError {
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
 /// gracefully. `memory` is the number of bytes that the process may use, if that is known.
 ///
-/// A stop before the data directory is loaded returns at once. The caller must then end the process,
-/// which interrupts the loading as safely as a crash would.
+/// A stop before the data directory is loaded returns at once. The caller must then end the
+/// process, which interrupts the loading as safely as a crash would.
 ///
 /// # Errors
 /// [`ServeError`] if the node cannot start, or if its HTTP server or disk fails.

@@ -81,7 +81,8 @@ pub struct ReloadGuard {
 
 impl Reloader {
     /// Reads and parses `sources`, and does so again whenever a poll finds that they have changed.
-    /// A source that is not a regular file, such as a pipe, can be read only once and is not polled.
+    /// A source that is not a regular file, such as a pipe, can be read only once and is not
+    /// polled.
     ///
     /// # Errors
     /// [`FileError`] if the present contents are unreadable or invalid.

@@ -126,7 +126,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientSocket<S> {
         match self.state.phase() {
             Phase::Request | Phase::BodyWithoutLength => None,
             _ if self.is_write_blocked => None,
-            // The end of the response may still be in the kernel, which soon discards it after a close.
+            // The end of the response may still be in the kernel, which soon discards it after a
+            // close.
             Phase::Idle if self.state.allows_pauses() => None,
             Phase::Idle => Some(since + self.timeouts.idle),
             Phase::Head | Phase::Draining { .. } => Some(since + self.timeouts.request),

@@ -11,6 +11,7 @@ use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, ShardId, Zone};
 use crate::core::membership::liveness::Contact;
 use crate::core::replica::MemberProgress;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::StoreSummary;
 use crate::core::wire::{Level, ServingStatus};
@@ -45,7 +46,7 @@ pub enum ViewRemoval {
 /// Adds a node to the view.
 ///
 /// # Errors
-/// [`ServiceError::ViewFull`] if the member limit is reached, or [`ServiceError::DiskHung`].
+/// [`ServiceError::ViewFull`] if the member limit is reached, or [`ClientRefusal::DiskHung`].
 pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddition, ServiceError> {
     check_disk(handle).await?;
     match handle.add_member(node).await? {
@@ -59,7 +60,7 @@ pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddit
 /// stop waiting for that node to receive or send writes.
 ///
 /// # Errors
-/// [`ServiceError::NotInView`], [`ServiceError::SelfForgotten`] or [`ServiceError::DiskHung`].
+/// [`ServiceError::NotInView`], [`ServiceError::SelfForgotten`] or [`ClientRefusal::DiskHung`].
 pub async fn remove_from_view(
     handle: &NodeHandle,
     node: Address,
@@ -78,12 +79,12 @@ pub async fn remove_from_view(
 /// Returns the level from before.
 ///
 /// # Errors
-/// [`ServiceError::LevelBlocked`], or the reason why this node does not serve.
+/// [`ClientRefusal::LevelBlocked`], or the reason why this node does not serve.
 pub async fn raise_level(handle: &NodeHandle) -> Result<Level, ServiceError> {
     check_disk(handle).await?;
     // A node that is still starting may not know all members.
     if handle.status().await? == ServingStatus::Starting {
-        return Err(ServiceError::Starting);
+        return Err(ServiceError::Refused(ClientRefusal::Starting));
     }
     let before = handle.raise_level(Level::Mergeable).await?;
     let condition = ClusterCondition::LevelReached(Level::Mergeable);
@@ -98,7 +99,7 @@ pub async fn raise_level(handle: &NodeHandle) -> Result<Level, ServiceError> {
 /// repeats its change until the active map contains it.
 ///
 /// # Errors
-/// The reason why the map cannot be changed, or [`ServiceError::Overloaded`] if concurrent changes
+/// The reason why the map cannot be changed, or [`ClientRefusal::Overloaded`] if concurrent changes
 /// override every attempt.
 pub async fn add_to_shard(
     handle: &NodeHandle,
@@ -119,7 +120,7 @@ pub async fn add_to_shard(
             return Ok(());
         }
     }
-    Err(ServiceError::Overloaded)
+    Err(ServiceError::Refused(ClientRefusal::Overloaded))
 }
 
 /// Redistributes the nodes over `shards` shards. Waits until every live node uses the new shard map
@@ -127,8 +128,8 @@ pub async fn add_to_shard(
 /// takes effect instead.
 ///
 /// # Errors
-/// [`ServiceError::TooFewNodes`], [`ServiceError::ShardDown`], [`ServiceError::DiskHung`],
-/// [`ServiceError::ReshardSuperseded`], or [`ServiceError::Stopping`] if this node shuts down
+/// [`ServiceError::TooFewNodes`], [`ServiceError::ShardDown`], [`ClientRefusal::DiskHung`],
+/// [`ServiceError::ReshardSuperseded`], or [`ClientRefusal::Stopping`] if this node shuts down
 /// first. In the last case the other nodes finish a reshard that has begun.
 pub async fn reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceError> {
     reshard_after(handle, shards, async { Ok(()) }).await
@@ -152,7 +153,7 @@ pub(super) async fn reshard_after(
     tokio::select! {
         // Shutdown is checked first: the actors stop soon after, which would give a vaguer error.
         biased;
-        () = handle.await_shutdown() => Err(ServiceError::Stopping),
+        () = handle.await_shutdown() => Err(ServiceError::Refused(ClientRefusal::Stopping)),
         result = steps => result,
     }
 }
@@ -160,7 +161,7 @@ pub(super) async fn reshard_after(
 /// Fails while this node's disk hangs. It has no links then, so no peer would learn of a change.
 async fn check_disk(handle: &NodeHandle) -> Result<(), ServiceError> {
     if handle.node_status().await?.is_disk_hung {
-        return Err(ServiceError::DiskHung);
+        return Err(ServiceError::Refused(ClientRefusal::DiskHung));
     }
     Ok(())
 }
@@ -187,7 +188,7 @@ fn resulting_map(outcome: MapOutcome) -> Result<MapId, ServiceError> {
         MapOutcome::InAnotherShard => Err(ServiceError::InAnotherShard),
         MapOutcome::TooFewNodes => Err(ServiceError::TooFewNodes),
         MapOutcome::ShardDown(shard) => Err(ServiceError::ShardDown(shard)),
-        MapOutcome::SelfRemoved => Err(ServiceError::Removed),
+        MapOutcome::SelfRemoved => Err(ServiceError::Refused(ClientRefusal::Removed)),
     }
 }
 
@@ -240,11 +241,11 @@ pub async fn reshard_status(handle: &NodeHandle) -> Result<ReshardStatus, Servic
 pub async fn check_ready(handle: &NodeHandle) -> Result<(), ServiceError> {
     let status = handle.node_status().await?;
     match status.serving {
-        _ if status.is_disk_hung => Err(ServiceError::DiskHung),
+        _ if status.is_disk_hung => Err(ServiceError::Refused(ClientRefusal::DiskHung)),
         ServingStatus::Serving => Ok(()),
-        ServingStatus::Starting => Err(ServiceError::Starting),
-        ServingStatus::Removed => Err(ServiceError::Removed),
-        ServingStatus::Stopping => Err(ServiceError::Stopping),
+        ServingStatus::Starting => Err(ServiceError::Refused(ClientRefusal::Starting)),
+        ServingStatus::Removed => Err(ServiceError::Refused(ClientRefusal::Removed)),
+        ServingStatus::Stopping => Err(ServiceError::Refused(ClientRefusal::Stopping)),
     }
 }
 

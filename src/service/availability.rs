@@ -7,12 +7,12 @@ use super::error::ServiceError;
 use super::router::Router;
 pub use super::waiver::{Served, waiver};
 use crate::core::metadata::waiver::Waiver;
-use crate::core::wire::forward::{KvsOutcome, KvsRequest, KvsResponse};
+use crate::core::wire::forward::{KvsRequest, KvsResponse};
 
 /// Like [`Router::kvs`], without the waived dependencies.
 ///
-/// A conditional write keeps them, because it would compare with an outdated version. So does a
-/// DELETE that finds no key, because its 404 would hide that the key may return.
+/// A write keeps them unless it [may waive](KvsRequest::may_waive) them, and runs again with them
+/// if its outcome voids the waiver.
 ///
 /// # Errors
 /// Those of [`Router::kvs`].
@@ -21,11 +21,11 @@ pub async fn kvs(
     request: KvsRequest,
     waiver: Waiver,
 ) -> Result<Served<KvsResponse>, ServiceError> {
-    if !waiver.missing.is_empty() && !request.is_conditional() {
+    if !waiver.missing.is_empty() && request.may_waive() {
         let mut lowered = request.clone();
         waiver.lower(&mut lowered.metadata);
         let mut response = router.kvs(lowered).await?;
-        if !(request.operation.is_write() && response.outcome == KvsOutcome::Absent) {
+        if !(request.operation.is_write() && response.outcome.voids_waiver()) {
             waiver.restore(&mut response.metadata);
             let missing = waiver.missing;
             return Ok(Served { response, missing });

@@ -15,9 +15,10 @@ use crate::core::batch::next_runs;
 use crate::core::id::writer::ShardRange;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
+use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::wire::forward::{
-    ClientWrite, ForwardResponse, ForwardedOperation, LossReport, RunResponse, Wait, WriteConcern,
-    WriteEffect, WriteRun,
+    ForwardResponse, ForwardedOperation, LossReport, RunResponse, Wait, WriteConcern, WriteReceipt,
+    WriteRun,
 };
 
 /// A client's batch write.
@@ -34,8 +35,9 @@ pub struct Batch {
 /// The result of a batch of which at least one write was executed, or may have been.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchResponse {
-    /// One for each write, in order. In an ordered batch, the writes that were not attempted have none.
-    pub results: Vec<Result<WriteEffect, ServiceError>>,
+    /// One for each write, in order. In an ordered batch, the writes that were not attempted have
+    /// none.
+    pub results: Vec<Result<WriteReceipt, ServiceError>>,
     /// The client's new metadata.
     pub metadata: Metadata,
     /// The least number of replicas that have any of the writes, if the batch waited for others.
@@ -51,7 +53,7 @@ pub(super) struct BatchWriter<'a> {
     batch: &'a Batch,
     waiver: Waiver,
     deadline: Deadline,
-    results: Vec<Option<Result<WriteEffect, ServiceError>>>,
+    results: Vec<Option<Result<WriteReceipt, ServiceError>>>,
     response: BatchResponse,
 }
 
@@ -96,7 +98,7 @@ impl<'a> BatchWriter<'a> {
             let results = join_all(runs.into_iter().map(send)).await;
             let is_moved = results
                 .iter()
-                .any(|(_, it)| *it == Err(ServiceError::Moved));
+                .any(|(_, it)| *it == Err(ServiceError::Refused(ClientRefusal::Moved)));
             map_changes += u32::from(is_moved);
             self.record(results, map_changes < MAP_CHANGES_MAX);
             if is_moved {
@@ -108,8 +110,9 @@ impl<'a> BatchWriter<'a> {
 
     /// Returns the writes without a result, unless the batch has ended.
     fn pending(&self) -> Option<Vec<usize>> {
-        let has_failed =
-            |result: &Result<WriteEffect, _>| !result.as_ref().is_ok_and(|it| !it.is_conflict());
+        let has_failed = |result: &Result<WriteReceipt, _>| {
+            !result.as_ref().is_ok_and(|it| !it.outcome.is_conflict())
+        };
         let has_stopped = self.batch.is_ordered && self.results.iter().flatten().any(has_failed);
         let pending = (0..self.results.len()).filter(|index| self.results[*index].is_none());
         Some(pending.collect::<Vec<_>>()).filter(|it| !it.is_empty() && !has_stopped)
@@ -133,7 +136,7 @@ impl<'a> BatchWriter<'a> {
             write_concern: self.batch.write_concern,
         });
         match scatter::at_one_owner(self.handle, self.forwarder, &operation, self.deadline).await? {
-            ForwardResponse::Run(response) if response.effects.iter().any(Option::is_some) => {
+            ForwardResponse::Run(response) if response.receipts.iter().any(Option::is_some) => {
                 Ok(response)
             }
             other => Err(into_error(other)),
@@ -150,15 +153,15 @@ impl<'a> BatchWriter<'a> {
         for (indexes, result) in results {
             match result {
                 Ok(run) => {
-                    for (index, effect) in indexes.into_iter().zip(run.effects) {
-                        self.results[index] = effect.map(Ok);
+                    for (index, receipt) in indexes.into_iter().zip(run.receipts) {
+                        self.results[index] = receipt.map(Ok);
                     }
                     metadata.get_or_insert_default().merge(&run.metadata);
                     let replicas = self.response.replicas.into_iter().chain(run.replicas);
                     self.response.replicas = replicas.min();
                     self.response.lost.merge(run.lost);
                 }
-                Err(ServiceError::Moved) if may_move => {}
+                Err(ServiceError::Refused(ClientRefusal::Moved)) if may_move => {}
                 Err(error) => self.fail(&indexes, &error),
             }
         }
@@ -167,7 +170,8 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    /// Records the failure of a run. A refused run of an ordered batch has attempted only one write.
+    /// Records the failure of a run. A refused run of an ordered batch has attempted only one
+    /// write.
     fn fail(&mut self, indexes: &[usize], error: &ServiceError) {
         let is_first_only = self.batch.is_ordered && !error.may_have_applied();
         for index in if is_first_only {

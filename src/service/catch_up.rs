@@ -6,7 +6,8 @@ use super::handle::NodeHandle;
 use crate::core::id::Address;
 use crate::core::replica::CatchUpStatus;
 
-/// Returns the members that this node is still waiting for, sorted, or `None` once it has caught up.
+/// Returns the members that this node is still waiting for, sorted, or `None` once it has caught
+/// up.
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.

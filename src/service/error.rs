@@ -1,11 +1,10 @@
 //! The errors of the service layer.
 
 use crate::core::id::{Address, ShardId};
+use crate::core::request::ClientRefusal;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::Rejection;
 use crate::core::wire::forward::{InvalidRequest, OwnerError};
-use crate::core::write::Dependencies;
-use crate::messages::causality::ClientRefusal;
 use crate::messages::mailbox::MailboxError;
 use crate::status::capacity::Shortfall;
 
@@ -17,56 +16,15 @@ pub enum ServiceError {
     /// The client's request is malformed.
     #[error("invalid request: {0:?}")]
     Invalid(InvalidRequest),
-    /// The replica has not yet applied all writes that the client's metadata names.
-    #[error("causal dependencies are not met")]
-    UnmetDependencies {
-        /// The dependencies that the replica lacks.
-        missing: Dependencies,
-        /// True if all of them are on their way to the replica over steady links.
-        on_their_way: bool,
-    },
-    /// The replica has not finished its bootstrap (the initial copying of data from its peers).
-    #[error("the replica is starting")]
-    Starting,
-    /// An operator removed this node from the view (the list of live nodes).
-    #[error("the node was removed from the view")]
-    Removed,
-    /// This node is shutting down.
-    #[error("the node is shutting down")]
-    Stopping,
-    /// The replica's process was suspended for so long that the client may have given up.
-    #[error("the replica was paused")]
-    Paused,
-    /// The shard map changed while the request was being routed.
-    #[error("the shard map changed")]
-    Moved,
-    /// The timestamp in a write's metadata is too far ahead of the replica's wall clock.
-    #[error("the metadata is {ahead_ms} ms ahead of the wall clock")]
-    ClockSkew {
-        /// How far the timestamp is ahead of the replica's wall clock, in milliseconds.
-        ahead_ms: u64,
-    },
-    /// The store is over its byte limit and accepts no PUT.
-    #[error("the store is full")]
-    StoreFull,
-    /// This node's disk does not complete its work, so the node accepts no write.
-    #[error("the disk hangs")]
-    DiskHung,
-    /// An actor's mailbox is full, or too many requests are already waiting.
-    #[error("overloaded")]
-    Overloaded,
-    /// The values of a batch read exceed this number of bytes.
-    #[error("the values exceed {0} bytes")]
-    ValuesTooLarge(usize),
+    /// The owner of the key, or this node, has refused the request.
+    #[error(transparent)]
+    Refused(#[from] ClientRefusal),
     /// A batch read has used up its rounds.
     #[error("the keys change too quickly for a snapshot")]
     NoSnapshot,
     /// These owners run a release that lacks the operation, and no other owner can execute it.
     #[error("some owners must be upgraded")]
     OutdatedOwners(Vec<Address>),
-    /// The level cannot rise, because these members are down, away or run an older release.
-    #[error("some members must be up and upgraded")]
-    LevelBlocked(Vec<Address>),
     /// This node serves as many watches as it may.
     #[error("too many watchers")]
     TooManyWatchers,
@@ -121,55 +79,15 @@ impl ServiceError {
 impl From<MailboxError> for ServiceError {
     fn from(error: MailboxError) -> Self {
         match error {
-            MailboxError::Full => Self::Overloaded,
+            MailboxError::Full => ClientRefusal::Overloaded.into(),
             MailboxError::Stopped => Self::ActorStopped,
-        }
-    }
-}
-
-impl From<ClientRefusal> for ServiceError {
-    fn from(refusal: ClientRefusal) -> Self {
-        match refusal {
-            ClientRefusal::UnmetDependencies {
-                missing,
-                on_their_way,
-            } => Self::UnmetDependencies {
-                missing,
-                on_their_way,
-            },
-            ClientRefusal::Starting => Self::Starting,
-            ClientRefusal::Removed => Self::Removed,
-            ClientRefusal::Stopping => Self::Stopping,
-            ClientRefusal::Paused => Self::Paused,
-            ClientRefusal::Moved => Self::Moved,
-            ClientRefusal::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
-            ClientRefusal::StoreFull => Self::StoreFull,
-            ClientRefusal::DiskHung => Self::DiskHung,
-            ClientRefusal::Overloaded => Self::Overloaded,
-            ClientRefusal::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
-            ClientRefusal::LevelBlocked(members) => Self::LevelBlocked(members),
         }
     }
 }
 
 impl From<OwnerError> for ServiceError {
     fn from(error: OwnerError) -> Self {
-        match error {
-            OwnerError::Invalid(error) => Self::Invalid(error),
-            OwnerError::UnmetDependencies {
-                missing,
-                on_their_way,
-            } => Self::UnmetDependencies {
-                missing,
-                on_their_way,
-            },
-            OwnerError::Paused => Self::Paused,
-            OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
-            OwnerError::StoreFull => Self::StoreFull,
-            OwnerError::Overloaded => Self::Overloaded,
-            OwnerError::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
-            OwnerError::LevelBlocked(members) => Self::LevelBlocked(members),
-        }
+        ClientRefusal::try_from(error).map_or_else(Self::Invalid, Self::Refused)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::core::id::Address;
 use crate::core::id::writer::Writer;
 use crate::core::replica::MemberProgress;
 use crate::core::replica::survey::{AppliedWrites, Members, NodeReport, Survey};
+use crate::core::request::ClientRefusal;
 use crate::core::store::StoreSnapshot;
 use crate::core::wire;
 use crate::transport::{Call, CallError, PeerTransport};
@@ -29,20 +30,20 @@ pub struct ShardExport {
 /// Returns the keys that this node owns.
 ///
 /// # Errors
-/// [`ServiceError::Starting`] while the node is not serving, has an incomplete copy or is in the
-/// middle of a repair, and [`ServiceError::Moved`] if its shard map has just changed.
+/// [`ClientRefusal::Starting`] while the node is not serving, has an incomplete copy or is in the
+/// middle of a repair, and [`ClientRefusal::Moved`] if its shard map has just changed.
 pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> {
     let digest = handle.digest().await?;
     let mut uncopied = digest.range_states.iter().filter(|it| !it.bootstrapped);
     if uncopied.any(|it| it.slots.intersects(&digest.owned_slots)) {
-        return Err(ServiceError::Starting);
+        return Err(ServiceError::Refused(ClientRefusal::Starting));
     }
     // The clocks of a slot only grow, so a report from before the snapshot never claims too much.
     let report = report(handle).await?;
     let (snapshot, coverage) = handle.export().await?;
     let digest = handle.digest().await?;
     if digest.owned_slots != report.owned_slots {
-        return Err(ServiceError::Moved);
+        return Err(ServiceError::Refused(ClientRefusal::Moved));
     }
     let has_causes = |own: Writer| coverage.includes_in(&snapshot.dependencies(), own.range);
     Ok(ShardExport {

@@ -20,7 +20,9 @@ use tokio::time::{Instant, sleep};
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
+use crate::core::compat;
 use crate::core::id::Address;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire;
@@ -194,7 +196,7 @@ impl Forwarder {
         wait: impl Fn() -> Wait,
     ) -> Result<ForwardResponse, ServiceError> {
         if self.handle.is_stopping() {
-            return Err(ServiceError::Stopping);
+            return Err(ServiceError::Refused(ClientRefusal::Stopping));
         }
         let grace_ended = async {
             self.handle.await_shutdown().await;
@@ -204,7 +206,7 @@ impl Forwarder {
             biased;
             result = self.try_owners(operation, round, wait) => result,
             () = grace_ended => Err(if operation.is_repeatable() {
-                ServiceError::Stopping
+                ServiceError::Refused(ClientRefusal::Stopping)
             } else {
                 ServiceError::ForwardUnanswered
             }),
@@ -252,7 +254,7 @@ impl Forwarder {
                     }
                 }
                 Attempt::Overloaded if !choice.fails_over_on_refusal() => {
-                    return Err(ServiceError::Overloaded);
+                    return Err(ServiceError::Refused(ClientRefusal::Overloaded));
                 }
                 Attempt::Responded(ForwardResponse::NotServing | ForwardResponse::NotOwner)
                 | Attempt::Overloaded
@@ -412,8 +414,8 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
 
 /// Returns the next reachable owner that has not been tried, if there is one.
 ///
-/// Fails with [`ServiceError::Moved`] if the operation names a shard range and the number of shards
-/// has changed since the client's request began.
+/// Fails with [`ClientRefusal::Moved`] if the operation names a shard range and the number of
+/// shards has changed since the client's request began.
 fn next_owner(
     operation: &ForwardedOperation,
     topology: &Topology,
@@ -423,20 +425,12 @@ fn next_owner(
     if let Some(range) = operation.shard_range()
         && range.shard_count() != topology.map.shard_count()
     {
-        return Err(ServiceError::Moved);
+        return Err(ServiceError::Refused(ClientRefusal::Moved));
     }
     let shard = operation.shard(&topology.map).into_iter();
     let mut owners = shard.flat_map(|shard| topology.candidates(shard, choice));
-    Ok(owners.find(|owner| !tried.contains(owner) && !is_outdated(*owner, operation, topology)))
-}
-
-/// True if `owner` runs a release that lacks the operation.
-pub(super) fn is_outdated(
-    owner: Address,
-    operation: &ForwardedOperation,
-    topology: &Topology,
-) -> bool {
-    (topology.version_for(owner)).is_some_and(|version| !operation.is_known_in(version))
+    Ok(owners
+        .find(|owner| !tried.contains(owner) && !compat::is_outdated(*owner, operation, topology)))
 }
 
 /// Returns the longest time, in milliseconds, that the owner may spend waiting: first for the

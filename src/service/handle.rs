@@ -96,7 +96,7 @@ pub(crate) struct HandleParts {
 /// Sends messages to the actors of one node and awaits their replies. Each thread uses its own
 /// clone.
 ///
-/// A method that returns a `Result` fails with [`ServiceError::Overloaded`] if the actor's mailbox
+/// A method that returns a `Result` fails with `ClientRefusal::Overloaded` if the actor's mailbox
 /// is full, and with [`ServiceError::ActorStopped`] if the actor has stopped.
 #[derive(Debug, Clone)]
 pub struct NodeHandle {

@@ -5,19 +5,17 @@
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use super::write_run;
+use crate::core::compat;
+use crate::core::gate::{ClientOutcome, ClientResponse, FeedStart, Operation};
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
-use crate::core::snapshot::SnapshotRead;
-use crate::core::store::{KeyOrder, Selection};
+use crate::core::request::{ClientRefusal, KeyOutcome};
 use crate::core::wire::forward::{
-    FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsOutcome,
-    KvsRequest, KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
+    FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest,
+    KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
 };
 use crate::core::write::Version;
-use crate::messages::causality::{
-    ClientOutcome, ClientResponse, ClientWrite, FeedStart, Operation,
-};
 
 /// Executes a request for one key: [`submit`], then [`complete`].
 pub(super) async fn execute(
@@ -50,23 +48,9 @@ pub(super) async fn submit(
 /// Returns the operation to send to the actors. For most invalid requests, that operation only
 /// checks the causal dependencies. The API must report unmet dependencies before most other errors.
 fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
-    let if_unchanged = request.expected_token;
     Ok(match &request.operation {
         KvsOperation::Get { key } => Operation::Get { key: key.clone() },
-        KvsOperation::Put { key, value, ttl_ms } => Operation::Write(ClientWrite {
-            ttl_ms: *ttl_ms,
-            if_unchanged,
-            ..ClientWrite::put(key.clone(), value.clone())
-        }),
-        KvsOperation::Patch { key, patch, ttl_ms } => Operation::Write(ClientWrite {
-            ttl_ms: *ttl_ms,
-            if_unchanged,
-            ..ClientWrite::patch(key.clone(), patch.clone())
-        }),
-        KvsOperation::Delete { key } => Operation::Write(ClientWrite {
-            if_unchanged,
-            ..ClientWrite::delete(key.clone())
-        }),
+        KvsOperation::Write(write) => Operation::Write(write.clone()),
         KvsOperation::Invalid { error, .. } if error.hides_metadata() => {
             return Err(ServiceError::Invalid(error.clone()));
         }
@@ -84,11 +68,13 @@ pub(super) async fn complete(
     response: ClientResponse,
 ) -> Result<KvsResponse, ServiceError> {
     let now = response.admitted.now;
-    let outcome = client_outcome(&request.operation, &response.outcome, now);
-    let (Some(key), Some(outcome)) = (request.operation.key(), outcome) else {
+    let (Some(key), &ClientOutcome::Key(outcome, _)) = (request.operation.key(), &response.outcome)
+    else {
         return Err(UNEXPECTED_REPLY);
     };
     let version = response.outcome.observed_version();
+    let shown = version.filter(|it| shows_value(&request.operation, outcome, it, now));
+    let value = shown.and_then(|state| stored_value(state, now));
     let concern = request.write_concern;
     let replicas = match version {
         Some(version) if concern.waits_for_peers() && outcome.is_write() => {
@@ -102,6 +88,7 @@ pub(super) async fn complete(
     metadata.read_token = token_at(key, version.map(AsRef::as_ref), now);
     Ok(KvsResponse {
         outcome,
+        value,
         metadata,
         shard: response.shard,
         replicas,
@@ -113,40 +100,21 @@ pub(super) async fn complete(
 /// happen. The error tells the client that the effect of the request is unknown.
 const UNEXPECTED_REPLY: ServiceError = ServiceError::ActorStopped;
 
-/// Converts the actors' outcome of a request for one key into the result for the client. Returns
-/// `None` for a refusal, or for the outcome of any other operation.
-fn client_outcome(
+/// True if the response has the key's value. Only an increment shows that of a patched key.
+fn shows_value(
     operation: &KvsOperation,
-    outcome: &ClientOutcome,
+    outcome: KeyOutcome,
+    state: &Version,
     now: Timestamp,
-) -> Option<KvsOutcome> {
-    Some(match outcome {
-        ClientOutcome::Created(_) => KvsOutcome::Created,
-        ClientOutcome::Replaced(_) => KvsOutcome::Replaced,
-        ClientOutcome::Deleted(_) => KvsOutcome::Deleted,
-        ClientOutcome::Found(version) => KvsOutcome::Found(stored_value(version, now)?),
-        ClientOutcome::Absent(_) => KvsOutcome::Absent,
-        ClientOutcome::Conflict(version) => {
-            let live = version.as_ref().filter(|it| it.value_at(now).is_some());
-            KvsOutcome::Conflict(live.and_then(|version| stored_value(version, now)))
-        }
-        ClientOutcome::Patched { state, is_created } => {
-            let is_increment =
-                matches!(operation, KvsOperation::Patch { patch, .. } if patch.is_increment());
-            KvsOutcome::Patched {
-                is_created: *is_created,
-                counter: is_increment.then(|| stored_value(state, now)).flatten(),
-            }
-        }
-        ClientOutcome::Rejected(error, _) => KvsOutcome::Rejected(*error),
-        ClientOutcome::Part(_)
-        | ClientOutcome::FeedOpened(_)
-        | ClientOutcome::CursorRejected(_)
-        | ClientOutcome::DependenciesMet
-        | ClientOutcome::Refused(_) => {
-            return None;
-        }
-    })
+) -> bool {
+    match outcome {
+        KeyOutcome::Found => true,
+        KeyOutcome::Conflict => state.value_at(now).is_some(),
+        KeyOutcome::Patched { .. } => operation
+            .as_write()
+            .is_some_and(|it| it.change.is_increment()),
+        _ => false,
+    }
 }
 
 fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
@@ -179,20 +147,20 @@ async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, Se
     }
 }
 
-/// Lists one page for a node without snapshots. That node expects a snapshot of this shard, so a
-/// page that lacks a cause in it is refused.
+/// Lists one page for a node without snapshots.
 async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
-    let selection = Selection::Page(request.query, KeyOrder::Ascending);
-    let range = request.shard_range;
-    let mut read = SnapshotRead::new(&selection, [range].into_iter(), request.metadata);
+    let wait = request.wait;
+    let mut read = compat::read_for(request);
     let mut parts = Vec::new();
-    for mut first in read.requests() {
-        first.wait = request.wait;
-        parts.push((range, read_part(handle, first).await?));
+    for first in read.requests() {
+        let range = first.query.shard_range;
+        parts.push((
+            range,
+            read_part(handle, PartRequest { wait, ..first }).await?,
+        ));
     }
     read.receive(parts);
-    let page = read.is_complete().then(|| read.finish().into());
-    page.ok_or(ServiceError::Starting)
+    compat::page_of(read).ok_or(ServiceError::Refused(ClientRefusal::Starting))
 }
 
 /// Opens a feed of the changes in this node's shard.

@@ -99,23 +99,23 @@ mod tests {
 
     use super::{HandleEdges, HandleParts, NodeHandle, Router};
     use crate::config::Limits;
+    use crate::core::gate::{ClientOutcome, Operation};
     use crate::core::id::{Address, Key, ShardId};
     use crate::core::metadata::Metadata;
+    use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
     use crate::core::sharding::map::{MapOrigin, ShardMap};
     use crate::core::sharding::routing::Topology;
     use crate::core::testing::member;
-    use crate::core::wire::Level;
     use crate::core::wire::envelope::EnvelopeIdentity;
     use crate::core::wire::forward::{
-        ForwardRequest, ForwardResponse, KvsOperation, KvsOutcome, KvsRequest, KvsResponse,
-        LossReport, OwnerError, Wait,
+        ForwardRequest, ForwardResponse, KvsOperation, KvsRequest, KvsResponse, LossReport,
+        OwnerError, Wait,
     };
-    use crate::core::wire::{self, ServingStatus};
+    use crate::core::wire::{self, Level, ServingStatus};
     use crate::core::write::{Dependencies, Value};
-    use crate::messages::causality::RaiseLevel;
     use crate::messages::causality::{
-        AwaitCondition, AwaitCopies, ClientOutcome, ClientRequest, ClusterCondition, NodeStatus,
-        Operation, ReadStatus,
+        AwaitCondition, AwaitCopies, ClientRequest, ClusterCondition, NodeStatus, RaiseLevel,
+        ReadStatus,
     };
     use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
     use crate::messages::peers::ForwardOnLink;
@@ -454,11 +454,8 @@ mod tests {
     }
 
     fn put(shard: ShardId) -> KvsRequest {
-        let operation = KvsOperation::Put {
-            key: key_in(shard),
-            value: Value::new("1").unwrap(),
-            ttl_ms: None,
-        };
+        let operation =
+            KvsOperation::Write(ClientWrite::put(key_in(shard), Value::new("1").unwrap()));
         KvsRequest::new(operation, Metadata::default())
     }
 
@@ -468,9 +465,10 @@ mod tests {
         request
     }
 
-    fn kvs_response(outcome: KvsOutcome) -> KvsResponse {
+    fn kvs_response(outcome: KeyOutcome) -> KvsResponse {
         KvsResponse {
             outcome,
+            value: None,
             metadata: Metadata::default(),
             shard: Some(REMOTE),
             replicas: None,
@@ -478,7 +476,7 @@ mod tests {
         }
     }
 
-    fn executed(outcome: KvsOutcome) -> ForwardResponse {
+    fn executed(outcome: KeyOutcome) -> ForwardResponse {
         ForwardResponse::Kvs(kvs_response(outcome))
     }
 

@@ -1,8 +1,8 @@
 //! Handles calls from other nodes. It checks that a call is addressed to this node, decodes the
 //! message, and encodes the response.
 //!
-//! Requests for repair pages, large writes, reports and feeds go straight to an actor. A forwarded client
-//! request is executed on this node or refused; it is never forwarded again.
+//! Requests for repair pages, large writes, reports and feeds go straight to an actor. A forwarded
+//! client request is executed on this node or refused; it is never forwarded again.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use super::error::{PeerError, ServiceError};
 use super::handle::NodeHandle;
 use super::{export, local, status};
 use crate::core::id::Address;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, OwnerError};
@@ -174,29 +175,14 @@ async fn execute_for(
 /// Returns the response for a forwarded request that failed on this node. `map` identifies the
 /// shard map that the sender used.
 async fn error_response(handle: &NodeHandle, error: ServiceError, map: MapId) -> ForwardResponse {
-    let error = match error {
-        ServiceError::Invalid(error) => OwnerError::Invalid(error),
-        ServiceError::UnmetDependencies {
-            missing,
-            on_their_way,
-        } => OwnerError::UnmetDependencies {
-            missing,
-            on_their_way,
-        },
-        ServiceError::Paused => OwnerError::Paused,
-        ServiceError::ClockSkew { ahead_ms } => OwnerError::ClockSkew { ahead_ms },
-        ServiceError::StoreFull => OwnerError::StoreFull,
-        ServiceError::Overloaded => OwnerError::Overloaded,
-        ServiceError::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
-        ServiceError::LevelBlocked(members) => OwnerError::LevelBlocked(members),
-        ServiceError::Moved => {
+    match error {
+        ServiceError::Refused(ClientRefusal::Moved) => {
             handle.await_map_after(map).await;
-            return ForwardResponse::OtherMap(handle.topology().map.clone());
+            ForwardResponse::OtherMap(handle.topology().map.clone())
         }
-        error if error.may_have_applied() => return ForwardResponse::Abandoned,
-        // This node stopped serving while the request was waiting. Another owner may still execute
-        // it.
-        _ => return ForwardResponse::NotServing,
-    };
-    ForwardResponse::Failed(error)
+        ServiceError::Refused(refusal) => ForwardResponse::refusing(refusal),
+        ServiceError::Invalid(defect) => ForwardResponse::Failed(OwnerError::Invalid(defect)),
+        error if error.may_have_applied() => ForwardResponse::Abandoned,
+        _ => ForwardResponse::NotServing,
+    }
 }

@@ -11,9 +11,11 @@ use super::snapshot::{KeyCount, Reader, RequestContext};
 use super::status::{PeerSource, SharedPoll};
 use super::waiver::Served;
 use super::watch::{FeedSource, Watch, WatchRequest};
-use super::{admin, capacity, export, local, probe, scatter};
+use super::{admin, capacity, export, local, probe};
+use crate::core::compat;
 use crate::core::id::{Key, ShardId};
 use crate::core::replica::survey::Survey;
+use crate::core::request::ClientRefusal;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::wire::ServingStatus;
@@ -137,12 +139,14 @@ impl Router {
             match local::submit(&self.handle, &request).await {
                 Ok(response) => return local::complete(&self.handle, request, response).await,
                 Err(error) if shard.is_none() => return Err(error),
-                Err(ServiceError::Moved) => {
+                Err(ServiceError::Refused(ClientRefusal::Moved)) => {
                     self.handle.await_map_after(topology.map.id()).await;
                     request.wait = Some(deadline.remaining());
                 }
                 // Another owner may already have the data that this node is still copying.
-                Err(ServiceError::Starting) if topology.map.is_sharded() => {
+                Err(ServiceError::Refused(ClientRefusal::Starting))
+                    if topology.map.is_sharded() =>
+                {
                     is_bootstrapping = true;
                     break;
                 }
@@ -152,7 +156,9 @@ impl Router {
         // Boxed so that the large forwarding future does not add to the size of every local
         // request.
         match Box::pin(self.forward_kvs(request, deadline, has_stated_wait)).await {
-            Err(ServiceError::NoOwnerAvailable) if is_bootstrapping => Err(ServiceError::Starting),
+            Err(ServiceError::NoOwnerAvailable) if is_bootstrapping => {
+                Err(ServiceError::Refused(ClientRefusal::Starting))
+            }
             result => result,
         }
     }
@@ -164,10 +170,10 @@ impl Router {
         has_stated_wait: bool,
     ) -> Result<KvsResponse, ServiceError> {
         if self.handle.topology().is_removed() {
-            return Err(ServiceError::Removed);
+            return Err(ServiceError::Refused(ClientRefusal::Removed));
         }
         let operation = ForwardedOperation::Kvs(request);
-        let outdated = || scatter::outdated_owners(&operation, &self.handle.topology());
+        let outdated = || compat::outdated_owners(&operation, &self.handle.topology());
         let result = if operation.is_conditional() {
             let wait = || match deadline.remaining() {
                 Wait::Stated(default_ms) if !has_stated_wait => {
@@ -272,7 +278,7 @@ impl Router {
         context: RequestContext,
     ) -> Result<Served<BatchResponse>, ServiceError> {
         if self.handle.topology().is_removed() {
-            return Err(ServiceError::Removed);
+            return Err(ServiceError::Refused(ClientRefusal::Removed));
         }
         self.count_batch("write", batch.writes.len());
         let writer = BatchWriter::new(&self.handle, &self.forwarder, batch, context);
@@ -284,8 +290,8 @@ impl Router {
         counters.with_label_values(&[operation]).inc_by(keys as u64);
     }
 
-    /// Opens a watch, with one feed at one owner of each shard. It begins with a reset if the cursor
-    /// is the start, or if an owner cannot continue from it.
+    /// Opens a watch, with one feed at one owner of each shard. It begins with a reset if the
+    /// cursor is the start, or if an owner cannot continue from it.
     ///
     /// # Errors
     /// The error of the first shard that fails.

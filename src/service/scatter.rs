@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures::future::try_join_all;
 
 use super::error::ServiceError;
-use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error, is_outdated};
+use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
 use super::local;
-use crate::core::id::Address;
+use crate::core::compat;
 use crate::core::id::writer::ShardRange;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
-use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Wait};
 
 /// The pause before a request tries a shard again, if none of the shard's owners was serving.
@@ -37,7 +37,9 @@ pub(super) async fn under_one_map<T>(
     for _ in 0..MAP_CHANGES_MAX {
         let topology = handle.topology();
         match run(&topology.map).await {
-            Err(ServiceError::Moved) => handle.await_map_after(topology.map.id()).await,
+            Err(ServiceError::Refused(ClientRefusal::Moved)) => {
+                handle.await_map_after(topology.map.id()).await;
+            }
             result => return result,
         }
     }
@@ -47,14 +49,6 @@ pub(super) async fn under_one_map<T>(
 /// Returns the shard ranges of a map, in order.
 pub(super) fn ranges(map: &ShardMap) -> impl Iterator<Item = ShardRange> {
     (map.shards()).filter_map(|shard| ShardRange::new(shard, map.shard_count()))
-}
-
-/// Returns the reachable owners of the operation's shard that run a release without it.
-pub(super) fn outdated_owners(operation: &ForwardedOperation, topology: &Topology) -> Vec<Address> {
-    let shard = operation.shard(&topology.map).into_iter();
-    let owners = shard.flat_map(|shard| topology.candidates(shard, OwnerChoice::First));
-    let outdated = owners.filter(|owner| is_outdated(*owner, operation, topology));
-    outdated.collect()
 }
 
 /// Executes an operation on this node if it owns the shard, and otherwise on another owner. If none
@@ -71,12 +65,12 @@ pub(super) async fn at_one_owner(
         let is_owner = shard.is_some_and(|shard| topology.owns(shard));
         if is_owner {
             match local::respond(handle, operation.with_wait(deadline.remaining())).await {
-                Err(ServiceError::Starting) => {}
+                Err(ServiceError::Refused(ClientRefusal::Starting)) => {}
                 result => return result,
             }
         }
         if topology.map.is_sharded() || !is_owner {
-            let outdated = outdated_owners(operation, &topology);
+            let outdated = compat::outdated_owners(operation, &topology);
             let result = match (operation.is_conditional(), outdated.is_empty()) {
                 (false, _) => forwarder.to_any_owner(operation, deadline).await,
                 (true, true) => {
@@ -96,7 +90,7 @@ pub(super) async fn at_one_owner(
         }
         if !matches!(deadline.remaining(), Wait::Stated(RETRY_MS..)) {
             return Err(if is_owner {
-                ServiceError::Starting
+                ServiceError::Refused(ClientRefusal::Starting)
             } else {
                 ServiceError::NoOwnerAvailable
             });

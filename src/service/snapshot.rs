@@ -10,20 +10,23 @@ use super::forward::{Deadline, Forwarder, into_error};
 use super::handle::NodeHandle;
 use super::waiver::{Served, waiver};
 use super::{local, scatter};
+use crate::core::compat;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
-use crate::core::snapshot::{ROUNDS_MAX, Snapshot, SnapshotRead};
+use crate::core::snapshot::{PartSource, ReadStep, Snapshot, SnapshotRead, preferred_sources};
 use crate::core::store::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PartEntry, Selection};
 use crate::core::wire::forward::{
-    ForwardResponse, ForwardedOperation, ListRequest, LossReport, Part, PartRequest,
-    SHORT_WAIT_MAX_MS, Wait,
+    ForwardResponse, ForwardedOperation, LossReport, PartRequest, SHORT_WAIT_MAX_MS, Wait,
 };
 
 /// A count responds after this time, and names the key after which the next request goes on.
 const COUNT_TIME: Duration = Duration::from_millis(250);
+
+type ShardResponse = (ShardRange, ForwardResponse);
 
 /// The parts of a request for many keys that concern causality.
 #[derive(Debug, Clone, Default)]
@@ -77,13 +80,15 @@ impl<'a> Reader<'a> {
         let bytes_max = self.handle.limits().body_max_bytes;
         let selection = Selection::of_keys(keys, bytes_max);
         let served = scatter::under_one_map(self.handle, async |map| {
-            let (read, _) = self.first_round(&selection, map).await?;
+            let read = self.first_round(&selection, map).await?;
             self.complete(read, self.deadline).await
         });
         let served = served.await?;
         let bytes = keys.iter().filter_map(|key| served.response.get(key));
         if bytes.map(PartEntry::value_bytes).sum::<usize>() > bytes_max {
-            return Err(ServiceError::ValuesTooLarge(bytes_max));
+            return Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(
+                bytes_max,
+            )));
         }
         Ok(served)
     }
@@ -97,19 +102,14 @@ impl<'a> Reader<'a> {
     ) -> Result<Served<Snapshot>, ServiceError> {
         let selection = Selection::Page(query.clone(), order);
         let served = scatter::under_one_map(self.handle, async |map| {
-            let (read, is_outdated) = self.first_round(&selection, map).await?;
-            if is_outdated {
-                self.count_read(&read, false);
-                return Ok(self.first_result(read));
-            }
-            let first = (!read.is_complete()).then(|| read.clone());
-            match (
-                self.complete(read, Deadline::after(self.short_wait()))
-                    .await,
-                first,
-            ) {
-                (Err(error), Some(first)) if error != ServiceError::Moved => {
-                    Ok(self.first_result(first))
+            let read = self.first_round(&selection, map).await?;
+            let first = (read.next_step() != ReadStep::Finish).then(|| read.clone());
+            let deadline = Deadline::after(self.short_wait());
+            match (self.complete(read, deadline).await, first) {
+                (Err(error), Some(first))
+                    if error != ServiceError::Refused(ClientRefusal::Moved) =>
+                {
+                    Ok(into_served(first, SnapshotRead::finish_early))
                 }
                 (result, _) => result,
             }
@@ -131,8 +131,8 @@ impl<'a> Reader<'a> {
         loop {
             let selection = Selection::Page(query.clone(), KeyOrder::Ascending);
             let first = async |map: &ShardMap| self.first_round(&selection, map).await;
-            let (read, _) = scatter::under_one_map(self.handle, first).await?;
-            let page = self.first_result(read);
+            let read = scatter::under_one_map(self.handle, first).await?;
+            let page = into_served(read, SnapshotRead::finish_early);
             let count = &mut total.response;
             count.count += page.response.entries.len() as u64;
             count.metadata.merge(&page.response.metadata);
@@ -148,51 +148,43 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Also returns whether a part came from an owner without snapshots.
     async fn first_round(
         &self,
         selection: &Selection,
         map: &ShardMap,
-    ) -> Result<(SnapshotRead, bool), ServiceError> {
-        let mut metadata = self.context.metadata.clone();
-        if let Some(waiver) = &self.context.waiver {
-            waiver.lower(&mut metadata);
-        }
+    ) -> Result<SnapshotRead, ServiceError> {
+        let metadata = self.context.metadata.clone();
         let mut read = SnapshotRead::new(selection, scatter::ranges(map), metadata);
+        if let Some(waiver) = &self.context.waiver {
+            read.waive(waiver);
+        }
         let requests = read.requests().into_iter();
         let responses = try_join_all(requests.map(|it| self.first_part(it))).await?;
-        let is_outdated =
-            (responses.iter()).any(|(_, it)| matches!(it, ForwardResponse::Listed(_)));
-        let parts = responses.into_iter().map(into_part);
-        read.receive(parts.collect::<Result<_, _>>()?);
-        Ok((read, is_outdated))
+        receive(&mut read, responses)?;
+        Ok(read)
     }
 
-    async fn first_part(
-        &self,
-        request: PartRequest,
-    ) -> Result<(ShardRange, ForwardResponse), ServiceError> {
-        let shard_range = request.query.shard_range;
+    async fn first_part(&self, request: PartRequest) -> Result<ShardResponse, ServiceError> {
+        let range = request.query.shard_range;
         let topology = self.handle.topology();
-        let operation = ForwardedOperation::ReadPart(request.clone());
-        let ask = |it| scatter::at_one_owner(self.handle, self.forwarder, it, self.deadline);
-        let has_outdated = || !scatter::outdated_owners(&operation, &topology).is_empty();
-        let response = match (ask(&operation).await, request.query.selection) {
-            // An owner without snapshots may be the only one that can serve the list.
-            (Err(error), Selection::Page(query, KeyOrder::Ascending))
-                if error != ServiceError::Moved && has_outdated() =>
-            {
-                let list = ForwardedOperation::List(ListRequest {
-                    shard_range,
-                    query,
-                    metadata: request.metadata,
-                    wait: None,
-                });
-                scatter::at_one_owner(self.handle, self.forwarder, &list, self.deadline).await
-            }
-            (result, _) => result,
+        let operation = ForwardedOperation::ReadPart(request);
+        let result = self.ask_any(&operation).await;
+        let has_failed = result
+            .as_ref()
+            .is_err_and(|error| *error != ServiceError::Refused(ClientRefusal::Moved));
+        let substitute = has_failed.then(|| compat::substitute(&operation, &topology));
+        let response = match &substitute.flatten() {
+            Some(substitute) => self.ask_any(substitute).await?,
+            None => result?,
         };
-        Ok((shard_range, response?))
+        Ok((range, response))
+    }
+
+    async fn ask_any(
+        &self,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        scatter::at_one_owner(self.handle, self.forwarder, operation, self.deadline).await
     }
 
     /// Runs further rounds until the read is complete.
@@ -201,60 +193,53 @@ impl<'a> Reader<'a> {
         mut read: SnapshotRead,
         deadline: Deadline,
     ) -> Result<Served<Snapshot>, ServiceError> {
-        let mut waived = self.context.waiver.clone().unwrap_or_default();
-        let mut result = Ok(());
-        while result.is_ok() && !read.is_complete() {
-            result = self.next_round(&mut read, &mut waived, deadline).await;
-        }
-        self.count_read(&read, result.is_ok());
-        result.map(|()| restored(read.finish(), waived))
+        let result = self.later_rounds(&mut read, deadline).await;
+        let metrics = self.handle.metrics();
+        let outcome = if result.is_ok() { "ok" } else { "failed" };
+        metrics.snapshots.with_label_values(&[outcome]).inc();
+        metrics.snapshot_rounds.inc_by(read.rounds().into());
+        result.map(|()| into_served(read, SnapshotRead::finish))
     }
 
-    async fn next_round(
+    async fn later_rounds(
         &self,
         read: &mut SnapshotRead,
-        waived: &mut Waiver,
         deadline: Deadline,
     ) -> Result<(), ServiceError> {
-        if read.rounds() >= ROUNDS_MAX {
-            return Err(ServiceError::NoSnapshot);
+        loop {
+            match read.next_step() {
+                ReadStep::Finish => return Ok(()),
+                ReadStep::GiveUp => return Err(ServiceError::NoSnapshot),
+                ReadStep::Round => {}
+            }
+            if self.context.waiver.is_some() {
+                read.waive(&waiver(self.handle, read.cut()).await?);
+            }
+            let requests = read.requests().into_iter();
+            let responses = try_join_all(requests.map(|it| self.later_part(it, deadline))).await?;
+            receive(read, responses)?;
         }
-        if self.context.waiver.is_some() {
-            let further = waiver(self.handle, read.cut_mut()).await?;
-            further.lower(read.cut_mut());
-            waived.missing.merge(&further.missing);
-        }
-        let requests = read.requests().into_iter();
-        read.receive(try_join_all(requests.map(|it| self.later_part(it, deadline))).await?);
-        Ok(())
     }
 
-    /// Asks the owner whose journal has the earlier part. Another owner could only send current
-    /// versions, so the request fails over only after the short wait.
     async fn later_part(
         &self,
         request: PartRequest,
         deadline: Deadline,
-    ) -> Result<(ShardRange, Part), ServiceError> {
+    ) -> Result<ShardResponse, ServiceError> {
         let range = request.query.shard_range;
-        let topology = self.handle.topology();
-        let earlier = (request.query.resume.as_ref()).map(|it| it.position.writer.member.address());
-        let own = topology.owns(range.shard()).then_some(topology.own_address);
+        let sources = preferred_sources(&request.query, &self.handle.topology());
         let operation = ForwardedOperation::ReadPart(request);
-        if let Some(owner) = earlier.or(own)
-            && let Ok(response @ ForwardResponse::Part(_)) = self.ask(owner, &operation).await
-        {
-            return into_part((range, response));
-        }
-        // `at_one_owner` does not fail over from this node.
-        if own.is_some()
-            && let Ok(response @ ForwardResponse::Part(_)) =
-                self.forwarder.to_any_owner_now(&operation).await
-        {
-            return into_part((range, response));
+        for source in sources {
+            let result = match source {
+                PartSource::Owner(owner) => self.ask(owner, &operation).await,
+                PartSource::OtherOwner => self.forwarder.to_any_owner_now(&operation).await,
+            };
+            if let Ok(response @ ForwardResponse::Part(_)) = result {
+                return Ok((range, response));
+            }
         }
         let response = scatter::at_one_owner(self.handle, self.forwarder, &operation, deadline);
-        into_part((range, response.await?))
+        Ok((range, response.await?))
     }
 
     async fn ask(
@@ -274,37 +259,26 @@ impl<'a> Reader<'a> {
     fn short_wait(&self) -> Wait {
         Wait::Short(self.deadline.remaining().limit_ms().min(SHORT_WAIT_MAX_MS))
     }
+}
 
-    fn first_result(&self, read: SnapshotRead) -> Served<Snapshot> {
-        let snapshot = Snapshot {
-            is_consistent: false,
-            ..read.finish()
+/// Passes the responses of one round to `read`.
+fn receive(read: &mut SnapshotRead, responses: Vec<ShardResponse>) -> Result<(), ServiceError> {
+    let mut parts = Vec::with_capacity(responses.len());
+    for (range, response) in responses {
+        let part = match response {
+            ForwardResponse::Part(part) => *part,
+            ForwardResponse::Listed(page) => compat::part_of(page, read),
+            other => return Err(into_error(other)),
         };
-        restored(snapshot, self.context.waiver.clone().unwrap_or_default())
+        parts.push((range, part));
     }
-
-    fn count_read(&self, read: &SnapshotRead, is_snapshot: bool) {
-        let metrics = self.handle.metrics();
-        let outcome = if is_snapshot { "ok" } else { "failed" };
-        metrics.snapshots.with_label_values(&[outcome]).inc();
-        metrics.snapshot_rounds.inc_by(read.rounds().into());
-    }
+    read.receive(parts);
+    Ok(())
 }
 
-fn into_part(
-    (range, response): (ShardRange, ForwardResponse),
-) -> Result<(ShardRange, Part), ServiceError> {
-    match response {
-        ForwardResponse::Part(part) => Ok((range, *part)),
-        ForwardResponse::Listed(page) => Ok((range, page.into())),
-        other => Err(into_error(other)),
+fn into_served(read: SnapshotRead, finish: fn(SnapshotRead) -> Snapshot) -> Served<Snapshot> {
+    Served {
+        missing: read.waived().clone(),
+        response: finish(read),
     }
-}
-
-/// Gives the waived entries back to the client's metadata.
-fn restored(mut response: Snapshot, waiver: Waiver) -> Served<Snapshot> {
-    waiver.restore(&mut response.metadata);
-    response.is_consistent &= waiver.missing.is_empty();
-    let missing = waiver.missing;
-    Served { response, missing }
 }

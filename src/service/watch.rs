@@ -18,6 +18,7 @@ use super::handle::NodeHandle;
 use super::scatter;
 use crate::core::id::Address;
 use crate::core::metadata::Metadata;
+use crate::core::request::ClientRefusal;
 use crate::core::watch::{
     Cursor, FeedId, FeedUpdate, ResetReason, WatchMerge, WatchQuery, WatchUpdate,
 };
@@ -115,7 +116,7 @@ impl Watch {
         mut request: WatchRequest,
     ) -> Result<Self, ServiceError> {
         if source.handle.topology().is_removed() {
-            return Err(ServiceError::Removed);
+            return Err(ServiceError::Refused(ClientRefusal::Removed));
         }
         let deadline = Deadline::granted(request.wait_ms.map(Wait::Stated), &source.handle);
         let feeds = match source.open_feeds(&request, deadline).await? {
@@ -141,8 +142,8 @@ impl Watch {
         })
     }
 
-    /// Waits for the next event. Returns `None` once a feed has ended or this node is shutting down.
-    /// If the future is dropped or returns `None`, the watch must be dropped too.
+    /// Waits for the next event. Returns `None` once a feed has ended or this node is shutting
+    /// down. If the future is dropped or returns `None`, the watch must be dropped too.
     pub async fn next(&mut self) -> Option<WatchUpdate> {
         while self.pending.is_empty() {
             let (index, feed, update) = tokio::select! {

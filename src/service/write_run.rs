@@ -10,13 +10,9 @@ use tokio::sync::oneshot;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::batch::waves;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::metadata::{Metadata, token_at};
-use crate::core::wire::forward::{
-    ClientWrite, LossReport, RunResponse, VersionTag, WriteEffect, WriteRun,
-};
-use crate::core::write::patch::Patch;
-use crate::messages::causality::{ClientOutcome, ClientResponse};
+use crate::core::gate::{ClientOutcome, ClientResponse};
+use crate::core::metadata::Metadata;
+use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun};
 
 /// Executes the run up to the first wave in which a write is refused.
 ///
@@ -29,7 +25,7 @@ pub(super) async fn execute(
     let mut execution = Execution {
         handle,
         response: RunResponse {
-            effects: vec![None; run.writes.len()],
+            receipts: vec![None; run.writes.len()],
             metadata: run.metadata.clone(),
             replicas: None,
             lost: LossReport::default(),
@@ -60,14 +56,13 @@ impl Execution<'_> {
         let writes = &self.run.writes;
         let mut strict = wave.to_vec();
         if !self.run.waived.is_empty() {
-            // As in a single request, a waiver holds neither for a condition nor for an absence.
             let mut plain = wave.to_vec();
-            plain.retain(|index| writes[*index].if_unchanged.is_none());
+            plain.retain(|index| writes[*index].may_waive());
             self.submit(&plain, self.response.metadata.clone()).await?;
-            let effects = &mut self.response.effects;
+            let receipts = &mut self.response.receipts;
             strict.retain(|index| {
-                let was_absent = effects[*index].take_if(|it| *it == WriteEffect::Absent);
-                was_absent.is_some() || writes[*index].if_unchanged.is_some()
+                let voided = receipts[*index].take_if(|it| it.outcome.voids_waiver());
+                voided.is_some() || !writes[*index].may_waive()
             });
         }
         let mut metadata = self.response.metadata.clone();
@@ -77,8 +72,9 @@ impl Execution<'_> {
                 .merge(&self.run.waived);
         }
         self.submit(&strict, metadata).await?;
-        let has_conflict =
-            |index: &usize| self.response.effects[*index].is_some_and(WriteEffect::is_conflict);
+        let has_conflict = |index: &usize| {
+            self.response.receipts[*index].is_some_and(|it| it.outcome.is_conflict())
+        };
         Ok(self.refusal.is_none() && !(self.run.is_ordered && wave.iter().any(has_conflict)))
     }
 
@@ -98,7 +94,7 @@ impl Execution<'_> {
                 Err(error) => Err(error),
             };
             match result {
-                Ok(effect) => self.response.effects[*index] = Some(effect),
+                Ok(receipt) => self.response.receipts[*index] = Some(receipt),
                 Err(refusal) => drop(self.refusal.get_or_insert(refusal)),
             }
         }
@@ -111,13 +107,18 @@ impl Execution<'_> {
         response: &ClientResponse,
         sent: &Metadata,
         persisted: oneshot::Receiver<()>,
-    ) -> Result<WriteEffect, ServiceError> {
-        let effect = effect_of(
-            &self.run.writes[index],
-            &response.outcome,
-            response.admitted.now,
-        )?;
-        self.unpersisted.extend(effect.written().map(|_| persisted));
+    ) -> Result<WriteReceipt, ServiceError> {
+        let receipt = match &response.outcome {
+            ClientOutcome::Key(outcome, state) => WriteReceipt::of(
+                &self.run.writes[index],
+                *outcome,
+                state.as_deref(),
+                response.admitted.now,
+            ),
+            ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
+            _ => return Err(ServiceError::ActorStopped),
+        };
+        self.unpersisted.extend(receipt.id.map(|_| persisted));
         self.response
             .lost
             .merge(response.admitted.loss_report(sent));
@@ -127,12 +128,15 @@ impl Execution<'_> {
             ..*metadata
         };
         *metadata = response.updated_metadata(so_far);
-        Ok(effect)
+        Ok(receipt)
     }
 
     async fn finish(mut self) -> Result<RunResponse, ServiceError> {
-        let effects = &self.response.effects;
-        if let Some(refusal) = self.refusal.filter(|_| effects.iter().all(Option::is_none)) {
+        let receipts = &self.response.receipts;
+        if let Some(refusal) = self
+            .refusal
+            .filter(|_| receipts.iter().all(Option::is_none))
+        {
             return Err(refusal);
         }
         for persisted in self.unpersisted {
@@ -140,8 +144,8 @@ impl Execution<'_> {
         }
         let concern = self.run.write_concern;
         if concern.waits_for_peers() {
-            let pairs = self.run.writes.iter().zip(effects);
-            let made = pairs.filter_map(|(write, it)| Some((write.key.clone(), (*it)?.written()?)));
+            let pairs = self.run.writes.iter().zip(receipts);
+            let made = pairs.filter_map(|(write, it)| Some((write.key.clone(), (*it)?.id?)));
             let made: Vec<_> = made.collect();
             if !made.is_empty() {
                 self.response.replicas = Some(self.handle.await_copies(made, concern).await);
@@ -149,37 +153,4 @@ impl Execution<'_> {
         }
         Ok(self.response)
     }
-}
-
-fn effect_of(
-    write: &ClientWrite,
-    outcome: &ClientOutcome,
-    now: Timestamp,
-) -> Result<WriteEffect, ServiceError> {
-    Ok(match outcome {
-        ClientOutcome::Created(version) => WriteEffect::Created(version.id),
-        ClientOutcome::Replaced(version) => WriteEffect::Replaced(version.id),
-        ClientOutcome::Deleted(version) => WriteEffect::Deleted(version.id),
-        ClientOutcome::Absent(_) => WriteEffect::Absent,
-        ClientOutcome::Conflict(version) => {
-            let live = version.as_deref().filter(|it| it.value_at(now).is_some());
-            WriteEffect::Conflict(VersionTag {
-                timestamp: live.map_or(Timestamp::ZERO, |it| it.id.timestamp),
-                token: token_at(&write.key, live, now),
-            })
-        }
-        ClientOutcome::Patched { state, is_created } => {
-            let is_increment = write.patch.as_deref().is_some_and(Patch::is_increment);
-            let counter = state.content.value().filter(|_| is_increment);
-            WriteEffect::Patched {
-                id: state.id,
-                token: state.read_token(&write.key, now),
-                is_created: *is_created,
-                counter: counter.and_then(|value| value.json().parse().ok()),
-            }
-        }
-        ClientOutcome::Rejected(error, _) => WriteEffect::Rejected(*error),
-        ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
-        _ => return Err(ServiceError::ActorStopped),
-    })
 }

@@ -18,7 +18,8 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::metadata::{Metadata, read_token};
-use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait};
+use crate::core::request::{ClientWrite, KeyOutcome};
+use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse, Wait};
 use crate::core::write::{Dependencies, Value};
 use crate::service::ServiceError;
 
@@ -206,7 +207,7 @@ impl Clients {
 
     fn record_success(&mut self, sent: &PendingRequest, response: &KvsResponse) {
         let id = OperationId(sent.id as u64);
-        if matches!(response.outcome, KvsOutcome::Conflict(_)) {
+        if response.outcome == KeyOutcome::Conflict {
             // A failed conditional write changes nothing and returns the current value, like a
             // read.
             self.operations[sent.id].action = checker::Action::Get;
@@ -305,7 +306,12 @@ impl Clients {
         self.count("conditional writes accepted");
         let absent = read_token(&sent.key, None);
         // A key can be absent many times, so several creates may succeed.
-        let Some(token) = sent.request.expected_token.filter(|token| *token != absent) else {
+        let expected = sent
+            .request
+            .operation
+            .as_write()
+            .and_then(|it| it.if_unchanged);
+        let Some(token) = expected.filter(|token| *token != absent) else {
             return;
         };
         let id = OperationId(sent.id as u64);
@@ -373,17 +379,19 @@ fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation
         Action::Get | Action::List | Action::Snapshot => {
             (KvsOperation::Get { key }, checker::Action::Get)
         }
-        Action::Delete => (KvsOperation::Delete { key }, checker::Action::Delete),
+        Action::Delete => (
+            KvsOperation::Write(ClientWrite::delete(key)),
+            checker::Action::Delete,
+        ),
         Action::Put | Action::Batch => {
             let json = format!("\"v{id}{}\"", ".".repeat(planned.padding_bytes));
             let value = Value::new(&json).expect("a string is not nested");
-            let put = KvsOperation::Put {
-                key,
-                value,
+            let put = KvsOperation::Write(ClientWrite {
                 ttl_ms: planned
                     .options
                     .map_or_else(|| ttl_ms(id as u64, planned.ttl_max_ms), |it| it.ttl_ms),
-            };
+                ..ClientWrite::put(key, value)
+            });
             (
                 put,
                 checker::Action::Put {
@@ -395,13 +403,9 @@ fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation
 }
 
 fn has_ttl(operation: &KvsOperation) -> bool {
-    matches!(
-        operation,
-        KvsOperation::Put {
-            ttl_ms: Some(_),
-            ..
-        }
-    )
+    operation
+        .as_write()
+        .is_some_and(|write| write.ttl_ms.is_some())
 }
 
 /// Returns the history entry that represents the expiry of a PUT's value. The entry is a delete
@@ -409,7 +413,7 @@ fn has_ttl(operation: &KvsOperation) -> bool {
 fn expiry_of(put: &checker::Operation) -> checker::Operation {
     let delete = checker::Action::Delete;
     let mut expiry = checker::Operation::new(put.id.0 + 1, &put.key, delete, Outcome::Unknown);
-    expiry.client = "expiry".to_owned();
+    "expiry".clone_into(&mut expiry.client);
     expiry.start_ms = put.start_ms;
     expiry.parents.clone_from(&put.parents);
     expiry
@@ -429,15 +433,12 @@ pub(super) fn written_id(response: &KvsResponse) -> Option<WriteId> {
 
 /// Returns the abbreviated JSON text of the value in a response, if it has one.
 pub(super) fn returned_value(response: &KvsResponse) -> Option<String> {
-    value_in(&response.outcome).map(abbreviated)
+    value_in(response).map(abbreviated)
 }
 
-/// Returns the JSON text of the value that a read or a failed condition has found.
-pub(super) fn value_in(outcome: &KvsOutcome) -> Option<&str> {
-    match outcome {
-        KvsOutcome::Found(stored) | KvsOutcome::Conflict(Some(stored)) => Some(stored.value.json()),
-        _ => None,
-    }
+/// Returns the JSON text of the value in a response.
+pub(super) fn value_in(response: &KvsResponse) -> Option<&str> {
+    response.value.as_ref().map(|stored| stored.value.json())
 }
 
 /// True if the response reports this write as lost. The comparison ignores the writer's shard

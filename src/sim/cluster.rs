@@ -15,6 +15,7 @@ use super::plan::{self, ClusterConfig, DiskState};
 use crate::core::clock::range_state::RangeState;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Key};
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::link::VersionRange;
 use crate::messages::causality::DigestReport;
@@ -286,7 +287,9 @@ impl Cluster {
         let node = self.node(index)?;
         for _ in 0..DIGEST_ATTEMPTS {
             match node.handle().digest().await {
-                Err(ServiceError::Overloaded) => tokio::task::yield_now().await,
+                Err(ServiceError::Refused(ClientRefusal::Overloaded)) => {
+                    tokio::task::yield_now().await;
+                }
                 result => return result.ok(),
             }
         }
@@ -310,10 +313,11 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::core::gate::{ClientOutcome, Operation};
     use crate::core::id::Key;
     use crate::core::metadata::{Metadata, read_token};
+    use crate::core::request::{ClientWrite, KeyOutcome};
     use crate::core::write::Value;
-    use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
     /// Sends two simultaneous requests that each create the same key only if it is absent. Random
     /// simulations almost never put one write between another's condition check and its execution,
@@ -338,7 +342,10 @@ mod tests {
         assert!(
             matches!(
                 both,
-                (ClientOutcome::Created(_), ClientOutcome::Conflict(_))
+                (
+                    ClientOutcome::Key(KeyOutcome::Created, _),
+                    ClientOutcome::Key(KeyOutcome::Conflict, _)
+                )
             ),
             "{both:?}"
         );

@@ -9,11 +9,12 @@ use tokio::time::Instant;
 
 use super::cluster::Cluster;
 use super::violation::Violation;
+use crate::core::gate::{ClientOutcome, Operation};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
+use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::write::Value;
-use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
 /// The time limit for a write to reach all replicas (contract §3), beyond the one-way delay between
 /// regions. Only an immediate push can meet this limit; a periodic repair is too slow.
@@ -98,7 +99,7 @@ async fn has_write(cluster: &Cluster, node: usize, key: &Key, id: WriteId) -> bo
     let get = Operation::Get { key: key.clone() };
     let response = handle.execute(get, Metadata::default(), None).await;
     let outcome = response.map(|response| response.outcome);
-    matches!(outcome, Ok(ClientOutcome::Found(version)) if version.id >= id)
+    matches!(outcome, Ok(ClientOutcome::Key(KeyOutcome::Found, Some(version))) if version.id >= id)
 }
 
 async fn write(cluster: &Cluster, node: usize) -> Result<(Key, WriteId), (&'static str, String)> {
@@ -119,7 +120,7 @@ async fn write(cluster: &Cluster, node: usize) -> Result<(Key, WriteId), (&'stat
     let put = Operation::Write(ClientWrite::put(key.clone(), value));
     let response = handle.execute(put, Metadata::default(), None).await;
     match response.map(|response| response.outcome) {
-        Ok(ClientOutcome::Created(version) | ClientOutcome::Replaced(version)) => {
+        Ok(ClientOutcome::Key(KeyOutcome::Created | KeyOutcome::Replaced, Some(version))) => {
             Ok((key, version.id))
         }
         other => Err(refused(format!("{other:?}"))),

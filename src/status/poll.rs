@@ -244,8 +244,8 @@ impl ClusterResponses {
         stalled.map(|(address, _)| *address).collect()
     }
 
-    /// True if every replica that serves clients has sent its digest, no replica misses a write, and
-    /// replicas with the same writes hold the same values.
+    /// True if every replica that serves clients has sent its digest, no replica misses a write,
+    /// and replicas with the same writes hold the same values.
     fn all_agree(&self) -> bool {
         let mut members = self.members.values();
         let diverges = |one| self.digests().any(|other| other.diverges_from(one));

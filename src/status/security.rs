@@ -69,8 +69,8 @@ fn pair(one: Address, other: Address) -> (Address, Address) {
     (one.min(other), one.max(other))
 }
 
-/// Returns the replicas that are up and at which the command's credentials fail. At the address of a
-/// member that is down, the denial may come from any other server.
+/// Returns the replicas that are up and at which the command's credentials fail. At the address of
+/// a member that is down, the denial may come from any other server.
 fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &CredentialFailure)> {
     let replicas = cluster.replicas.iter();
     let up = replicas.filter(|replica| replica.state != ReplicaState::Down);

@@ -2,8 +2,8 @@
 //!
 //! A pool keeps as many connections as it has ever had calls at once, and every thread has a pool
 //! for every peer. Idle connections could therefore use up the process's file descriptors. A pool
-//! grows only while it gets a *pooled* slot, which it keeps. Without one, a call uses a connection of
-//! its own and closes it afterwards, so the *transient* slots for these are never held idle.
+//! grows only while it gets a *pooled* slot, which it keeps. Without one, a call uses a connection
+//! of its own and closes it afterwards, so the *transient* slots for these are never held idle.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -123,7 +123,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
     /// Completes the handshake of a peer that has named the key `id`.
     ///
     /// # Errors
-    /// [`HandshakeRefusal`] unless the peer proves that it has this key, and the key is in `secrets`.
+    /// [`HandshakeRefusal`] unless the peer proves that it has this key, and the key is in
+    /// `secrets`.
     pub async fn accept_peer(
         self,
         secrets: &Reloaded<SecretList>,

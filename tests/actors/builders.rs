@@ -9,12 +9,12 @@ use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key};
 use causet::core::membership::cluster::NodeIdentity;
 use causet::core::metadata::Metadata;
+use causet::core::request::ClientWrite;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::{KvsOperation, KvsRequest, Wait};
 use causet::core::wire::link::LinkRequest;
 use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
-use causet::core::write::PushedWrite;
-use causet::core::write::{Content, Value, Version, Write};
+use causet::core::write::{Content, PushedWrite, Value, Version, Write};
 use causet::messages::peers::{FetchRepair, PushWrite};
 
 pub(crate) fn address(node: u8) -> Address {
@@ -159,11 +159,8 @@ pub(crate) fn report(wall_ms: u64) -> Arc<ProgressReport> {
 
 /// Returns a forwarded PUT of a string of this length.
 pub(crate) fn link_request(length: usize) -> Box<LinkRequest> {
-    let operation = KvsOperation::Put {
-        key: Key::new("k").unwrap(),
-        value: Value::new(&format!("{:?}", "v".repeat(length))).unwrap(),
-        ttl_ms: None,
-    };
+    let value = Value::new(&format!("{:?}", "v".repeat(length))).unwrap();
+    let operation = KvsOperation::Write(ClientWrite::put(Key::new("k").unwrap(), value));
     let mut request = KvsRequest::new(operation, Metadata::default());
     request.wait = Some(Wait::NEVER);
     let map = ShardMap::unsharded().id();

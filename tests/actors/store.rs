@@ -14,25 +14,26 @@ use std::sync::Arc;
 
 use actix::Actor;
 use causet::actors::store::{Store, StoreParts};
+use causet::core::gate::{CheckStamp, ClientOutcome, ClientResponse, PendingWrite, WriteCheck};
 use causet::core::id::writer::ShardRange;
-use causet::core::replica::Admission;
+use causet::core::metadata::Metadata;
+use causet::core::request::{ClientWrite, KeyOutcome};
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, KeyOrder, ListQuery, PageLimits, Selection, Store as VersionStore, StoreLimits,
+    DeleteRetention, KeyOrder, ListQuery, OpenTotals, PageLimits, Selection, Store as VersionStore,
+    StoreLimits,
 };
 use causet::core::watch::FeedLimits;
 use causet::core::wire::forward::PartQuery;
 use causet::core::write::{Dependencies, Write};
 use causet::disk::Disk;
 use causet::messages::causality::{
-    ClientOutcome, ClientReply, ClientResponse, DigestComputed, Persisted, StoreLimitCrossed,
-    TombstoneLimitCrossed,
+    ClientReply, DigestComputed, Persisted, StoreLimitCrossed, TombstoneLimitCrossed,
 };
 use causet::messages::store::{
-    ApplyLocalWrite, ApplyWrites, CollectGarbage, ConditionConfirmed, PatchChecked, ReadKey,
-    ReadPart,
+    ApplyLocalWrite, ApplyWrites, CheckWrite, CollectGarbage, ReadKey, ReadPart, WriteChecked,
 };
 use causet::metrics::Metrics;
 use tokio::sync::oneshot;
@@ -64,8 +65,8 @@ impl Default for Setup {
 /// A running `Store`, with the messages that it has sent to `Causality`.
 struct Fixture {
     actor: Mailbox<Store>,
-    confirmed: Received<ConditionConfirmed>,
-    checked: Received<PatchChecked>,
+
+    checked: Received<WriteChecked>,
     store_limit: Received<StoreLimitCrossed>,
     tombstone_limit: Received<TombstoneLimitCrossed>,
     persisted: Received<Persisted>,
@@ -80,8 +81,7 @@ impl Fixture {
     }
 
     fn start(setup: Setup) -> Self {
-        let (condition_met, confirmed) = probe();
-        let (patch_checked, checked) = probe();
+        let (write_checked, checked) = probe();
         let (store_full, store_limit) = probe();
         let (tombstones_full, tombstone_limit) = probe();
         let (persisted_edge, persisted) = probe();
@@ -102,8 +102,8 @@ impl Fixture {
                 due_keys: 8,
             },
             first_feed_id: 0,
-            condition_confirmed: condition_met,
-            patch_checked,
+
+            write_checked,
             store_full,
             tombstones_full,
             persisted: persisted_edge,
@@ -112,7 +112,6 @@ impl Fixture {
         };
         Self {
             actor: Mailbox::of(Store::new(parts).start()),
-            confirmed,
             checked,
             store_limit,
             tombstone_limit,
@@ -133,13 +132,45 @@ impl Fixture {
     fn begin_write(&self, write: Write) -> oneshot::Receiver<ClientResponse> {
         self.actor.request(|sender| {
             let mut reply = ClientReply::new(sender);
-            let admission = Admission {
-                now: write.id().timestamp,
-                ..Admission::default()
-            };
-            reply.record_admission(admission, None);
-            ApplyLocalWrite { write, reply }
+            reply.admitted.now = write.id().timestamp;
+            ApplyLocalWrite {
+                write,
+                creates_key: false,
+                reply,
+            }
         })
+    }
+
+    /// Has the store check a write at `now_ms`. Returns its answer to `Causality`, and the channel
+    /// on which the client waits.
+    async fn begin_check(
+        &self,
+        write: ClientWrite,
+        now_ms: u64,
+    ) -> (WriteChecked, oneshot::Receiver<ClientResponse>) {
+        let response = self.actor.request(|sender| {
+            let mut reply = ClientReply::new(sender);
+            reply.admitted.now = at(now_ms);
+            let metadata = Metadata {
+                timestamp: at(42),
+                ..Metadata::default()
+            };
+            CheckWrite(WriteCheck {
+                pending: Box::new(PendingWrite {
+                    write,
+                    metadata,
+                    reply,
+                }),
+                totals: OpenTotals {
+                    writer: writer(1),
+                    ended_upto: at(0),
+                },
+                stamp: CheckStamp::default(),
+                followers: 3,
+            })
+        });
+        pass(1).await;
+        (self.checked.take().pop().unwrap(), response)
     }
 
     async fn write(&self, write: Write) -> Outcome {
@@ -173,14 +204,7 @@ impl Fixture {
         });
         let response = self.actor.ask(|sender| {
             let mut reply = ClientReply::new(sender);
-            let now = at(now_ms);
-            reply.record_admission(
-                Admission {
-                    now,
-                    ..Admission::default()
-                },
-                None,
-            );
+            reply.admitted.now = at(now_ms);
             ReadPart { read, reply }
         });
         response.await.outcome
@@ -214,12 +238,12 @@ impl Outcome {
         let version = response.outcome.observed_version();
         let ms = version.map(|version| version.id.timestamp.ms());
         match &response.outcome {
-            ClientOutcome::Created(_) => Self::Created(ms.unwrap()),
-            ClientOutcome::Replaced(_) => Self::Replaced(ms.unwrap()),
-            ClientOutcome::Deleted(_) => Self::Deleted(ms.unwrap()),
-            ClientOutcome::Found(_) => Self::Found(ms.unwrap()),
-            ClientOutcome::Absent(_) => Self::Absent(ms),
-            ClientOutcome::Conflict(_) => Self::Conflict(ms),
+            ClientOutcome::Key(KeyOutcome::Created, _) => Self::Created(ms.unwrap()),
+            ClientOutcome::Key(KeyOutcome::Replaced, _) => Self::Replaced(ms.unwrap()),
+            ClientOutcome::Key(KeyOutcome::Deleted, _) => Self::Deleted(ms.unwrap()),
+            ClientOutcome::Key(KeyOutcome::Found, _) => Self::Found(ms.unwrap()),
+            ClientOutcome::Key(KeyOutcome::Absent, _) => Self::Absent(ms),
+            ClientOutcome::Key(KeyOutcome::Conflict, _) => Self::Conflict(ms),
             other => panic!("unexpected {other:?}"),
         }
     }

@@ -20,8 +20,7 @@ use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::membership::view::{Membership, MembershipConfig, MembershipSnapshot};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
-use causet::core::wire::Heartbeat;
-use causet::core::wire::Level;
+use causet::core::wire::{Heartbeat, Level};
 use causet::messages::causality::PeerReported;
 use causet::messages::peers::{AnnounceLiveness, LinkChanged, LinksChanged, ProbePeer};
 use causet::messages::view::{

@@ -1,8 +1,8 @@
 //! A node without actors, for all tests that run several replicas.
 //!
 //! A [`Node`] is a [`Replica`] with its [`Store`]. It performs the work that the actors do between
-//! the two, and takes and returns the messages for peers as values. It has no timers and no network,
-//! so each test decides when a message arrives:
+//! the two, and takes and returns the messages for peers as values. It has no timers and no
+//! network, so each test decides when a message arrives:
 //!
 //! - `replicas` scripts single scenarios, with the exchanges in `scripted`.
 //! - `histories` generates sequences of requests, pushes and repairs.
@@ -47,8 +47,8 @@ const STORE_LIMITS: StoreLimits = StoreLimits {
 pub(crate) struct Node {
     pub(crate) replica: Replica,
     pub(crate) store: Store,
-    /// True if the node persists a checkpoint before each heartbeat. A replica that has resumed from
-    /// a checkpoint reports only its persisted state.
+    /// True if the node persists a checkpoint before each heartbeat. A replica that has resumed
+    /// from a checkpoint reports only its persisted state.
     persists: bool,
 }
 

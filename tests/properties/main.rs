@@ -11,6 +11,7 @@ mod clocks;
 mod coverage;
 mod forgetting;
 mod frames;
+mod gate;
 mod harness;
 mod histories;
 mod link;

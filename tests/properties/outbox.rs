@@ -6,8 +6,7 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::link::outbox::{Outbox, OutboxLimits};
 use causet::core::wire::link::Frame;
-use causet::core::write::PushedWrite;
-use causet::core::write::Write;
+use causet::core::write::{PushedWrite, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

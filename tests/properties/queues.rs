@@ -2,11 +2,11 @@
 //! dependencies arrive. The causal buffer does the same for writes from peers.
 
 use causet::core::Millis;
-use causet::core::gate::parking::{AwaitedWrite, ParkingLot};
+use causet::core::gate::parking::ParkingLot;
 use causet::core::id::timestamp::Timestamp;
+use causet::core::replica::AwaitedWrite;
 use causet::core::replica::buffer::{BufferLimits, CausalBuffer};
-use causet::core::write::PushedWrite;
-use causet::core::write::Write;
+use causet::core::write::{PushedWrite, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

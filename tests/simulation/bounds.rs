@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use causet::core::id::Address;
 use causet::core::metadata::Metadata;
-use causet::messages::causality::ClientRefusal;
+use causet::core::request::ClientRefusal;
 use causet::service::admin;
 use causet::sim::network::{NetworkConditions, Route};
 use tokio::task::yield_now;

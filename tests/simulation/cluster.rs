@@ -11,13 +11,15 @@ use actix_web::App;
 use actix_web::http::Method;
 use actix_web::test::{TestRequest, call_service, init_service, read_body_json};
 use causet::config::Settings;
+use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::{Address, Key};
 use causet::core::metadata::Metadata;
+use causet::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use causet::core::wire::forward::KvsMethod;
 use causet::core::wire::link::VersionRange;
 use causet::core::write::Value;
 use causet::http::{self, SharedState};
-use causet::messages::causality::{ClientOutcome, ClientWrite, DigestReport, Operation};
+use causet::messages::causality::DigestReport;
 use causet::node::{Environment, Node};
 use causet::sim::clock::SkewedClock;
 use causet::sim::network::{Network, Route};
@@ -239,7 +241,7 @@ impl Cluster {
         let operation = Operation::Write(ClientWrite::put(Key::new(key).unwrap(), value));
         loop {
             match self.execute(at, operation.clone(), metadata).await {
-                ClientOutcome::Created(version) | ClientOutcome::Replaced(version) => {
+                ClientOutcome::Key(KeyOutcome::Created | KeyOutcome::Replaced, Some(version)) => {
                     return metadata.observe(&version);
                 }
                 ClientOutcome::Refused(_) => tokio::time::sleep(Duration::from_millis(10)).await,
@@ -255,15 +257,15 @@ impl Cluster {
         at: usize,
         key: &str,
         metadata: &mut Metadata,
-    ) -> Result<Option<String>, causet::messages::causality::ClientRefusal> {
+    ) -> Result<Option<String>, ClientRefusal> {
         let key = Key::new(key).unwrap();
         match self.execute(at, Operation::Get { key }, metadata).await {
-            ClientOutcome::Found(found) => {
+            ClientOutcome::Key(KeyOutcome::Found, Some(found)) => {
                 metadata.observe(&found);
                 let value = found.content.value().expect("a found version has a value");
                 Ok(Some(serde_json::from_str(value.json()).unwrap()))
             }
-            ClientOutcome::Absent(_) => Ok(None),
+            ClientOutcome::Key(KeyOutcome::Absent, _) => Ok(None),
             ClientOutcome::Refused(refusal) => Err(refusal),
             other => panic!("{other:?}"),
         }
@@ -274,7 +276,7 @@ impl Cluster {
         let key = Key::new(key).unwrap();
         let metadata = Metadata::default();
         let outcome = self.execute(at, Operation::Get { key }, &metadata).await;
-        matches!(outcome, ClientOutcome::Found(_))
+        matches!(outcome, ClientOutcome::Key(KeyOutcome::Found, _))
     }
 
     pub(crate) async fn view(&self, at: usize) -> Vec<Address> {

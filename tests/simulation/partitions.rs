@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use causet::core::metadata::Metadata;
-use causet::messages::causality::ClientRefusal;
+use causet::core::request::ClientRefusal;
 
 use crate::cluster::{Cluster, run, until};
 

@@ -12,8 +12,8 @@ fn reshards_and_accidents(seed: u64) -> Plan {
     Plan::with_reshards(seed).with_accidents()
 }
 
-/// Asserts that these events or kinds of faults have occurred. If a change of timing takes one away,
-/// the test needs another seed.
+/// Asserts that these events or kinds of faults have occurred. If a change of timing takes one
+/// away, the test needs another seed.
 #[track_caller]
 pub(crate) fn assert_occur(batch: &BatchSummary, names: &[&str]) {
     for name in names {

@@ -4,17 +4,19 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::Key;
 use causet::core::metadata::Metadata;
+use causet::core::request::ClientWrite;
 use causet::core::watch::{Cursor, KeyChange, KeyState, WatchEvent, WatchQuery};
 use causet::core::wire::forward::KvsMethod;
 use causet::core::write::Value;
-use causet::messages::causality::{ClientOutcome, ClientWrite, Operation};
 use causet::service::WatchRequest;
 use causet::sim::network::NetworkConditions;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, run, until};
+use causet::core::request::KeyOutcome;
 
 /// Watches all keys at node `at` until the first `synced`. Returns the changes and the cursor.
 ///
@@ -71,7 +73,8 @@ fn an_expired_value_does_not_return_even_if_its_deadline_is_below_its_timestamp(
         });
         let handle = cluster.nodes[0].handle();
         let response = handle.execute(put, Metadata::default(), None).await;
-        let ClientOutcome::Created(version) = response.unwrap().outcome else {
+        let ClientOutcome::Key(KeyOutcome::Created, Some(version)) = response.unwrap().outcome
+        else {
             panic!("the write was refused");
         };
         assert!(version.absent_from().unwrap() < version.id.timestamp);

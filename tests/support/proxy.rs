@@ -1,9 +1,10 @@
 //! A proxy between replicas that simulates network partitions without root privileges.
 //!
 //! Each replica listens on one loopback address and advertises another. The proxy listens on the
-//! advertised address and relays TCP connections to the replica. During a partition, the proxy holds
-//! back data, closes and resets, as a kernel would. It delivers them when the partition heals, and
-//! replicas must tolerate the delay. A reset discards the data that is held for its connection.
+//! advertised address and relays TCP connections to the replica. During a partition, the proxy
+//! holds back data, closes and resets, as a kernel would. It delivers them when the partition
+//! heals, and replicas must tolerate the delay. A reset discards the data that is held for its
+//! connection.
 //!
 //! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one. [`Proxy::record`]
 //! captures the traffic, and [`Proxy::delay`] slows it.

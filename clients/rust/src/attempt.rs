@@ -5,8 +5,8 @@
 //!
 //! - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
 //! - A PUT, a PATCH or a batch cannot succeed without its body.
-//! - In all other cases, a probe goes first. It has malformed content in the channel, which the node
-//!   rejects with a known error only if the content arrives.
+//! - In all other cases, a probe goes first. It has malformed content in the channel, which the
+//!   node rejects with a known error only if the content arrives.
 //!
 //! A read can be repeated, so it hopes for the echo. A write does so only if the node's last
 //! response had one. A watch has only the header, and always probes it.
@@ -128,8 +128,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Opens the event stream of `watch` with the needed tokens. If they do not fit into the header,
-    /// first merges them by the read `merging`.
+    /// Opens the event stream of `watch` with the needed tokens. If they do not fit into the
+    /// header, first merges them by the read `merging`.
     pub(crate) async fn open_in_session(
         &mut self,
         watch: &Operation,

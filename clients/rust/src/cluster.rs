@@ -96,7 +96,8 @@ impl Cluster {
         lock(&self.selector).next(Instant::now(), is_eligible)
     }
 
-    /// Returns whether the node echoed the latest `Causal-Metadata` header; `None` before the first.
+    /// Returns whether the node echoed the latest `Causal-Metadata` header; `None` before the
+    /// first.
     pub(crate) fn echoes(&self, node: usize) -> Option<bool> {
         *lock(&self.nodes[node].echoes)
     }

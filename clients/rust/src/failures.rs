@@ -1,4 +1,5 @@
-//! The failed attempts of one call: they decide which nodes are left, and which error ends the call.
+//! The failed attempts of one call: they decide which nodes are left, and which error ends the
+//! call.
 
 use crate::cluster::Cluster;
 use crate::error::{Error, Fate, is_unsatisfied};

@@ -181,7 +181,8 @@ struct Contents {
     listing: Option<Values>,
     /// Grows whenever `values` changes.
     revision: u64,
-    /// The time of the last `synced`; `None` if it reported unreachable replicas or a reset followed.
+    /// The time of the last `synced`; `None` if it reported unreachable replicas or a reset
+    /// followed.
     confirmed: Option<Instant>,
     /// The error with which the nodes have refused the watch since its last event.
     failure: Option<Error>,

@@ -106,7 +106,8 @@ impl Watch {
     }
 
     /// Starts again with [`Event::Reset`], without the cursor and the session's dependencies. Use
-    /// it after an error for which [`Error::is_unsatisfied`] holds. Keys may return to older states.
+    /// it after an error for which [`Error::is_unsatisfied`] holds. Keys may return to older
+    /// states.
     pub fn restart(&mut self) {
         self.subscription.cursor = None;
         self.subscription.is_detached = true;
@@ -133,7 +134,8 @@ impl Watch {
     /// that, the watch reconnects without end, with three exceptions:
     ///
     /// - [`Error::Denied`], once a denial has lasted for 10 s or for the deadline;
-    /// - [`Error::Refused`] with status 400 or 404. A node of a release without watches answers 404;
+    /// - [`Error::Refused`] with status 400 or 404. A node of a release without watches answers
+    ///   404;
     /// - an error for which [`Error::is_unsatisfied`] holds, once the nodes have lacked the write
     ///   of a delivered event for 10 s.
     ///

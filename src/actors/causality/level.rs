@@ -28,7 +28,7 @@ impl Causality {
     /// Call this after any step that may have raised the level.
     pub(super) fn report_level(&mut self) {
         let level = self.replica.level();
-        if std::mem::replace(&mut self.reported_level, level) != level {
+        if std::mem::replace(&mut self.reported.level, level) != level {
             let number = level.number();
             log::info!("the cluster is at level {number}; nodes without PATCH cannot join it");
             self.parts.metrics.level.set(number.into());

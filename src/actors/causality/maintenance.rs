@@ -8,12 +8,14 @@ use actix::{Context, Handler};
 use prometheus::IntGaugeVec;
 
 use super::Causality;
+use crate::core::gate::GateEvent;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::replica::Maintenance;
+use crate::core::wire::ServingStatus;
 use crate::messages::causality::TombstoneLimitCrossed;
 use crate::messages::mailbox::Mail;
-use crate::messages::store::{CollectGarbage, ComputeDigest, ReleaseSlots};
+use crate::messages::store::{AdvanceFeeds, CollectGarbage, ComputeDigest, ReleaseSlots};
 use crate::messages::view::{ForgetDownMembers, MapReady};
 use crate::metrics::as_gauge;
 
@@ -37,8 +39,11 @@ impl Causality {
             handoff_copies,
             activate_map,
         } = self.replica.tick(self.now(), wall);
-        self.advance_feeds(wall);
         let edges = &self.parts.edges;
+        let is_serving = self.status() == ServingStatus::Serving;
+        let uptime = self.now();
+        let progress = self.replica.feed_progress(is_serving, wall, uptime);
+        edges.advance_feeds.tell(AdvanceFeeds { progress, uptime });
         self.gc_horizon = self.gc_horizon.max(collect_upto);
         edges.collect_garbage.tell(CollectGarbage {
             expire_upto,
@@ -66,7 +71,7 @@ impl Causality {
         self.update_lag_gauges(wall.ms);
         self.check_tombstone_limit();
         self.update_buffer_gauges();
-        self.release_parked();
+        self.pass_to_gate(GateEvent::Tick);
         self.answer_waiters();
     }
 
@@ -130,14 +135,14 @@ impl Causality {
         let down = members.filter(|node| !node.up && !node.is_away && node.member != own);
         let down: BTreeSet<Member> = down.map(|node| node.member).collect();
         let gauge = &self.parts.metrics.missed_since;
-        for no_longer_down in self.down_members.difference(&down) {
+        for no_longer_down in self.reported.down.difference(&down) {
             let _ = gauge.remove_label_values(&[&no_longer_down.to_string()]);
         }
         let now = as_gauge(self.parts.wall.now_ms() / 1_000);
-        for newly_down in down.difference(&self.down_members) {
+        for newly_down in down.difference(&self.reported.down) {
             gauge.with_label_values(&[&newly_down.to_string()]).set(now);
         }
-        self.down_members = down;
+        self.reported.down = down;
         let away = self.replica.cluster().away_members().collect();
         set_members(
             &self.parts.metrics.away_member,

@@ -37,16 +37,16 @@ impl Causality {
         let metrics = &self.parts.metrics;
         let differing = self.replica.differing_peers();
         let gauge = &metrics.replica_differs;
-        for peer in differing.difference(&self.differing_peers) {
+        for peer in differing.difference(&self.reported.differing) {
             log::error!("{peer} has applied the same writes but holds other values; repairing");
             metrics.digest_mismatches.inc();
             gauge.with_label_values(&[&peer.to_string()]).set(1);
         }
-        for peer in self.differing_peers.difference(differing) {
+        for peer in self.reported.differing.difference(differing) {
             // The series is gone already if the peer has left the cluster.
             let _ = gauge.remove_label_values(&[&peer.to_string()]);
         }
-        self.differing_peers.clone_from(differing);
+        self.reported.differing.clone_from(differing);
     }
 }
 

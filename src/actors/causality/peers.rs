@@ -5,18 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use actix::{Context, Handler};
 
 use super::Causality;
+use crate::core::gate::GateEvent;
 use crate::core::id::writer::Member;
-use crate::core::wire::{PushRefusal, PushResponse, ServingStatus, WriteBatch};
-use crate::core::write::Write;
+use crate::core::wire::{Level, PushRefusal, PushResponse, ServingStatus, WriteBatch};
 use crate::messages::causality::{DeliverBatch, PeerReported};
 use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::peers::{LinkChanged, PushesDelayed};
-use crate::messages::store::{AcknowledgePush, ApplyWrites};
+use crate::messages::store::AcknowledgePush;
 use crate::metrics::as_gauge;
 
-/// The facts about peers that the log and the metrics already show.
+/// The facts that the log, the metrics or `View` already have.
 #[derive(Debug, Default)]
 pub(super) struct Reported {
+    /// The level that the metrics and the next checkpoint show.
+    pub(super) level: Level,
+    /// The value of the last `BootstrapChanged` sent to `View`.
+    pub(super) is_bootstrapped: bool,
+    /// The peers that have applied the same writes as this node but hold different values.
+    pub(super) differing: BTreeSet<Member>,
+    pub(super) down: BTreeSet<Member>,
     /// For each peer, the most that its wall clock has been ahead, in milliseconds.
     pub(super) clock_ahead_ms: BTreeMap<Member, u64>,
     /// The peers that have a series in the gauge of the replication lag.
@@ -36,8 +43,7 @@ impl Causality {
         match self.status() {
             ServingStatus::Removed | ServingStatus::Stopping => Some(PushRefusal::NotServing),
             ServingStatus::Starting | ServingStatus::Serving => {
-                let has_room =
-                    self.overload_refusal().is_none() && self.claim_room_for_peer(&batch.writes);
+                let has_room = self.mailbox_room() > 0 && self.claim_room_for_peer(&batch.writes);
                 (!has_room).then_some(PushRefusal::Overloaded)
             }
         }
@@ -52,28 +58,11 @@ impl Causality {
         metrics.writes_parked.inc_by(delivery.waiting as u64);
         metrics.writes_dropped.inc_by(delivery.dropped as u64);
         metrics.writes_delivered.inc_by(delivery.ready.len() as u64);
-        self.apply(delivery.ready);
+        self.pass_to_gate(GateEvent::Delivered(delivery.ready));
+        self.update_buffer_gauges();
         let response = PushResponse::Admitted(self.replica.applied_upto(writer));
         let acknowledge = AcknowledgePush { response, reply };
         self.parts.edges.acknowledge_push.tell(acknowledge);
-    }
-
-    /// Sends peers' writes to `Store`, and then retries the client requests that waited for them.
-    /// The caller must see to a checkpoint.
-    pub(super) fn apply(&mut self, writes: Vec<Write>) {
-        self.report_level();
-        if !self.turns.is_empty() {
-            for version in writes.iter().filter(|write| !write.is_patch()) {
-                self.turns.outdate(&version.key);
-            }
-        }
-        if !writes.is_empty() {
-            self.parts.edges.apply_writes.tell(ApplyWrites { writes });
-        }
-        // The clock can advance without any write to apply, because a repair omits overwritten
-        // versions.
-        self.release_parked();
-        self.update_buffer_gauges();
     }
 
     pub(super) fn update_buffer_gauges(&self) {
@@ -127,10 +116,10 @@ impl Handler<Mail<PeerReported>> for Causality {
         let shares_slots = self.replica.shares_slots(&heartbeat.report);
         self.replica.receive_heartbeat(heartbeat, self.now());
         self.report_level();
-        if !self.awaiting_time.is_empty() {
+        if self.gate.awaits_time() {
             self.check_deadlines(ctx);
         }
-        if shares_slots || !self.reported_bootstrapped {
+        if shares_slots || !self.reported.is_bootstrapped {
             self.update_copy_waiters();
             self.start_repair();
         }

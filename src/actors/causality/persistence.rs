@@ -7,11 +7,9 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::replica::persistence::{
-    DISK_HUNG_AFTER_MS, PersistSchedule, SyncPolicy, ValueSource,
-};
+use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, PersistSchedule, SyncPolicy};
 use crate::core::write::{Content, Write};
-use crate::messages::causality::{AcknowledgementRequested, ClientWrite, PersistTick, Persisted};
+use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
@@ -76,15 +74,6 @@ impl Causality {
         let wall_ms = self.wall_time().ms;
         let checkpoint = self.replica.checkpoint(self.status(), wall_ms);
         self.parts.edges.persist.tell(Persist { checkpoint, sync });
-    }
-
-    /// Claims room for a client's write. Returns false if the write adds data, and the store is
-    /// full or the disk has no room for it.
-    pub(super) fn claim_room_for_client(&mut self, write: &ClientWrite) -> bool {
-        let sizes = write.added_bytes().into_iter();
-        let is_refused = self.store_full && sizes.len() > 0;
-        let schedule = self.persistence.as_mut();
-        !is_refused && schedule.is_none_or(|it| it.claim_room(ValueSource::Client, sizes))
     }
 
     /// Claims room for a peer's writes. Returns false if the disk has no room for their values.

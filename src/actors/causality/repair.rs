@@ -4,18 +4,19 @@
 use actix::{Context, Handler};
 
 use super::Causality;
+use crate::core::gate::GateEvent;
 use crate::core::id::writer::Member;
 use crate::core::membership::liveness::Contact;
 use crate::core::replica::{RepairOutcome, RepairPlan};
 use crate::core::store::StoreSummary;
-use crate::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse};
+use crate::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse, ServingStatus};
 use crate::core::write::Write;
 use crate::messages::causality::{
     DigestReport, ExportSnapshot, ReadDigest, ReadRepair, RepairFetched,
 };
 use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::peers::FetchRepair;
-use crate::messages::store::{ApplyPage, ReadPage, ReadSnapshot, ReadSummary};
+use crate::messages::store::{ReadPage, ReadSnapshot, ReadSummary};
 
 impl Causality {
     /// Sends the repair requests that are due, as far as those in flight leave room.
@@ -72,7 +73,7 @@ impl Causality {
             request_id: (generation, number),
             result,
         } = fetched;
-        if generation != self.generation {
+        if generation != self.generation() {
             return;
         }
         let now = self.now();
@@ -113,9 +114,8 @@ impl Causality {
         let metrics = &self.parts.metrics;
         metrics.relayed_keys.inc_by(relayed.count() as u64);
         metrics.repaired_keys.inc_by(page.writes.len() as u64);
-        self.parts.edges.apply_page.tell(ApplyPage { page });
-        self.turns.outdate_all();
-        self.apply(released);
+        self.pass_to_gate(GateEvent::Repaired(page, released));
+        self.update_buffer_gauges();
         self.schedule_persist();
         self.report_merge(false);
         self.report_bootstrap_state();
@@ -148,7 +148,7 @@ impl Handler<Mail<ExportSnapshot>> for Causality {
     fn handle(&mut self, mail: Mail<ExportSnapshot>, _: &mut Context<Self>) {
         let ExportSnapshot { reply } = mail.open();
         // During a repair, one slot may hold a write whose causes in another have not arrived.
-        if self.status_refusal().is_none() && !self.replica.is_repairing() {
+        if self.status() == ServingStatus::Serving && !self.replica.is_repairing() {
             let slots = self.replica.owned_slots();
             let now = self.expiry_time();
             self.parts.edges.read_snapshot.tell(ReadSnapshot {

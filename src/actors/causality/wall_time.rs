@@ -1,5 +1,5 @@
 //! Reads the wall time. After a start or a clock jump, the node checks its clock against the times
-//! in its peers' heartbeats. Requests wait until this check ends (protocol §15).
+//! in its peers' heartbeats. The gate holds requests until this check ends (protocol §15).
 
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::metadata::Metadata;
-use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 
 impl Causality {
@@ -26,31 +25,6 @@ impl Causality {
             wall if wall.support == TimeSupport::Pending => Timestamp::ZERO,
             wall => self.replica.time_for(&Metadata::default(), wall),
         }
-    }
-
-    /// Delays a request until the node has checked its wall clock against its peers' clocks. The
-    /// check takes at most 500 ms.
-    pub(super) fn await_time(&mut self, request: ClientRequest) {
-        if self.awaiting_time.len() >= self.parts.config.parked_max {
-            return self.refuse(request.reply, ClientRefusal::Overloaded);
-        }
-        self.awaiting_time.push(request);
-        self.update_parked_gauge();
-    }
-
-    /// Handles the delayed requests if the node has finished checking its wall clock against its
-    /// peers.
-    pub(super) fn release_awaiting_time(&mut self) {
-        if self.awaiting_time.is_empty() || self.wall_time().support == TimeSupport::Pending {
-            return;
-        }
-        for request in std::mem::take(&mut self.awaiting_time) {
-            // A client that has disconnected may have written again since.
-            if !request.reply.is_closed() {
-                self.handle_request(request);
-            }
-        }
-        self.update_parked_gauge();
     }
 
     /// Reports whether this node uses the time of a majority of members instead of its own clock.

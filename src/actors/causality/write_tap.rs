@@ -14,8 +14,6 @@ type Observer = Box<dyn Fn(&Write, &Metadata, Option<&Arc<Patch>>)>;
 
 thread_local! {
     static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
-    /// The request of the write that is reported next, if it is a patch.
-    static PATCH: RefCell<Option<Arc<Patch>>> = const { RefCell::new(None) };
 }
 
 /// Passes the writes of all nodes on this thread to an observer, until it is dropped.
@@ -37,17 +35,11 @@ impl Drop for WriteTap {
     }
 }
 
-/// Records the patch whose write is getting its ID. The cell of a total does not show the request.
-pub(super) fn announce(patch: &Arc<Patch>) {
-    PATCH.set(Some(patch.clone()));
-}
-
 /// Reports a new write, and the metadata and the patch of its request.
-pub(super) fn report(write: &Write, sent: &Metadata) {
-    let patch = PATCH.take();
+pub(super) fn report(write: &Write, sent: &Metadata, patch: Option<&Arc<Patch>>) {
     OBSERVER.with_borrow(|observer| {
         if let Some(observer) = observer {
-            observer(write, sent, patch.as_ref());
+            observer(write, sent, patch);
         }
     });
 }

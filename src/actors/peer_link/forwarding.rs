@@ -1,4 +1,5 @@
-//! The forwarded requests on a link: this node's reply channels, and the peer's requests in progress.
+//! The forwarded requests on a link: this node's reply channels, and the peer's requests in
+//! progress.
 //!
 //! Both end with the connection. A dropped channel tells the requester that the outcome is unknown,
 //! and a dropped future cancels the peer's request.

@@ -6,8 +6,9 @@ use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::time::Instant;
 
 use super::Store;
+use crate::core::gate::ClientOutcome;
 use crate::disk::{PersistBatch, PersistOutcome};
-use crate::messages::causality::{ClientOutcome, ClientReply, Persisted};
+use crate::messages::causality::{ClientReply, Persisted};
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
 use crate::messages::store::{AcknowledgePush, Persist};
 

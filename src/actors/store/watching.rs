@@ -9,8 +9,9 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Store;
+use crate::core::gate::ClientOutcome;
+use crate::core::request::ClientRefusal;
 use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
-use crate::messages::causality::{ClientOutcome, ClientRefusal};
 use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::store::{AdvanceFeeds, OpenFeed, PollFeeds};
 use crate::metrics::as_gauge;

@@ -1,8 +1,8 @@
 //! The file that keeps the client's causal metadata between runs of the key commands.
 //!
-//! Several commands may use one file at once. The file holds a set of metadata tokens, and each save
-//! is a three-way merge under a lock: a command replaces the tokens that it has read from the file,
-//! and keeps those that other commands have added since.
+//! Several commands may use one file at once. The file holds a set of metadata tokens, and each
+//! save is a three-way merge under a lock: a command replaces the tokens that it has read from the
+//! file, and keeps those that other commands have added since.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};

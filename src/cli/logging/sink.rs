@@ -1,9 +1,9 @@
 //! Writes log lines to standard error without ever waiting for its reader.
 //!
 //! A pipe or a terminal blocks its writer once the reader stalls, and a blocked replica would drop
-//! out of its cluster. Lines for such an output pass through a bounded queue and a thread. A regular
-//! file has no reader and is written directly, so that a killed process loses no line. Errors are
-//! ignored, because there is no other place to report them.
+//! out of its cluster. Lines for such an output pass through a bounded queue and a thread. A
+//! regular file has no reader and is written directly, so that a killed process loses no line.
+//! Errors are ignored, because there is no other place to report them.
 
 use std::collections::VecDeque;
 use std::fs::File;

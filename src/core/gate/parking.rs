@@ -8,11 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
-
-/// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
-/// with this timestamp. With `None`, it waits until the replica's watermark reaches the timestamp.
-pub type AwaitedWrite = (Option<Writer>, Timestamp);
+use crate::core::replica::AwaitedWrite;
 
 /// A bounded set of waiting requests of type `T`. It indexes each request by the write that the
 /// request waits for, and by its deadline.

@@ -11,7 +11,7 @@ const PAUSE_MS: Millis = 1_000;
 
 /// Detects process pauses from the gaps between heartbeat ticks.
 #[derive(Debug)]
-pub struct PauseDetector {
+pub(super) struct PauseDetector {
     period: Millis,
     last_tick: Millis,
     /// The end and the length of the latest pause, if any.
@@ -20,7 +20,7 @@ pub struct PauseDetector {
 
 impl PauseDetector {
     /// Returns a detector that expects a tick every `period` milliseconds.
-    pub fn new(period: Millis, now: Millis) -> Self {
+    pub(super) fn new(period: Millis, now: Millis) -> Self {
         Self {
             period,
             last_tick: now,
@@ -29,7 +29,7 @@ impl PauseDetector {
     }
 
     /// Records a heartbeat tick.
-    pub fn tick(&mut self, now: Millis) {
+    pub(super) fn tick(&mut self, now: Millis) {
         let before = std::mem::replace(&mut self.last_tick, now);
         if now - before > PAUSE_MS {
             self.last_pause = Some((now, now - before));
@@ -38,7 +38,7 @@ impl PauseDetector {
 
     /// True if the process has just resumed from a pause that was longer than both `ms` and one
     /// second. This works even if no tick has been recorded since the pause.
-    pub fn was_paused(&self, ms: Millis, now: Millis) -> bool {
+    pub(super) fn was_paused(&self, ms: Millis, now: Millis) -> bool {
         let pause_ms = self.last_pause.filter(|(end, _)| now - end < PAUSE_MS);
         let pause_ms = pause_ms.map_or(0, |(_, pause_ms)| pause_ms);
         pause_ms.max(now - self.last_tick) > ms.max(PAUSE_MS) + self.period

@@ -15,17 +15,10 @@ use crate::core::id::Key;
 /// The most patches that share another's check. A longer run would delay other keys' requests.
 const FOLLOWERS_MAX: usize = 64;
 
-#[derive(Debug)]
-struct Turn<T> {
-    waiting: VecDeque<T>,
-    /// True if the key may have had a new version since its check began.
-    is_outdated: bool,
-}
-
 /// The keys that have a patch in progress, each with the patches that wait for it.
 #[derive(Debug)]
-pub struct Turns<T> {
-    keys: BTreeMap<Key, Turn<T>>,
+pub(super) struct Turns<T> {
+    keys: BTreeMap<Key, VecDeque<T>>,
     waiting: usize,
 }
 
@@ -40,25 +33,21 @@ impl<T> Default for Turns<T> {
 
 impl<T> Turns<T> {
     /// Returns the patch if its turn begins at once. Otherwise [`Turns::pass`] returns it later.
-    pub fn join(&mut self, key: &Key, patch: T) -> Option<T> {
+    pub(super) fn join(&mut self, key: &Key, patch: T) -> Option<T> {
         if let Some(turn) = self.keys.get_mut(key) {
-            turn.waiting.push_back(patch);
+            turn.push_back(patch);
             self.waiting += 1;
             return None;
         }
-        let turn = Turn {
-            waiting: VecDeque::new(),
-            is_outdated: false,
-        };
-        self.keys.insert(key.clone(), turn);
+        self.keys.insert(key.clone(), VecDeque::new());
         Some(patch)
     }
 
     /// Ends the turn of a key's patch. Returns the patch whose turn begins, if one waits.
-    pub fn pass(&mut self, key: &Key) -> Option<T> {
+    pub(super) fn pass(&mut self, key: &Key) -> Option<T> {
         let turn = self.keys.get_mut(key)?;
-        turn.is_outdated = false;
-        let next = turn.waiting.pop_front();
+
+        let next = turn.pop_front();
         if next.is_some() {
             self.waiting -= 1;
         } else {
@@ -68,38 +57,13 @@ impl<T> Turns<T> {
     }
 
     /// Returns how many of the key's waiting patches may share a check that begins now.
-    pub fn followers(&self, key: &Key) -> usize {
+    pub(super) fn followers(&self, key: &Key) -> usize {
         let turn = self.keys.get(key);
-        turn.map_or(0, |turn| turn.waiting.len().min(FOLLOWERS_MAX))
-    }
-
-    /// Records that a key gets a new version, which may erase the total that a check has found.
-    pub fn outdate(&mut self, key: &Key) {
-        if let Some(turn) = self.keys.get_mut(key) {
-            turn.is_outdated = true;
-        }
-    }
-
-    /// Like [`Turns::outdate`], for all keys.
-    pub fn outdate_all(&mut self) {
-        for turn in self.keys.values_mut() {
-            turn.is_outdated = true;
-        }
-    }
-
-    /// True if the check of the key's patch must be repeated. The next check starts afresh.
-    pub fn take_outdated(&mut self, key: &Key) -> bool {
-        let turn = self.keys.get_mut(key);
-        turn.is_some_and(|turn| std::mem::take(&mut turn.is_outdated))
-    }
-
-    /// True if no patch is in progress.
-    pub fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        turn.map_or(0, |turn| turn.len().min(FOLLOWERS_MAX))
     }
 
     /// Returns the number of patches whose turn has not begun.
-    pub fn waiting(&self) -> usize {
+    pub(super) fn waiting(&self) -> usize {
         self.waiting
     }
 }
@@ -121,6 +85,6 @@ mod tests {
         assert_eq!([&one, &other].map(|key| turns.followers(key)), [2, 0]);
         let passed = [&one, &other, &one, &one].map(|key| turns.pass(key));
         assert_eq!(passed, [Some(2), None, Some(4), None]);
-        assert!(turns.is_empty());
+        assert!(turns.keys.is_empty());
     }
 }

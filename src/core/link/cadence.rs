@@ -1,8 +1,8 @@
 //! Decides how often each peer gets a heartbeat (protocol §5).
 //!
 //! Watermarks need heartbeats between all pairs of members, so their number grows with the square
-//! of the cluster's size. Only nodes that share slots need them often. In a large cluster, all other
-//! links are *slow*: they get one heartbeat in [`SLOW_STRIDE`].
+//! of the cluster's size. Only nodes that share slots need them often. In a large cluster, all
+//! other links are *slow*: they get one heartbeat in [`SLOW_STRIDE`].
 
 use std::collections::BTreeSet;
 

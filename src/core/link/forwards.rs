@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::core::compat;
 use crate::core::wire::WireError;
 use crate::core::wire::forward::ForwardResponse;
 use crate::core::wire::link::{
-    FORWARD_MAX_BYTES, FORWARD_WINDOW, FORWARDING_VERSION, ForwardFrame, LinkRequest, RequestId,
+    FORWARD_MAX_BYTES, FORWARD_WINDOW, ForwardFrame, LinkRequest, RequestId,
 };
 
 /// The requests that await a response on one connection.
@@ -29,7 +30,7 @@ impl Forwards {
     /// Returns the state of a new connection in the protocol `version`.
     pub fn new(version: u8) -> Self {
         Self {
-            is_supported: version >= FORWARDING_VERSION,
+            is_supported: compat::has_forward_frames(version),
             next_id: 0,
             sent: BTreeSet::new(),
             received: BTreeMap::new(),
@@ -105,9 +106,10 @@ mod tests {
     use super::*;
     use crate::core::id::Key;
     use crate::core::metadata::Metadata;
+    use crate::core::request::{ClientWrite, KeyOutcome};
     use crate::core::sharding::map::ShardMap;
     use crate::core::wire::forward::{
-        KvsOperation, KvsOutcome, KvsRequest, KvsResponse, LossReport, StoredValue, Wait,
+        KvsOperation, KvsRequest, KvsResponse, LossReport, StoredValue, Wait,
     };
     use crate::core::write::Value;
 
@@ -118,9 +120,8 @@ mod tests {
     /// Returns a PUT of a value of this size, or a GET.
     fn request(value_bytes: Option<usize>) -> LinkRequest {
         let key = Key::new("k").unwrap();
-        let ttl_ms = None;
         let operation = match value_bytes.map(value) {
-            Some(value) => KvsOperation::Put { key, value, ttl_ms },
+            Some(value) => KvsOperation::Write(ClientWrite::put(key, value)),
             None => KvsOperation::Get { key },
         };
         let mut request = KvsRequest::new(operation, Metadata::default());
@@ -133,7 +134,8 @@ mod tests {
         let value = value(bytes);
         let ttl_ms = None;
         ForwardResponse::Kvs(KvsResponse {
-            outcome: KvsOutcome::Found(StoredValue { value, ttl_ms }),
+            outcome: KeyOutcome::Found,
+            value: Some(StoredValue { value, ttl_ms }),
             metadata: Metadata::default(),
             shard: None,
             replicas: None,
@@ -152,7 +154,10 @@ mod tests {
             |it| it.request.wait = None,
             |it| it.request.wait = Some(Wait::Short(5)),
             |it| it.request.write_concern.replicas = 2,
-            |it| it.request.expected_token = Some(1),
+            |it| {
+                *it = request(Some(1));
+                it.request.require_unchanged(&Metadata::default());
+            },
         ];
         let mut forwards = Forwards::new(8);
         for change in changes {

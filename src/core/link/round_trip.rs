@@ -37,8 +37,8 @@ impl RoundTrip {
     }
 
     /// Returns the time that a deadline allows for distance, in milliseconds: about eight round
-    /// trips, enough for TCP to resend a lost segment twice. Time spent in queues counts only twice,
-    /// so a busy machine still notices a failure quickly.
+    /// trips, enough for TCP to resend a lost segment twice. Time spent in queues counts only
+    /// twice, so a busy machine still notices a failure quickly.
     pub fn allowance_ms(&self) -> u64 {
         (6 * self.least_us + 2 * self.median_us) / 1_000
     }

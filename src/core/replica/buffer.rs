@@ -19,7 +19,7 @@ use crate::core::write::PushedWrite;
 pub struct BufferLimits {
     /// The maximum number of buffered writes.
     pub writes: usize,
-    /// The maximum total [weight](crate::core::write::Write::weight) of the buffered writes, in bytes.
+    /// The maximum total `Write::weight` of the buffered writes, in bytes.
     pub bytes: usize,
 }
 
@@ -110,7 +110,7 @@ impl CausalBuffer {
         self.writes
     }
 
-    /// Returns the total [weight](crate::core::write::Write::weight) of the buffered writes, in bytes.
+    /// Returns the total `Write::weight` of the buffered writes, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -14,6 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Replica;
+use super::held_slots::HeldSlots;
+use super::peers::Peers;
+use super::stable_clocks::needs_resolving;
 use crate::core::Millis;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::liveness::Contact;
@@ -83,15 +86,15 @@ impl CatchUp {
         if self.status == CatchUpStatus::CaughtUp {
             return;
         }
-        self.peers.retain(|it, _| replica.cluster.is_member(*it));
-        for member in replica.other_members() {
+        self.peers.retain(|it, _| replica.cluster().is_member(*it));
+        for member in replica.peers.others() {
             let peer = self.peers.entry(member).or_default();
             peer.update(replica, member, now);
         }
         let mut awaited = self.awaited(replica, now);
         let is_complete = replica.has_complete_copy();
         if !is_complete {
-            awaited.extend(&replica.bootstrap.awaited);
+            awaited.extend(replica.bootstrap.awaited());
         }
         self.status = if awaited.is_empty() && is_complete && replica.is_bootstrapped() {
             self.peers.clear();
@@ -104,6 +107,7 @@ impl CatchUp {
     fn awaited(&self, replica: &Replica, now: Millis) -> BTreeSet<Member> {
         let is_alone = !self.peers.values().any(|peer| peer.is_caught_up);
         let matches_an_owner = replica
+            .peers
             .other_owners()
             .any(|it| self.peers.get(&it).is_some_and(|peer| peer.is_caught_up));
         let is_awaited = |member: Member, peer: &PeerProgress| {
@@ -111,7 +115,8 @@ impl CatchUp {
             // otherwise split the cluster. The nodes that still have each other are not held up.
             let is_shut_out = is_alone && replica.link(member).contact.is_mismatch();
             let silence_ms = now - peer.heard_at.unwrap_or(self.started_at);
-            let is_only_source = !matches_an_owner && replica.lacks_writes_of(member);
+            let is_only_source =
+                !matches_an_owner && lacks_writes_of(&replica.peers, &replica.slots, member);
             !peer.is_caught_up && (silence_ms < PATIENCE_MS || is_shut_out || is_only_source)
         };
         let awaited = self
@@ -122,23 +127,21 @@ impl CatchUp {
     }
 }
 
-impl Replica {
-    /// True if the last report of `peer` has writes that this replica lacks in its active slots. A
-    /// peer that an operator has removed does not count.
-    fn lacks_writes_of(&self, peer: Member) -> bool {
-        let reports = self.stability.peer(peer, &self.cluster);
-        let Some(reports) = reports.filter(|it| it.latest.report.status != ServingStatus::Removed)
-        else {
-            return false;
-        };
-        let own: Vec<_> = self.range_states.within(&self.owned_slots()).collect();
-        !includes_all(own.iter(), &reports.latest.report.range_states)
-    }
+/// True if the last report of `peer` has writes that this replica lacks in its active slots. A
+/// peer that an operator has removed does not count.
+fn lacks_writes_of(peers: &Peers, slots: &HeldSlots, peer: Member) -> bool {
+    let reports = peers.reports(peer);
+    let Some(reports) = reports.filter(|it| it.latest.report.status != ServingStatus::Removed)
+    else {
+        return false;
+    };
+    let own: Vec<_> = slots.assigned().within(&peers.owned_slots()).collect();
+    !includes_all(own.iter(), &reports.latest.report.range_states)
 }
 
 impl PeerProgress {
     fn update(&mut self, replica: &Replica, member: Member, now: Millis) {
-        let reports = replica.stability.peer(member, &replica.cluster);
+        let reports = replica.peers.reports(member);
         let status = reports.map(|it| it.latest.report.status);
         let is_leaving = matches!(
             status,
@@ -149,8 +152,9 @@ impl PeerProgress {
             return;
         }
         self.heard_at = Some(now);
+        let own = replica.identity();
         let knows_this_run =
-            |it: &&PeerReports| it.latest.cluster.generation(replica.own) == replica.generation;
+            |it: &&PeerReports| it.latest.cluster.generation(own.member) == own.generation;
         let Some(reports) = reports.filter(knows_this_run) else {
             return;
         };
@@ -184,10 +188,11 @@ impl Goal {
     /// stands still while a member is down, and the passing of time must then do as evidence.
     fn choose_report(&mut self, replica: &Replica, reports: &PeerReports, now: Millis) {
         let report = &reports.latest.report;
-        let made_after_ms = report.closed_timestamp.ms() + replica.config.margin_ms;
+        let made_after_ms = report.closed_timestamp.ms() + replica.watermarks.margin_ms();
         let is_recent = made_after_ms >= self.wall_ms || self.is_overdue(now);
         // A clock whose stable part is unknown could never be compared.
-        let is_readable = !(report.range_states.iter()).any(|it| replica.needs_resolving(it));
+        let is_readable =
+            !(report.range_states.iter()).any(|it| needs_resolving(&replica.slots, it));
         if is_recent && is_readable {
             self.report.get_or_insert_with(|| report.clone());
         }
@@ -195,6 +200,6 @@ impl Goal {
 
     fn is_reached(&self, replica: &Replica) -> bool {
         let report = self.report.as_ref();
-        report.is_some_and(|it| includes_all(replica.range_states.iter(), &it.range_states))
+        report.is_some_and(|it| includes_all(replica.range_states().iter(), &it.range_states))
     }
 }

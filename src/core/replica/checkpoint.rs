@@ -1,5 +1,6 @@
-//! Checkpoints: the state that a replica persists, so that it can continue after a restart without
-//! copying all data again (protocol §14).
+//! The state that a replica reports: to its peers in heartbeats, and to its disk in checkpoints.
+//! With a checkpoint it can continue after a restart, without copying all data again (protocol
+//! §14).
 //!
 //! A replica with a data directory reports only the state that it has persisted. Peers rely on
 //! these reports when they discard tombstones and the slots that they no longer own. A report must
@@ -10,15 +11,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MergeMarks, Replica, ReplicaConfig};
+use super::level::Levels;
+use super::member_progress::is_ready;
+use super::merging::{MergeMarks, Merging};
+use super::{Replica, ReplicaConfig};
 use crate::core::Millis;
 use crate::core::clock::range_state::RangeStates;
+use crate::core::clock::wall_time::WallTime;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
-use crate::core::replica::stability::StabilityTracker;
-use crate::core::wire::{Level, ProgressReport, ServingStatus};
+use crate::core::wire::{Heartbeat, Level, ProgressReport, ServingStatus};
 
 /// Everything that a replica needs to resume after a restart, apart from the keys and values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,28 +72,29 @@ impl Replica {
         now: Millis,
     ) -> Self {
         let mut replica = Self::new(own, generation, cluster, config, now);
-        let owned = replica.range_states.slots();
-        let mut held = RangeStates::from(checkpoint.report.range_states.clone());
-        replica.range_states = RangeStates::default();
-        replica.range_states.take_from(&mut held, &owned);
-        replica.range_states.add_slots(&owned);
-        replica.handoff_copies = held;
+        let report = &checkpoint.report;
+        replica
+            .slots
+            .resume(RangeStates::from(report.range_states.clone()));
         // At the same address the node can write at once: peers wait at its persisted closed
         // timestamp, and it writes only above that. At a new address a peer must acknowledge it
         // first.
-        replica.is_acknowledged =
-            checkpoint.member == own && replica.unbootstrapped_slots().is_empty();
-        replica.hlc = checkpoint.hlc;
-        replica.closed_timestamp = checkpoint.report.closed_timestamp;
-        let checked_ms = checkpoint.report.wall_ms;
-        replica.checked_time = (checked_ms > 0).then_some((checked_ms, now));
-        replica.stable = checkpoint.stable.clone();
-        replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
-        replica.merge_marks = checkpoint.merge_marks;
-        replica.level = checkpoint.level;
-        replica.persisted_level = checkpoint.level;
-        replica.persisted_report = Some(checkpoint.report.clone());
-        replica.record_ended_run(checkpoint.generation);
+        if checkpoint.member == own && replica.slots.uncopied().is_empty() {
+            replica.bootstrap.acknowledge();
+        }
+        replica.time.resume(checkpoint.hlc, report.wall_ms, now);
+        replica
+            .watermarks
+            .resume(report.closed_timestamp, checkpoint.stable.clone());
+        replica.peers.resume(&checkpoint.stable);
+        replica.merging = Merging::resumed(checkpoint.merge_marks);
+        replica.levels = Levels::resumed(checkpoint.level);
+        replica.persisted_report = Some(report.clone());
+        replica.watch_history.record_ended_run(
+            &replica.slots,
+            &checkpoint.stable,
+            checkpoint.generation,
+        );
         replica
     }
 
@@ -106,34 +111,71 @@ impl Replica {
             })
         };
         self.persisted_report.get_or_insert_with(empty_report);
+        self.levels.enable_persistence();
     }
 
     /// Returns a checkpoint of the current state. The caller must persist it together with all
     /// writes that the store has received so far.
     pub fn checkpoint(&self, status: ServingStatus, wall_ms: u64) -> ReplicaCheckpoint {
-        let checked_ms = self.checked_time.map_or(0, |(ms, _)| ms);
+        let checked_ms = self.time.checked_ms();
+        let own = self.identity();
         ReplicaCheckpoint {
-            member: self.own,
-            generation: self.generation,
-            hlc: self.hlc,
+            member: own.member,
+            generation: own.generation,
+            hlc: self.time.hlc(),
             report: Arc::new(self.report(status, wall_ms.min(checked_ms))),
-            stable: self.stable.clone(),
-            cluster: self.cluster.clone(),
-            merge_marks: self.merge_marks,
-            level: self.level,
+            stable: self.stable().clone(),
+            cluster: self.cluster().clone(),
+            merge_marks: self.merging.marks(),
+            level: self.level(),
         }
-    }
-
-    /// True if every applied write is old enough for tombstone collection (at or below the GC
-    /// horizon). Until the next write, only the replica's progress timestamps will change.
-    pub fn is_fully_stable(&self) -> bool {
-        let mut held = self.held_states();
-        held.all(|range_state| range_state.unstable_writes().next().is_none())
     }
 
     /// Records that the checkpoint with this report is durable, so heartbeats may carry the report.
     pub fn mark_persisted(&mut self, report: Arc<ProgressReport>) {
         self.persisted_report = Some(report);
+    }
+
+    /// Records that the data directory has the format of `level`.
+    pub fn mark_level_persisted(&mut self, level: Level) {
+        self.levels.mark_persisted(level);
+    }
+
+    /// Builds the heartbeat to send to all peers. If the node has a data directory, the heartbeat
+    /// reports only the state that is already on disk.
+    pub fn heartbeat(&self, status: ServingStatus, wall: WallTime) -> Heartbeat {
+        let wall_ms = wall.ms;
+        let report = match &self.persisted_report {
+            Some(persisted) => ProgressReport {
+                status,
+                wall_ms,
+                // The persisted flag may refer to an earlier shard map.
+                ready: is_ready(&self.peers, &self.slots),
+                ..ProgressReport::clone(persisted)
+            },
+            None => self.report(status, wall_ms),
+        };
+        Heartbeat {
+            from: self.identity(),
+            cluster: self.cluster().clone(),
+            report: Arc::new(report),
+            raw_wall_ms: wall.raw_ms,
+            digest: self.digests.own_digest(),
+            merge_mark: self.merging.marks().latest,
+            level: self.announced_level(),
+        }
+    }
+
+    /// Returns a report of the current in-memory state.
+    fn report(&self, status: ServingStatus, wall_ms: u64) -> ProgressReport {
+        ProgressReport {
+            status,
+            wall_ms,
+            closed_timestamp: self.watermarks.closed_timestamp(),
+            watermark: self.watermarks.watermark(&self.peers, &self.slots),
+            range_states: self.held_states().cloned().collect(),
+            ready: is_ready(&self.peers, &self.slots),
+        }
     }
 }
 

@@ -4,12 +4,11 @@
 //! a replica asks its store for a digest and sends it in heartbeats. Two digests are comparable if
 //! they have the same [`DigestScope`]. If they differ, the replica reports the difference and
 //! compares all its data with that peer, at most once a minute.
+//!
+//! Invariant: a digest is kept only until a repair may have changed the values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::Replica;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
@@ -31,7 +30,7 @@ const REPAIR_EVERY_MS: Millis = 60_000;
 /// A replica's own digest (a hash of its values) and the results of comparing it with the peers'
 /// digests.
 #[derive(Debug, Default)]
-pub(super) struct Comparisons {
+pub(super) struct Digests {
     /// The current vector clocks and expiry cutoff, which determine the values to hash, and the
     /// time at which either last changed.
     scope: Option<(DigestScope, Millis)>,
@@ -40,7 +39,7 @@ pub(super) struct Comparisons {
     repair_started_at: BTreeMap<Member, Millis>,
 }
 
-impl Comparisons {
+impl Digests {
     pub(super) fn own_digest(&self) -> Option<Digest> {
         self.own
     }
@@ -66,72 +65,56 @@ impl Comparisons {
         self.differing.retain(stays);
         self.repair_started_at.retain(|peer, _| stays(peer));
     }
-}
 
-impl Replica {
-    /// Returns `Some` if the store should now compute a digest (a hash of its values). The result
-    /// identifies the current vector clocks, and says which expiring values the digest must omit.
-    pub(super) fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<DigestScope> {
-        // Replicas may differ until a merge has settled.
-        if self.pending_merge().is_some() || !self.unbootstrapped_slots().is_empty() {
-            self.comparisons.discard_own_digest();
-            return None;
-        }
+    /// Returns `Some` if the store should now compute a digest. `clocks` is the hash of the current
+    /// vector clocks. The result also says which expiring values the digest must omit.
+    pub(super) fn due(&mut self, clocks: u64, now: Millis, wall_ms: u64) -> Option<DigestScope> {
         let scope = DigestScope {
-            clocks: self.hash_of_clocks(),
+            clocks,
             expiring_before: Timestamp::from_ms((wall_ms / PERIOD_MS + 2) * PERIOD_MS),
         };
-        let comparisons = &mut self.comparisons;
-        let unchanged = comparisons.scope.filter(|(known, _)| *known == scope);
-        let (_, since) = *comparisons.scope.insert(unchanged.unwrap_or((scope, now)));
-        let is_known = comparisons.own.is_some_and(|own| own.scope == scope);
+        let unchanged = self.scope.filter(|(known, _)| *known == scope);
+        let (_, since) = *self.scope.insert(unchanged.unwrap_or((scope, now)));
+        let is_known = self.own.is_some_and(|own| own.scope == scope);
         (!is_known && now - since >= QUIET_MS).then_some(scope)
     }
 
-    fn hash_of_clocks(&self) -> u64 {
-        let hashes = self.range_states.iter().map(|it| {
-            let bytes = postcard::to_stdvec(&(&it.slots, &it.coverage.clock));
-            xxh3_64(&bytes.unwrap_or_default())
-        });
-        hashes.fold(0, u64::wrapping_add)
-    }
-
     /// Records the digest that the store has computed, unless it has become outdated meanwhile.
-    pub fn set_digest(&mut self, digest: Digest) {
-        let scope = self.comparisons.scope.map(|(scope, _)| scope);
+    pub(super) fn set_own(&mut self, digest: Digest) {
+        let scope = self.scope.map(|(scope, _)| scope);
         if scope == Some(digest.scope) {
-            self.comparisons.own = Some(digest);
+            self.own = Some(digest);
         }
     }
 
-    /// Compares a peer's digest (the hash of its values) with this replica's digest. A mismatch
-    /// schedules a full comparison of their data. Does nothing unless both digests were computed
-    /// for the same vector clocks and expiry cutoff.
-    pub(super) fn compare(&mut self, peer: Member, theirs: Digest, now: Millis) {
-        let comparisons = &mut self.comparisons;
-        let Some(own) = comparisons.own.filter(|own| own.scope == theirs.scope) else {
-            return;
+    /// Compares a peer's digest with this replica's, if both have the same scope. Returns true if a
+    /// full repair with the peer must start. A repair over a slow link may take longer than the
+    /// interval, and must not start over while it `is_running`.
+    pub(super) fn compare(
+        &mut self,
+        peer: Member,
+        theirs: Digest,
+        is_running: bool,
+        now: Millis,
+    ) -> bool {
+        let Some(own) = self.own.filter(|own| own.scope == theirs.scope) else {
+            return false;
         };
         if own == theirs {
-            comparisons.differing.remove(&peer);
-            return;
+            self.differing.remove(&peer);
+            return false;
         }
-        comparisons.differing.insert(peer);
-        let started_at = comparisons.repair_started_at.get(&peer);
-        // A repair over a slow link may take longer than the interval, and must not start over.
-        let is_running = self
-            .full_repairs
-            .get(&peer)
-            .is_some_and(|it| !it.is_empty());
-        if !is_running && started_at.is_none_or(|at| now - at >= REPAIR_EVERY_MS) {
-            comparisons.repair_started_at.insert(peer, now);
-            self.full_repairs.insert(peer, self.range_states.slots());
+        self.differing.insert(peer);
+        let started_at = self.repair_started_at.get(&peer);
+        let is_due = !is_running && started_at.is_none_or(|at| now - at >= REPAIR_EVERY_MS);
+        if is_due {
+            self.repair_started_at.insert(peer, now);
         }
+        is_due
     }
 
-    /// Returns the peers that have applied the same writes as this replica but hold other values.
-    pub fn differing_peers(&self) -> &BTreeSet<Member> {
-        &self.comparisons.differing
+    pub(super) fn differing(&self) -> &BTreeSet<Member> {
+        &self.differing
     }
 }
 
@@ -139,7 +122,17 @@ impl Replica {
 mod tests {
     use super::*;
     use crate::core::sharding::slots::SlotSet;
-    use crate::core::testing::{bootstrapped, member, wall};
+    use crate::core::testing::{bootstrapped, heartbeat, member, wall};
+
+    #[test]
+    fn a_digest_is_due_once_the_clocks_have_been_quiet_and_only_until_it_is_known() {
+        let mut digests = Digests::default();
+        assert_eq!(digests.due(1, 0, 0), None);
+        assert_eq!(digests.due(2, QUIET_MS, 0), None);
+        let scope = digests.due(2, 2 * QUIET_MS, 0).unwrap();
+        digests.set_own(Digest { scope, hash: 0 });
+        assert_eq!(digests.due(2, 3 * QUIET_MS, 0), None);
+    }
 
     #[test]
     fn a_digest_mismatch_does_not_restart_a_full_repair_that_is_running() {
@@ -147,10 +140,14 @@ mod tests {
         replica.tick(1_000, wall(1_000));
         let (scope, _) = replica.tick(2_000, wall(2_000)).digest.unwrap();
         replica.set_digest(Digest { scope, hash: 0 });
-        let theirs = Digest { scope, hash: 1 };
-        replica.compare(member(2), theirs, 2_000);
-        replica.record_full_repair(member(2), &SlotSet::between(0, 99));
-        replica.compare(member(2), theirs, 100_000);
-        assert_eq!(replica.full_repairs[&member(2)].first_from(0), Some(100));
+        let mut theirs = heartbeat(&bootstrapped(2, &[1]), 2_000);
+        std::sync::Arc::make_mut(&mut theirs).digest = Some(Digest { scope, hash: 1 });
+        replica.receive_heartbeat(theirs.clone(), 2_000);
+        let cluster = replica.cluster().clone();
+        (replica.merging).record_full_repair(&cluster, member(2), &SlotSet::between(0, 99));
+        replica.receive_heartbeat(theirs, 100_000);
+        let reports = replica.peers.reports(member(2)).unwrap();
+        let due = replica.merging.full_repair_slots(&cluster, reports);
+        assert_eq!(due.first_from(0), Some(100));
     }
 }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use super::Replica;
-use crate::core::id::ShardId;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Member, ShardRange};
+use super::bootstrap::Bootstrap;
+use super::held_slots::HeldSlots;
+use super::peers::Peers;
+use super::stability::{PeerReports, includes_all};
+use crate::core::id::writer::Member;
 use crate::core::membership::liveness::Contact;
-use crate::core::replica::stability::{PeerReports, includes_all};
 use crate::core::sharding::map::MapId;
 
 /// How far one member is in switching to the newest shard map, as far as this node knows.
@@ -36,111 +36,117 @@ pub struct MemberProgress {
     pub contact: Contact,
 }
 
-impl Replica {
-    /// True if every peer that is up has sent a heartbeat and its reports satisfy `predicate`.
-    pub fn all_up(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
-        let others = self.up.iter().copied().filter(|it| *it != self.own);
-        self.stability.all(others, &self.cluster, predicate)
-    }
+/// Returns the ID of the pending shard map if it is ready to become active. It is ready once
+/// every member that is up has copied the slots that the map assigns to that member, and each
+/// slot that changes owners has such a member.
+pub(super) fn map_to_activate(peers: &Peers, slots: &HeldSlots) -> Option<MapId> {
+    let next = peers.cluster().newest_map().id();
+    let reports_ready = |reports: &PeerReports| {
+        reports.latest.report.ready && reports.latest.cluster.newest_map().id() == next
+    };
+    let pending = next != peers.cluster().active_map().id() && is_ready(peers, slots);
+    (pending && peers.all_up(reports_ready) && peers.stranded_slots().is_empty()).then_some(next)
+}
 
-    /// Like [`Replica::all_up`], but skips the peers whose links are broken. Such a peer stays up
-    /// for as long as another node hears it, and sends this node no heartbeat meanwhile.
-    pub(super) fn all_up_and_linked(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
-        let is_linked = |it: &Member| *it != self.own && self.link(*it).contact != Contact::Absent;
-        let linked = self.up.iter().copied().filter(is_linked);
-        self.stability.all(linked, &self.cluster, predicate)
-    }
+/// True once the node has copied all slots that the newest shard map assigns to it. If that map
+/// is not active yet, the node must also have fetched the writes that peers made before they
+/// learned of the map. It does not wait for a peer that only other nodes can reach.
+pub(super) fn is_ready(peers: &Peers, slots: &HeldSlots) -> bool {
+    let next = peers.cluster().newest_map().id();
+    let is_caught_up = |reports: &PeerReports| {
+        let latest = &reports.latest;
+        let has_writes = includes_all(slots.assigned().iter(), &latest.report.range_states);
+        latest.cluster.newest_map().id() == next && has_writes
+    };
+    let is_pending = next != peers.cluster().active_map().id();
+    slots
+        .assigned()
+        .iter()
+        .all(|range_state| range_state.bootstrapped)
+        && (!is_pending || peers.all_up_and_linked(is_caught_up))
+}
 
-    /// True if this node and all peers that are up have activated this map or a later one.
-    pub fn is_map_active_everywhere(&self, map: MapId) -> bool {
-        let has_activated = |reports: &PeerReports| reports.latest.cluster.active_map().id() >= map;
-        self.cluster.active_map().id() >= map && self.all_up(has_activated)
-    }
+/// True if this node and all peers that are up have activated this map or a later one.
+pub(super) fn is_map_active_everywhere(peers: &Peers, map: MapId) -> bool {
+    let has_activated = |reports: &PeerReports| reports.latest.cluster.active_map().id() >= map;
+    peers.cluster().active_map().id() >= map && peers.all_up(has_activated)
+}
 
-    /// True if every peer that is up has reported that it has all of this node's writes. For each
-    /// peer, only the slots that both nodes hold count.
-    pub fn is_replicated_everywhere(&self) -> bool {
-        let range_states: Vec<_> = self.held_states().cloned().collect();
-        self.all_up(|reports| {
-            includes_all(reports.latest.report.range_states.iter(), &range_states)
-        })
-    }
+/// True if every peer that is up has reported that it has all of this node's writes. For each
+/// peer, only the slots that both nodes hold count.
+pub(super) fn is_replicated_everywhere(peers: &Peers, slots: &HeldSlots) -> bool {
+    let range_states: Vec<_> = slots.iter().cloned().collect();
+    peers.all_up(|reports| includes_all(reports.latest.report.range_states.iter(), &range_states))
+}
 
-    /// Returns this node's shard, or `None` if it has none or the cluster is unsharded.
-    pub fn shard(&self) -> Option<ShardId> {
-        let map = self.cluster.active_map();
-        let range = map.range_of(self.own).filter(|_| map.is_sharded());
-        range.map(ShardRange::shard)
-    }
+/// Returns the silent members for which this node's copy or the pending shard map waits.
+pub(super) fn awaited_members(peers: &Peers, bootstrap: &Bootstrap) -> BTreeSet<Member> {
+    let pending = peers.cluster().newest_map();
+    let stranded = peers.stranded_slots();
+    let owners = pending.nodes().filter(|_| !stranded.is_empty());
+    let owners = owners.filter(|it| pending.slots_of(*it).intersects(&stranded));
+    owners.chain(bootstrap.awaited().iter().copied()).collect()
+}
 
-    /// Returns the member that delays tombstone collection the most, among those that are down.
-    /// This is the member whose last reported progress (its closed timestamp) is the oldest.
-    pub fn held_back_by(&self) -> Option<Member> {
-        let closed_timestamp_of = |member: &Member| {
-            let reports = self.stability.peer(*member, &self.cluster);
-            reports.map_or(Timestamp::ZERO, |reports| {
-                reports.latest.report.closed_timestamp
-            })
+/// Returns how far each member is in switching to the newest shard map, sorted by address. The
+/// list includes the members that are away, and this node even if it was forgotten.
+pub(super) fn of_all(
+    peers: &Peers,
+    slots: &HeldSlots,
+    bootstrap: &Bootstrap,
+) -> Vec<MemberProgress> {
+    let awaited = awaited_members(peers, bootstrap);
+    let newest = peers.cluster().newest_map().id();
+    let progress_of = |member: Member| {
+        let reports = peers.reports(member);
+        let (map, ready) = if member == peers.own() {
+            (
+                Some(peers.cluster().active_map().id()),
+                is_ready(peers, slots),
+            )
+        } else {
+            let latest = reports.map(|reports| &reports.latest);
+            let map = latest.map(|latest| latest.cluster.active_map().id());
+            let current = latest.filter(|it| it.cluster.newest_map().id() >= newest);
+            (map, current.is_some_and(|it| it.report.ready))
         };
-        let others = self.cluster.members().filter(|member| *member != self.own);
-        let down = others.filter(|member| !self.up.contains(member));
-        down.min_by_key(closed_timestamp_of)
-    }
-
-    /// Returns the silent members for which this node's copy or the pending shard map waits.
-    pub fn awaited_members(&self) -> BTreeSet<Member> {
-        let pending = self.cluster.newest_map();
-        let stranded = self.stranded_slots();
-        let owners = pending.nodes().filter(|_| !stranded.is_empty());
-        let owners = owners.filter(|it| pending.slots_of(*it).intersects(&stranded));
-        owners
-            .chain(self.bootstrap.awaited.iter().copied())
-            .collect()
-    }
-
-    /// Returns how far each member is in switching to the newest shard map, sorted by address. The
-    /// list includes the members that are away, and this node even if it was forgotten.
-    pub fn member_progress(&self) -> Vec<MemberProgress> {
-        let awaited = self.awaited_members();
-        let newest = self.cluster.newest_map().id();
-        let progress_of = |member: Member| {
-            let reports = self.stability.peer(member, &self.cluster);
-            let (map, ready) = if member == self.own {
-                (Some(self.cluster.active_map().id()), self.is_ready())
-            } else {
-                let latest = reports.map(|reports| &reports.latest);
-                let map = latest.map(|latest| latest.cluster.active_map().id());
-                let current = latest.filter(|it| it.cluster.newest_map().id() >= newest);
-                (map, current.is_some_and(|it| it.report.ready))
-            };
-            let is_away = self.cluster.is_away(member);
-            MemberProgress {
-                member,
-                up: self.up.contains(&member) && !is_away,
-                is_away,
-                map,
-                ready,
-                blocks_bootstrap: self.bootstrap_blockers().contains(&member),
-                is_awaited: awaited.contains(&member),
-                has_pending_map: map.is_some_and(|map| map < newest),
-                contact: self.link(member).contact,
-            }
-        };
-        let is_listed = |member: &Member| {
-            *member == self.own || self.cluster.is_member(*member) || self.cluster.is_away(*member)
-        };
-        self.cluster
-            .known_members()
-            .filter(is_listed)
-            .map(progress_of)
-            .collect()
-    }
+        let is_away = peers.cluster().is_away(member);
+        MemberProgress {
+            member,
+            up: peers.is_up(member) && !is_away,
+            is_away,
+            map,
+            ready,
+            blocks_bootstrap: bootstrap.blockers().contains(&member),
+            is_awaited: awaited.contains(&member),
+            has_pending_map: map.is_some_and(|map| map < newest),
+            contact: peers.link(member).contact,
+        }
+    };
+    let is_listed = |member: &Member| {
+        *member == peers.own()
+            || peers.cluster().is_member(*member)
+            || peers.cluster().is_away(*member)
+    };
+    peers
+        .cluster()
+        .known_members()
+        .filter(is_listed)
+        .map(progress_of)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::core::testing::{batch, bootstrapped, heartbeat, member, wall, write_after};
+    use std::sync::Arc;
+
+    use crate::core::membership::cluster::ClusterState;
+    use crate::core::replica::Replica;
+    use crate::core::sharding::map::MapOrigin;
+    use crate::core::sharding::slots::SlotSet;
+    use crate::core::testing::{
+        batch, bootstrapped, heartbeat, member, replica, wall, write_after,
+    };
 
     /// Returns the replica of member 1 in a three-member cluster. It considers the members in `up`
     /// to be up.
@@ -192,5 +198,30 @@ mod tests {
                 (false, false, false)
             ]
         );
+    }
+
+    #[test]
+    fn a_map_is_activated_once_all_members_that_are_up_have_their_slots() {
+        let mut one = bootstrapped(1, &[2]);
+        let mut other = replica(2, &[1]);
+        let both = [1, 2].map(member);
+        let mut cluster = ClusterState::clone(one.cluster());
+        let origin = MapOrigin {
+            author: member(1),
+            wall_ms: 1,
+        };
+        let map = cluster.active_map().resharded(both, 1, origin).unwrap();
+        cluster.merge_map(&map);
+        for replica in [&mut one, &mut other] {
+            replica.set_cluster(Arc::new(cluster.clone()), both.into(), 0);
+        }
+        one.next_repair(20);
+        one.receive_heartbeat(heartbeat(&other, 20), 20);
+        assert_eq!(one.tick(20, wall(20)).activate_map, None);
+
+        other.slots.start_empty(&SlotSet::all());
+        other.receive_heartbeat(heartbeat(&one, 20), 20);
+        one.receive_heartbeat(heartbeat(&other, 20), 20);
+        assert_eq!(one.tick(20, wall(20)).activate_map, Some(map.id()));
     }
 }

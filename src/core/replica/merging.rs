@@ -11,17 +11,21 @@
 //! and heartbeats pass the mark to the other owners. Once the stable watermark has passed the mark,
 //! all replicas have applied the same writes. Each replica that knows the mark then makes one full
 //! repair with each other owner of its slots.
+//!
+//! Invariant: a mark counts as settled only after full repairs that began when it was stable.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
-use super::repair::bootstrapped_slots;
-use super::requests::Purpose;
-use crate::core::Millis;
+use super::held_slots::HeldSlots;
+use super::peers::Peers;
+use super::stability::PeerReports;
 use crate::core::clock::range_state::RangeState;
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, WriteId, Writer};
-use crate::core::replica::stability::PeerReports;
+use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{Heartbeat, RepairPage, RepairPart};
@@ -39,25 +43,71 @@ pub struct MergeMarks {
     pub settled: Timestamp,
 }
 
-impl Replica {
+/// The step that a merge has taken at a tick.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MergeStep {
+    None,
+    /// The full repairs begin. A page in flight was read before the mark became stable, so it must
+    /// not count.
+    Began,
+    /// The last full repair has ended.
+    Completed,
+}
+
+/// A replica's merge marks, and the full repairs that it still has to make.
+#[derive(Debug, Default)]
+pub(super) struct Merging {
+    marks: MergeMarks,
+    /// The mark whose full repairs are in progress, if any.
+    settling: Option<Timestamp>,
+    /// For each peer, the slots whose whole content this replica still has to compare with that
+    /// peer.
+    full_repairs: BTreeMap<Member, SlotSet>,
+}
+
+impl Merging {
+    pub(super) fn resumed(marks: MergeMarks) -> Self {
+        Self {
+            marks,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn marks(&self) -> MergeMarks {
+        self.marks
+    }
+
     /// Returns the time at which old data last returned to the cluster, if this replica has not
     /// finished comparing its data with the other owners since. Otherwise returns `None`, so a peer
     /// that copies this replica's data does not repeat the comparison.
-    pub fn pending_merge(&self) -> Option<Timestamp> {
-        let MergeMarks { latest, settled } = self.merge_marks;
+    pub(super) fn pending(&self) -> Option<Timestamp> {
+        let MergeMarks { latest, settled } = self.marks;
         (latest > settled).then_some(latest)
     }
 
-    /// Updates the time at which old data last returned to the cluster, based on a page of writes
-    /// fetched from a peer. Call it before applying the page. The page must hold only writes that
-    /// are new to this replica.
-    pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
-        let mut mark = self.merge_marks.latest.max(page.merge_mark);
-        let differs = |part| self.has_missed_deletes(part) || self.holds_late_write(part);
-        if page.writes.iter().any(|write| self.is_late(write)) || page.parts.iter().any(differs) {
-            mark = mark.max(self.new_merge_mark(page, now));
+    /// Updates the mark from a page of a repair. Call it before applying the page, which must hold
+    /// only writes that are new to this replica. `has_missed_deletes` is the result of that
+    /// function for the page. A new mark is later than `closed`, the latest time that any watermark
+    /// may have passed.
+    pub(super) fn inspect_page(
+        &mut self,
+        peers: &Peers,
+        slots: &HeldSlots,
+        page: &RepairPage,
+        has_missed_deletes: bool,
+        closed: Timestamp,
+    ) {
+        let mut mark = self.marks.latest.max(page.merge_mark);
+        if has_missed_deletes
+            || page.writes.iter().any(|write| is_late(slots, write))
+            || page
+                .parts
+                .iter()
+                .any(|part| self.holds_late_write(peers, slots, part))
+        {
+            mark = mark.max(self.new_mark(slots, page, closed));
         }
-        self.merge_marks.latest = mark;
+        self.marks.latest = mark;
     }
 
     /// Joins the merge of another owner. A full repair corrects only the replica that requests it,
@@ -65,45 +115,38 @@ impl Replica {
     ///
     /// A heartbeat also has the mark of a completed merge. The stable watermark has passed such a
     /// mark, unless the replica is too new to have a stable watermark.
-    pub(super) fn adopt_merge_mark(&mut self, heartbeat: &Heartbeat) {
+    pub(super) fn adopt_mark(
+        &mut self,
+        slots: &HeldSlots,
+        stable: &Watermark,
+        heartbeat: &Heartbeat,
+    ) {
         let mark = heartbeat.merge_mark;
-        if mark > self.merge_marks.latest
-            && !self.stable.is_empty()
-            && mark > self.stable.highest()
-            && self.shares_slots(&heartbeat.report)
+        if mark > self.marks.latest
+            && !stable.is_empty()
+            && mark > stable.highest()
+            && slots.overlaps(&heartbeat.report.range_states)
         {
-            self.merge_marks.latest = mark;
+            self.marks.latest = mark;
         }
     }
 
-    /// Returns a time that no watermark has reached yet.
-    fn new_merge_mark(&self, page: &RepairPage, now: Millis) -> Timestamp {
-        // Watermarks trail the slowest member's clock. A peer that had forgotten that member has
-        // followed a faster clock, and repairs copy its watermark.
-        let slowest_ms = self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now));
-        let states = (self.held_states()).chain(page.parts.iter().map(|it| &it.range_state));
+    /// Returns a time after `closed` that no watermark has reached yet. A peer that had forgotten
+    /// the slowest member has followed a faster clock, and repairs copy its watermark.
+    fn new_mark(&self, slots: &HeldSlots, page: &RepairPage, closed: Timestamp) -> Timestamp {
+        let states = slots
+            .iter()
+            .chain(page.parts.iter().map(|it| &it.range_state));
         let watermarks = states.map(|it| it.coverage.watermark.highest());
-        let passed = self.stable_watermark().max(self.merge_marks.settled);
-        let closed = self.closed_timestamp.max(Timestamp::from_ms(slowest_ms));
-        watermarks.fold(passed.max(closed), Timestamp::max).next()
-    }
-
-    fn is_late(&self, write: &Write) -> bool {
-        let range_state = self.range_states.get(slot_of(&write.key));
-        let watermark = range_state.map(|it| it.coverage.watermark.highest());
-        let is_late = |id: WriteId| Some(id.timestamp) <= watermark;
-        match write.version.content.cell_changes() {
-            None => is_late(write.id()),
-            // A version erases a total by its first increment, however recent its last one is.
-            Some(changes) => (changes.iter())
-                .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
-        }
+        watermarks
+            .fold(self.marks.settled.max(closed), Timestamp::max)
+            .next()
     }
 
     /// True if the peer's watermark may have passed a write that only this replica has, and the
     /// merge mark is not above that watermark yet. The peer cannot be relied on to notice: if it is
     /// handing the slots off, it never fetches the write.
-    fn holds_late_write(&self, part: &RepairPart) -> bool {
+    fn holds_late_write(&self, peers: &Peers, held: &HeldSlots, part: &RepairPart) -> bool {
         let RangeState {
             slots,
             coverage,
@@ -111,9 +154,12 @@ impl Replica {
             ..
         } = &part.range_state;
         let watermark = coverage.watermark.highest();
-        let is_late = |writer: Writer, last: Timestamp| {
+        let is_passed = |writer: Writer, last: Timestamp| {
             // The clock shows only the last write. A forgotten writer may have made earlier ones.
-            let first = if self.cluster.was_forgotten(writer.member, writer.generation) {
+            let first = if peers
+                .cluster()
+                .was_forgotten(writer.member, writer.generation)
+            {
                 coverage
                     .clock
                     .get(&writer)
@@ -124,70 +170,135 @@ impl Replica {
             };
             history.untracked_upto < last && first <= watermark
         };
-        self.merge_marks.latest <= watermark
-            && self.range_states.within(slots).any(|own| {
+        self.marks.latest <= watermark
+            && held.assigned().within(slots).any(|own| {
                 let clock = &own.coverage.clock;
                 let mut ahead = clock.ahead_of(&coverage.clock, &own.slots);
-                ahead.any(|writer| is_late(writer, clock.get(&writer)))
+                ahead.any(|writer| is_passed(writer, clock.get(&writer)))
             })
     }
 
-    /// True if the peer may have collected tombstones that this replica has never applied.
-    pub(super) fn has_missed_deletes(&self, part: &RepairPart) -> bool {
-        self.range_states
-            .within(&part.range_state.slots)
-            .any(|own| {
-                let clock = &own.coverage.clock;
-                let has_served =
-                    own.bootstrapped || own.slots.intersects(&self.bootstrap.provisional);
-                let is_bootstrap = !has_served || clock.is_empty();
-                !is_bootstrap && part.has_collected_beyond(clock, &own.slots)
-            })
-    }
-
-    /// Schedules a full comparison of data with each other owner after old data has returned to the
-    /// cluster. Waits until all owners have all writes up to the time of that return. Returns true
-    /// once, when the last comparison has completed.
-    pub(super) fn settle_merge(&mut self) -> bool {
-        let own = self.range_states.slots();
-        self.full_repairs.retain(|owner, slots| {
-            *slots = slots
+    /// Schedules a full repair with each other owner once all owners have all writes up to the
+    /// pending mark, that is, once `stable_upto` has reached it. Call it at every tick.
+    pub(super) fn settle(
+        &mut self,
+        peers: &Peers,
+        slots: &HeldSlots,
+        stable_upto: Timestamp,
+    ) -> MergeStep {
+        let own = slots.assigned().slots();
+        let cluster = peers.cluster();
+        self.full_repairs.retain(|owner, due| {
+            *due = due
                 .intersection(&own)
-                .intersection(&self.cluster.slots_of(*owner));
-            self.cluster.is_member(*owner) && !slots.is_empty()
+                .intersection(&cluster.slots_of(*owner));
+            cluster.is_member(*owner) && !due.is_empty()
         });
         if let Some(mark) = self.settling.take_if(|_| self.full_repairs.is_empty()) {
-            self.merge_marks.settled = mark;
-            return true;
+            self.marks.settled = mark;
+            return MergeStep::Completed;
         }
-        let is_due = |mark: &Timestamp| *mark <= self.stable_watermark() && self.settling.is_none();
-        if let Some(mark) = self.pending_merge().filter(is_due) {
-            self.settling = Some(mark);
-            let others = self.cluster.members().filter(|it| *it != self.own);
-            self.full_repairs = others.map(|owner| (owner, own.clone())).collect();
-            // A page in flight was read before the mark became stable, so it must not count.
-            self.requests.cancel(|it| it.purpose == Purpose::Compare);
-        }
-        false
+        let is_due = |mark: &Timestamp| *mark <= stable_upto && self.settling.is_none();
+        let Some(mark) = self.pending().filter(is_due) else {
+            return MergeStep::None;
+        };
+        self.settling = Some(mark);
+        self.full_repairs = peers.others().map(|owner| (owner, own.clone())).collect();
+        MergeStep::Began
+    }
+
+    /// Schedules a full repair outside of a merge.
+    pub(super) fn start_full_repair(&mut self, peer: Member, slots: SlotSet) {
+        self.full_repairs.insert(peer, slots);
+    }
+
+    pub(super) fn has_full_repair_with(&self, peer: Member) -> bool {
+        self.full_repairs
+            .get(&peer)
+            .is_some_and(|it| !it.is_empty())
     }
 
     /// Returns the slots whose whole content this replica still has to compare with the peer. Omits
     /// slots that the peer does not own, or has not finished copying.
-    pub(super) fn full_repair_slots(&self, peer: &PeerReports) -> SlotSet {
+    pub(super) fn full_repair_slots(&self, cluster: &ClusterState, peer: &PeerReports) -> SlotSet {
         let owner = peer.latest.from.member;
         let due = self.full_repairs.get(&owner);
         due.map_or_else(SlotSet::empty, |due| {
-            due.intersection(&self.cluster.slots_of(owner))
-                .intersection(&bootstrapped_slots(peer))
+            due.intersection(&cluster.slots_of(owner))
+                .intersection(&peer.bootstrapped_slots())
         })
     }
 
-    pub(super) fn record_full_repair(&mut self, peer: Member, slots: &SlotSet) {
-        if let Some(due) = self.full_repairs.get_mut(&peer) {
+    /// Records that `slots` have been compared with `peer`. Returns true if that ends a full
+    /// repair.
+    pub(super) fn record_full_repair(
+        &mut self,
+        cluster: &ClusterState,
+        peer: Member,
+        slots: &SlotSet,
+    ) -> bool {
+        self.full_repairs.get_mut(&peer).is_some_and(|due| {
             *due = due.difference(slots);
-            if !due.intersects(&self.cluster.slots_of(peer)) {
-                self.comparisons.mark_repaired(peer);
-            }
-        }
+            !due.intersects(&cluster.slots_of(peer))
+        })
+    }
+}
+
+fn is_late(slots: &HeldSlots, write: &Write) -> bool {
+    let range_state = slots.assigned().get(slot_of(&write.key));
+    let watermark = range_state.map(|it| it.coverage.watermark.highest());
+    let is_late = |id: WriteId| Some(id.timestamp) <= watermark;
+    match write.version.content.cell_changes() {
+        None => is_late(write.id()),
+        // A version erases a total by its first increment, however recent its last one is.
+        Some(changes) => (changes.iter())
+            .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
+    }
+}
+
+/// True if the peer may have collected tombstones that this replica has never applied.
+pub(super) fn has_missed_deletes(
+    slots: &HeldSlots,
+    provisional: &SlotSet,
+    part: &RepairPart,
+) -> bool {
+    slots.assigned().within(&part.range_state.slots).any(|own| {
+        let clock = &own.coverage.clock;
+        let has_served = own.bootstrapped || own.slots.intersects(provisional);
+        let is_bootstrap = !has_served || clock.is_empty();
+        !is_bootstrap && part.has_collected_beyond(clock, &own.slots)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{bootstrapped, member};
+
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
+    #[test]
+    fn a_mark_settles_once_it_is_stable_and_every_owner_has_been_compared() {
+        let replica = bootstrapped(1, &[2, 3]);
+        let peers = &replica.peers;
+        let slots = &replica.slots;
+        let mut merging = Merging::resumed(MergeMarks {
+            latest: at(10),
+            settled: at(0),
+        });
+        assert_eq!(merging.settle(peers, slots, at(9)), MergeStep::None);
+        assert!(!merging.has_full_repair_with(member(2)));
+        assert_eq!(merging.settle(peers, slots, at(10)), MergeStep::Began);
+
+        let some = SlotSet::between(0, 99);
+        assert!(merging.record_full_repair(peers.cluster(), member(2), &SlotSet::all()));
+        assert!(!merging.record_full_repair(peers.cluster(), member(3), &some));
+        assert_eq!(merging.settle(peers, slots, at(10)), MergeStep::None);
+        assert_eq!(merging.pending(), Some(at(10)));
+        assert!(merging.record_full_repair(peers.cluster(), member(3), &SlotSet::all()));
+        assert_eq!(merging.settle(peers, slots, at(10)), MergeStep::Completed);
+        assert_eq!(merging.pending(), None);
     }
 }

@@ -13,18 +13,29 @@
 
 use std::collections::BTreeSet;
 
-use super::Replica;
-use super::pushes::awaited_causes;
+use super::buffer::CausalBuffer;
+use super::causes::{awaited_causes, follows};
+use super::held_slots::HeldSlots;
+use super::peers::Peers;
+use super::stability::PeerReports;
+use super::stable_clocks::StableClocks;
 use crate::core::Millis;
 use crate::core::clock::range_state::RangeState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::membership::liveness::Contact;
-use crate::core::replica::stability::PeerReports;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::PushedWrite;
 
-impl Replica {
+/// The parts of a replica that show which writes are on their way.
+pub(super) struct Arrivals<'a> {
+    pub(super) peers: &'a Peers,
+    pub(super) slots: &'a HeldSlots,
+    pub(super) buffer: &'a CausalBuffer,
+    pub(super) stable_clocks: &'a StableClocks,
+}
+
+impl Arrivals<'_> {
     /// Returns the slots in which `peer` has data that only a repair can bring.
     pub(super) fn missing_slots(&self, peer: &PeerReports, now: Millis) -> SlotSet {
         let reported = peer
@@ -32,8 +43,13 @@ impl Replica {
             .as_ref()
             .map_or(&[][..], |it| &it.range_states);
         let mut missing = SlotSet::empty();
-        for theirs in self.resolved(reported) {
-            for own in self.range_states.iter().filter(|it| !it.includes(&theirs)) {
+        for theirs in self.stable_clocks.resolved(reported) {
+            for own in self
+                .slots
+                .assigned()
+                .iter()
+                .filter(|it| !it.includes(&theirs))
+            {
                 if !self.will_catch_up(own, peer.latest.from.member, &theirs, now) {
                     missing = missing.union(&own.slots.intersection(&theirs.slots));
                 }
@@ -69,7 +85,7 @@ impl Replica {
     /// Returns the writers whose next writes are delayed on a link, or wait in the causal buffer
     /// for writes that are on their way.
     fn delayed_writers(&self, own: &RangeState, now: Millis) -> BTreeSet<Writer> {
-        let announced = self.arriving.values().filter(|arriving| {
+        let announced = self.peers.arriving().values().filter(|arriving| {
             self.received_upto(own, arriving.first.writer) >= arriving.previous_timestamp
         });
         let mut delayed: BTreeSet<Writer> = announced.map(|it| it.first.writer).collect();
@@ -97,10 +113,10 @@ impl Replica {
     /// no earlier write. Should the push be lost, the writer's later heartbeats will show that.
     fn is_in_flight(&self, own: &RangeState, write: WriteId, now: Millis) -> bool {
         let member = write.writer.member;
-        let reports = self.reachable_peer(member, now);
+        let reports = self.peers.reachable_peer(member, now);
         let previous = reports.and_then(|reports| reports.previous.as_ref());
-        self.link(member).contact == Contact::Steady
-            && write.writer.generation >= self.cluster.generation(member)
+        self.peers.link(member).contact == Contact::Steady
+            && write.writer.generation >= self.peers.cluster().generation(member)
             && previous.is_some_and(|report| report.wall_ms <= write.timestamp.ms())
             && self.next_buffered(own, write.writer).is_none()
     }
@@ -124,15 +140,10 @@ impl Replica {
     }
 }
 
-/// True if `own` has applied the writer's write before `pushed`.
-fn follows(own: &RangeState, pushed: &PushedWrite) -> bool {
-    let previous = pushed.previous();
-    previous.is_none_or(|previous| own.coverage.clock.covers(&previous))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::replica::Replica;
     use crate::core::testing::{
         batch, bootstrapped, connect, heartbeat, member, wall, write_after, write_id,
     };
@@ -150,7 +161,7 @@ mod tests {
     /// Delivers two heartbeats that member `n` has sent at `wall_ms`, with these writes.
     fn report(replica: &mut Replica, n: u16, wall_ms: u64, applied: &[WriteId]) {
         let mut peer = bootstrapped(n, &[1]);
-        for range_state in peer.range_states.iter_mut() {
+        for range_state in peer.slots.assigned_mut().iter_mut() {
             for id in applied {
                 range_state.coverage.clock.raise(id.writer, id.timestamp);
             }
@@ -160,7 +171,8 @@ mod tests {
         }
     }
 
-    /// Announces that member 2's write at 50 ms, which follows the one at `previous_ms`, is delayed.
+    /// Announces that member 2's write at 50 ms, which follows the one at `previous_ms`, is
+    /// delayed.
     fn announce(replica: &mut Replica, previous_ms: u64) {
         let arriving = ArrivingWrites {
             first: write_id(2, 50),
@@ -232,7 +244,7 @@ mod tests {
     fn a_buffered_write_whose_cause_the_watermark_has_passed_is_repaired() {
         let mut replica = receiver();
         replica.deliver(batch(0, vec![write_after(2, 60, &[write_id(3, 5)])]));
-        for range_state in replica.range_states.iter_mut() {
+        for range_state in replica.slots.assigned_mut().iter_mut() {
             let watermark = &mut range_state.coverage.watermark;
             watermark.raise(member(3), Timestamp::from_ms(10));
         }
@@ -252,7 +264,11 @@ mod tests {
 
         announce(&mut replica, 0);
         replica.tick(20, wall(40_000));
-        assert_eq!(replica.closed_timestamp.ms(), 40_000, "too late to wait");
+        assert_eq!(
+            replica.watermarks.closed_timestamp().ms(),
+            40_000,
+            "too late to wait"
+        );
     }
 
     #[test]

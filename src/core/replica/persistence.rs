@@ -27,7 +27,8 @@ const GATHER_MS: Millis = 10;
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
-/// The bytes that a value needs in the log besides its text: its key, its metadata and a checkpoint.
+/// The bytes that a value needs in the log besides its text: its key, its metadata and a
+/// checkpoint.
 const VALUE_OVERHEAD_BYTES: u64 = 256;
 
 /// The origin of a value. Each origin has its own limit on a filling disk.
@@ -134,8 +135,8 @@ impl PersistSchedule {
     }
 
     /// Like [`claim_room`](Self::claim_room), for a peer's values that arrive together with
-    /// `deletes` deletes. Values that take no more room than those deletes always fit. Otherwise one
-    /// small value could keep out the deletes that would free the disk.
+    /// `deletes` deletes. Values that take no more room than those deletes always fit. Otherwise
+    /// one small value could keep out the deletes that would free the disk.
     pub fn claim_room_beside_deletes(
         &mut self,
         sizes: impl Iterator<Item = usize> + Clone,

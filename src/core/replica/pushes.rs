@@ -1,13 +1,10 @@
 //! Applies the writes that peers push, in causal order (protocol §3).
 
-use super::Replica;
-use crate::core::clock::range_state::RangeState;
-use crate::core::id::writer::{ShardRange, WriteId};
-use crate::core::replica::buffer::CausalBuffer;
-use crate::core::sharding::placement::{Slot, slot_of};
+use super::buffer::CausalBuffer;
+use super::held_slots::HeldSlots;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::wire::WriteBatch;
-use crate::core::write::PushedWrite;
-use crate::core::write::Write;
+use crate::core::write::{PushedWrite, Write};
 
 /// The result of delivering a batch of pushed writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -23,114 +20,50 @@ pub struct Delivery {
     pub dropped: usize,
 }
 
-impl Replica {
-    /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
-    /// buffered writes that were waiting for this batch.
-    pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
-        self.learn_level_from(&batch.writes);
-        let mut delivery = Delivery::default();
-        let mut previous_timestamp = batch.previous_timestamp;
-        for write in batch.writes {
-            let timestamp = write.id().timestamp;
-            self.hlc = self.hlc.max(timestamp);
-            let pushed = PushedWrite {
-                write,
-                previous_timestamp,
-            };
-            previous_timestamp = timestamp;
-            if timestamp <= self.closed_timestamp {
+/// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
+/// buffered writes that were waiting for this batch.
+pub(super) fn deliver(
+    batch: WriteBatch,
+    closed_timestamp: Timestamp,
+    slots: &mut HeldSlots,
+    buffer: &mut CausalBuffer,
+) -> Delivery {
+    let mut delivery = Delivery::default();
+    let mut previous_timestamp = batch.previous_timestamp;
+    for write in batch.writes {
+        let timestamp = write.id().timestamp;
+        let pushed = PushedWrite {
+            write,
+            previous_timestamp,
+        };
+        previous_timestamp = timestamp;
+        if timestamp <= closed_timestamp {
+            delivery.dropped += 1;
+        } else if !slots.try_apply(&pushed, &mut delivery.ready) {
+            if buffer.add(pushed) {
+                delivery.waiting += 1;
+            } else {
                 delivery.dropped += 1;
-            } else if !self.try_apply(&pushed, &mut delivery.ready) {
-                if self.buffer.add(pushed) {
-                    delivery.waiting += 1;
-                } else {
-                    delivery.dropped += 1;
-                }
             }
         }
-        delivery.ready.append(&mut self.release_buffered());
-        delivery
     }
-
-    /// Applies the buffered writes whose predecessors have now arrived. Returns them, so that the
-    /// caller can pass them to the store.
-    pub(super) fn release_buffered(&mut self) -> Vec<Write> {
-        let mut ready = Vec::new();
-        if self.buffer.writes() > 0 {
-            let limits = self.config.buffer;
-            let empty = CausalBuffer::new(limits);
-            let mut buffer = std::mem::replace(&mut self.buffer, empty);
-            buffer.release(|pushed| self.try_apply(pushed, &mut ready));
-            self.buffer = buffer;
-        }
-        ready
-    }
-
-    /// Tries to apply a pushed write. Returns false if the write must still wait for earlier
-    /// writes.
-    ///
-    /// Each group of slots in the write's shard range records the write in its own vector clock. A
-    /// group does so only if it has the writer's previous write and is not waiting for a
-    /// dependency. The write is added to `ready` when the group that contains its key records it.
-    fn try_apply(&mut self, pushed: &PushedWrite, ready: &mut Vec<Write>) -> bool {
-        let id = pushed.write.id();
-        let previous = pushed.previous();
-        let range_slots = self.slots_of(id.writer.range);
-        let slot = slot_of(&pushed.write.key);
-        let mut is_done = true;
-        for range_state in self.range_states.iter_mut() {
-            // A write below the watermark is left to a repair, which sets the merge mark.
-            if !range_state.coverage.awaits(&id) || !range_state.slots.intersects(&range_slots) {
-                continue;
-            }
-            let follows =
-                previous.is_none_or(|previous| range_state.coverage.clock.covers(&previous));
-            if !follows || !has_causes(range_state, &pushed.write) {
-                is_done = false;
-                continue;
-            }
-            range_state.coverage.clock.raise(id.writer, id.timestamp);
-            if range_state.slots.contains(slot) {
-                self.slot_counters.increment(slot);
-                ready.push(pushed.write.clone());
-            }
-        }
-        is_done
-    }
+    delivery.ready.append(&mut release_buffered(slots, buffer));
+    delivery
 }
 
-/// True if `range_state` is not waiting for any dependency that the write must follow.
-fn has_causes(range_state: &RangeState, write: &Write) -> bool {
-    let has_base = || write.version.deps.base <= range_state.coverage.watermark.highest();
-    awaited_causes(range_state, write).next().is_none()
-        && (patched_slot(range_state, write).is_none() || has_base())
-}
-
-/// Returns the slot of a patch, if `range_state` has it. One read shows a patch together with the
-/// key's other cells, so the patch must follow all its causes in that slot.
-fn patched_slot(range_state: &RangeState, write: &Write) -> Option<Slot> {
-    let slot = write.is_patch().then(|| slot_of(&write.key));
-    slot.filter(|slot| range_state.slots.contains(*slot))
-}
-
-/// Returns the dependencies for which `range_state` is waiting: those in the write's own shard
-/// range, and for a patch also those from before a reshard.
-pub(super) fn awaited_causes(
-    range_state: &RangeState,
-    write: &Write,
-) -> impl Iterator<Item = WriteId> {
-    let range = write.id().writer.range;
-    let slot = patched_slot(range_state, write);
-    let counts = move |it: ShardRange| it == range || slot.is_some_and(|slot| it.contains(slot));
-    let causes = write.version.deps.clock.iter();
-    let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });
-    causes.filter(move |cause| counts(cause.writer.range) && range_state.coverage.awaits(cause))
+/// Applies the buffered writes whose predecessors have now arrived. Returns them, so that the
+/// caller can pass them to the store.
+pub(super) fn release_buffered(slots: &mut HeldSlots, buffer: &mut CausalBuffer) -> Vec<Write> {
+    let mut ready = Vec::new();
+    if buffer.writes() > 0 {
+        buffer.release(|pushed| slots.try_apply(pushed, &mut ready));
+    }
+    ready
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::id::timestamp::Timestamp;
     use crate::core::testing::{batch, replica, wall, write_after, write_id, writer};
 
     #[test]

@@ -12,18 +12,21 @@
 //! A replica never applies a write that its clock covers, so a deleted value cannot return.
 
 use super::Replica;
-use super::requests::{Purpose, Request, Source};
+use super::merging::has_missed_deletes;
+use super::missing::Arrivals;
+use super::pushes::release_buffered;
+use super::requests::{Purpose, RepairInFlight, Source};
+use super::stability::PeerReports;
+use super::stable_clocks::ClockPageOutcome;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::membership::cluster::{ClusterState, NodeIdentity};
-use crate::core::replica::stability::PeerReports;
+use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::PageQuery;
 use crate::core::wire::{
-    ProgressReport, RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
-    RequestedRange,
+    RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange,
 };
 use crate::core::write::Write;
 
@@ -59,13 +62,13 @@ impl Replica {
             return None;
         }
         if self.requests.is_idle() {
-            self.review_bootstrap(now);
+            self.bootstrap.review(&self.peers, &mut self.slots, now);
         }
         let next = self.next_writes_query(now);
         let (source, query) = next.or_else(|| self.next_clock_source())?;
         let peer = NodeIdentity {
             member: source.peer,
-            generation: self.cluster.generation(source.peer),
+            generation: self.peers.cluster().generation(source.peer),
         };
         let from = self.identity();
         let sent = self.requests.send(peer, source.purpose, source.slots, now);
@@ -85,20 +88,22 @@ impl Replica {
             return None;
         }
         let held = self
-            .range_states
+            .slots
+            .assigned()
             .slots()
-            .union(&self.handoff_copies.slots());
-        self.stability.set_held_slots(held);
+            .union(&self.slots.handoff().slots());
+        self.peers.set_held_slots(held);
         let Some(mut source) = self.repair_source(now) else {
             self.requests.reset_turns();
             return None;
         };
-        let reports = self.stability.peer(source.peer, &self.cluster)?;
-        if let Some(unknown) = self.unknown_clock(reports) {
-            self.begin_clock_fetch(source.peer, unknown.coverage.clock.stable().id());
+        let reports = self.peers.reports(source.peer)?;
+        if let Some(unknown) = self.stable_clocks.unknown_clock(&self.slots, reports) {
+            self.stable_clocks
+                .begin_fetch(source.peer, unknown.coverage.clock.stable().id());
             return None;
         }
-        let round_trip_ms = self.link(source.peer).round_trip_ms;
+        let round_trip_ms = self.peers.link(source.peer).round_trip_ms;
         source.slots = self.requests.claim(&source, round_trip_ms)?;
         let ranges = self.requested_ranges(&source.slots, reports);
         let full = source.purpose == Purpose::Compare;
@@ -110,7 +115,7 @@ impl Replica {
         if !self.requests.is_idle() {
             return None;
         }
-        let (peer, query) = self.next_clock_query()?;
+        let (peer, query) = self.stable_clocks.next_query()?;
         let source = Source {
             peer,
             purpose: Purpose::CatchUp,
@@ -124,8 +129,15 @@ impl Replica {
     /// peer knows.
     fn requested_ranges(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
         let mut ranges = Vec::new();
-        for theirs in self.resolved(&peer.latest.report.range_states) {
-            for own in self.range_states.within(&slots.intersection(&theirs.slots)) {
+        for theirs in self
+            .stable_clocks
+            .resolved(&peer.latest.report.range_states)
+        {
+            for own in self
+                .slots
+                .assigned()
+                .within(&slots.intersection(&theirs.slots))
+            {
                 let clock = &own.coverage.clock;
                 ranges.push(RequestedRange {
                     clock: clock.relative_to(&theirs.coverage.clock, &own.slots),
@@ -139,25 +151,14 @@ impl Replica {
     /// True while a repair in progress may leave the slots inconsistent with each other. One slot
     /// may then hold a write whose dependency has not yet arrived in another slot.
     pub fn is_repairing(&self) -> bool {
-        let is_split = self.range_states.iter().nth(1).is_some();
+        let is_split = self.slots.assigned().iter().nth(1).is_some();
         let mut in_flight = self.requests.in_flight().iter();
         in_flight.any(|request| request.purpose != Purpose::Compare || is_split)
     }
 
-    /// True if the sender of `report` holds slots that this node holds too. No other report can lead
-    /// to a request. Handoff copies count, because their release may need the peer's stable clock.
-    pub fn shares_slots(&self, report: &ProgressReport) -> bool {
-        let mut own = self.held_states();
-        own.any(|own| (report.range_states.iter()).any(|it| it.slots.intersects(&own.slots)))
-    }
-
     /// Returns the most urgent repair that is due.
     fn repair_source(&self, now: Millis) -> Option<Source> {
-        let sharing = self.stability.sharing_peers();
-        let peers: Vec<_> = sharing
-            .filter(|it| *it != self.own && self.cluster.is_member(*it))
-            .filter_map(|it| self.reachable_peer(it, now))
-            .collect();
+        let peers: Vec<_> = self.peers.sharing(now).collect();
         let purposes = [Purpose::Bootstrap, Purpose::CatchUp, Purpose::Compare];
         purposes.into_iter().find_map(|purpose| {
             let sources = peers.iter().filter_map(|reports| {
@@ -168,7 +169,7 @@ impl Replica {
                     purpose,
                     slots,
                 };
-                (!source.slots.is_empty()).then(|| (source, self.link(peer).round_trip_ms))
+                (!source.slots.is_empty()).then(|| (source, self.peers.link(peer).round_trip_ms))
             });
             self.requests.choose(sources.collect())
         })
@@ -177,32 +178,41 @@ impl Replica {
     /// Returns the slots to request from `peer` for this purpose.
     fn due(&self, purpose: Purpose, peer: &PeerReports, now: Millis) -> SlotSet {
         match purpose {
-            Purpose::Bootstrap => self.offered_slots(peer),
-            Purpose::CatchUp => match self.unknown_clock(peer) {
+            Purpose::Bootstrap => self.bootstrap.offered_slots(&self.slots, peer),
+            Purpose::CatchUp => match self.stable_clocks.unknown_clock(&self.slots, peer) {
                 Some(range_state) => range_state.slots.clone(),
-                None => self.missing_slots(peer, now),
+                None => self.arrivals().missing_slots(peer, now),
             },
-            Purpose::Compare => self.full_repair_slots(peer),
+            Purpose::Compare => self.merging.full_repair_slots(self.peers.cluster(), peer),
+        }
+    }
+
+    fn arrivals(&self) -> Arrivals<'_> {
+        Arrivals {
+            peers: &self.peers,
+            slots: &self.slots,
+            buffer: &self.buffer,
+            stable_clocks: &self.stable_clocks,
         }
     }
 
     /// Decides how to respond to a peer's repair request.
     pub fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
-        self.last_repair_served_at = Some(now);
+        self.slots.record_repair_served(now);
         self.register_own_clocks(now);
         let (ranges, full) = match request.query {
             RepairQuery::Writes { ranges, full } => (ranges, full),
             RepairQuery::StableClock { id, skip } => {
-                return RepairPlan::Respond(self.clock_page(id, skip, now));
+                return RepairPlan::Respond(self.stable_clocks.page(id, skip, now));
             }
         };
         let mut queries = Vec::new();
         for RequestedRange { slots, mut clock } in ranges {
-            if !self.resolve(&mut clock, now) {
+            if !self.stable_clocks.resolve(&self.slots, &mut clock, now) {
                 return RepairPlan::Respond(RepairResponse::Refused(RepairRefusal::UnknownClock));
             }
-            let held = self.range_states.within(&slots);
-            let held = held.chain(self.handoff_copies.within(&slots));
+            let held = self.slots.assigned().within(&slots);
+            let held = held.chain(self.slots.handoff().within(&slots));
             queries.extend(held.map(|range_state| PageQuery {
                 range_state,
                 peer_clock: clock.clone(),
@@ -223,9 +233,14 @@ impl Replica {
         let Some(request) = self.requests.take(number) else {
             return RepairOutcome::Discarded;
         };
-        let outcome = match response.filter(|_| is_current(&self.cluster, request.peer)) {
+        let outcome = match response.filter(|_| self.peers.is_current(request.peer)) {
             Some(RepairResponse::Page(page)) => self.apply_page(page, &request, now),
-            Some(RepairResponse::Clock(entries)) => self.receive_clock_page(&entries, now),
+            Some(RepairResponse::Clock(entries)) => {
+                match self.stable_clocks.receive_page(&entries, now) {
+                    ClockPageOutcome::Accepted => RepairOutcome::ClockFetch,
+                    ClockPageOutcome::Discarded => RepairOutcome::Discarded,
+                }
+            }
             Some(RepairResponse::Refused(_)) | None => RepairOutcome::Discarded,
         };
         if matches!(outcome, RepairOutcome::Discarded) {
@@ -237,63 +252,60 @@ impl Replica {
     fn apply_page(
         &mut self,
         mut page: RepairPage,
-        request: &Request,
+        request: &RepairInFlight,
         now: Millis,
     ) -> RepairOutcome {
         let peer = request.peer.member;
         for part in &mut page.parts {
             let clock = &mut part.range_state.coverage.clock;
-            if !self.resolve(clock, now) {
+            if !self.stable_clocks.resolve(&self.slots, clock, now) {
                 // The peer's stable part has changed since its last heartbeat.
-                self.begin_clock_fetch(peer, clock.stable().id());
+                self.stable_clocks.begin_fetch(peer, clock.stable().id());
                 return RepairOutcome::ClockFetch;
             }
         }
         page.adapt(|key, id| {
-            let range_state = self.range_states.get(slot_of(key));
+            let range_state = self.slots.assigned().get(slot_of(key));
             range_state.is_none_or(|it| it.coverage.clock.covers(id))
         });
-        self.learn_level_from(&page.writes);
-        let timestamps = page.writes.iter().map(|write| write.id().timestamp);
-        self.hlc = timestamps.fold(self.hlc, Timestamp::max);
-        self.update_merge_mark(&page, now);
-        if page.parts.iter().any(|part| self.has_missed_deletes(part)) {
-            // A replica that still had one of those tombstones may have erased the open totals.
-            self.totals_ended = self.hlc;
-        }
+        self.levels.learn_from(&page.writes);
+        self.time.observe(&page.writes);
+        self.look_for_returning_data(&page, now);
         // The store resets its watches before it applies returning data.
-        page.merge_mark = self.merge_marks.latest;
-        let mut repaired = SlotSet::empty();
-        for part in &page.parts {
-            self.range_states.merge(&part.range_state);
-            repaired = repaired.union(&part.range_state.slots);
-        }
+        page.merge_mark = self.merging.marks().latest;
+        let repaired = self.slots.merge_page(&page);
         self.bootstrap.record_page(&repaired);
-        if request.purpose == Purpose::Compare {
-            self.record_full_repair(peer, &repaired);
+        if request.purpose == Purpose::Compare
+            && self
+                .merging
+                .record_full_repair(self.peers.cluster(), peer, &repaired)
+        {
+            self.digests.mark_repaired(peer);
         }
-        let round_trip_ms = self.link(peer).round_trip_ms;
-        (self.requests).record_page(request, &repaired, round_trip_ms, now);
-        self.has_foreign_writers = true;
-        self.comparisons.discard_own_digest();
-        self.slot_counters.increment_all();
-        RepairOutcome::Apply(page, self.release_buffered())
+        let round_trip_ms = self.peers.link(peer).round_trip_ms;
+        self.requests
+            .record_page(request, &repaired, round_trip_ms, now);
+        self.digests.discard_own_digest();
+        RepairOutcome::Apply(page, release_buffered(&mut self.slots, &mut self.buffer))
     }
-}
 
-/// True if `peer` is still a member in this generation. The response of an ended generation may
-/// hold writes that the cluster no longer waits for.
-pub(super) fn is_current(cluster: &ClusterState, peer: NodeIdentity) -> bool {
-    cluster.is_member(peer.member) && cluster.generation(peer.member) == peer.generation
-}
-
-/// Returns the slots for which a peer has finished copying its initial data.
-pub(super) fn bootstrapped_slots(peer: &PeerReports) -> SlotSet {
-    let bootstrapped = peer
-        .latest
-        .report
-        .range_states
-        .iter()
-        .filter(|it| it.bootstrapped);
-    bootstrapped.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
+    /// Starts a merge if a page shows that either side has missed old writes or deletes.
+    fn look_for_returning_data(&mut self, page: &RepairPage, now: Millis) {
+        let provisional = self.bootstrap.provisional();
+        let mut parts = page.parts.iter();
+        let has_missed = parts.any(|part| has_missed_deletes(&self.slots, provisional, part));
+        if has_missed {
+            // A replica that still had one of those tombstones may have erased the open totals.
+            self.writer.end_totals(self.time.hlc());
+        }
+        // Watermarks trail the slowest member's clock.
+        let slowest_ms = self
+            .peers
+            .slowest_clock_ms(self.time.vote().extrapolated_ms(now));
+        let closed = Timestamp::from_ms(slowest_ms)
+            .max(self.watermarks.closed_timestamp())
+            .max(self.stable_upto());
+        self.merging
+            .inspect_page(&self.peers, &self.slots, page, has_missed, closed);
+    }
 }

@@ -5,6 +5,8 @@
 //! behind again during a round wait for the next one. That round starts with a single request,
 //! whose page gives all its slots the same clock, so their range states can unite.
 //!
+//! Invariant: no two requests in flight name the same slot.
+//!
 //! The nearest peer is asked first. Once it has completed a round or failed, the other peers that
 //! have something to send come before it.
 
@@ -40,7 +42,7 @@ pub(super) struct Source {
 
 /// A repair request that is in flight.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(super) struct RepairInFlight {
     /// The peer, in the generation that it had when the request was sent.
     pub(super) peer: NodeIdentity,
     pub(super) purpose: Purpose,
@@ -51,7 +53,7 @@ pub(super) struct Request {
     window: Option<Window>,
 }
 
-impl Request {
+impl RepairInFlight {
     /// Returns the page size to ask for; `None` leaves it to the peer.
     pub(super) fn page_bytes(&self) -> Option<usize> {
         self.window.map(Window::page_bytes)
@@ -59,14 +61,14 @@ impl Request {
 }
 
 #[derive(Debug)]
-struct Round {
+struct RepairRound {
     /// Its slots are those that are neither repaired nor requested at the moment.
     rest: Source,
     /// `None` if the peer is near.
     window: Option<Window>,
 }
 
-impl Round {
+impl RepairRound {
     fn serves(&self, source: &Source) -> bool {
         (self.rest.peer, self.rest.purpose) == (source.peer, source.purpose)
     }
@@ -74,17 +76,17 @@ impl Round {
 
 /// The repair requests of one replica.
 #[derive(Debug)]
-pub(super) struct Requests {
-    in_flight: Vec<Request>,
+pub(super) struct RepairRequests {
+    in_flight: Vec<RepairInFlight>,
     /// `None` between rounds. No request joins those in flight then.
-    round: Option<Round>,
+    round: Option<RepairRound>,
     /// The number of the latest request. It also rotates the choice among equally near peers.
     number: u64,
     /// When each peer last completed a round or failed.
     had_turn: BTreeMap<Member, Millis>,
 }
 
-impl Requests {
+impl RepairRequests {
     pub(super) fn numbered_after(number: u64) -> Self {
         Self {
             in_flight: Vec::new(),
@@ -95,7 +97,7 @@ impl Requests {
     }
 
     /// Returns the requests in flight, oldest first.
-    pub(super) fn in_flight(&self) -> &[Request] {
+    pub(super) fn in_flight(&self) -> &[RepairInFlight] {
         &self.in_flight
     }
 
@@ -152,7 +154,7 @@ impl Requests {
             let initial = Window::initial(round_trip_ms, source.purpose == Purpose::Bootstrap);
             let window = unfinished.and_then(|round| round.window).or(initial);
             let rest = source.clone();
-            self.round = Some(Round { rest, window });
+            self.round = Some(RepairRound { rest, window });
         }
         let shares = self.room();
         let round = self.round.as_mut().filter(|round| round.serves(source))?;
@@ -170,7 +172,7 @@ impl Requests {
         purpose: Purpose,
         slots: SlotSet,
         now: Millis,
-    ) -> &Request {
+    ) -> &RepairInFlight {
         debug_assert!(!self.in_flight.iter().any(|it| it.slots.intersects(&slots)));
         if slots.is_empty() {
             self.round = None;
@@ -180,7 +182,7 @@ impl Requests {
             self.had_turn.clear();
         }
         self.number += 1;
-        self.in_flight.push(Request {
+        self.in_flight.push(RepairInFlight {
             peer,
             purpose,
             number: self.number,
@@ -192,7 +194,7 @@ impl Requests {
     }
 
     /// Removes and returns the request with this number, if it is in flight.
-    pub(super) fn take(&mut self, number: u64) -> Option<Request> {
+    pub(super) fn take(&mut self, number: u64) -> Option<RepairInFlight> {
         let at = self.in_flight.iter().position(|it| it.number == number)?;
         Some(self.in_flight.remove(at))
     }
@@ -201,7 +203,7 @@ impl Requests {
     /// to the round.
     pub(super) fn record_page(
         &mut self,
-        request: &Request,
+        request: &RepairInFlight,
         repaired: &SlotSet,
         round_trip_ms: u64,
         now: Millis,
@@ -232,7 +234,7 @@ impl Requests {
     }
 
     /// Abandons the requests for which `is_obsolete` holds. Their responses are discarded.
-    pub(super) fn cancel(&mut self, is_obsolete: impl Fn(&Request) -> bool) {
+    pub(super) fn cancel(&mut self, is_obsolete: impl Fn(&RepairInFlight) -> bool) {
         if self.in_flight.iter().any(&is_obsolete) {
             self.in_flight.retain(|request| !is_obsolete(request));
             self.round = None;
@@ -247,4 +249,47 @@ fn first_share(slots: &SlotSet, shares: usize) -> SlotSet {
     }
     let count = slots.len().div_ceil(shares);
     slots.iter().take(count).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{member, replica};
+
+    fn source(n: u16) -> Source {
+        Source {
+            peer: member(n),
+            purpose: Purpose::Bootstrap,
+            slots: SlotSet::all(),
+        }
+    }
+
+    #[test]
+    fn the_requests_to_a_distant_peer_share_its_slots_between_them() {
+        let mut requests = RepairRequests::numbered_after(0);
+        let peer = replica(2, &[]).identity();
+        let mut requested = SlotSet::empty();
+        while requests.room() > 0 {
+            let slots = requests.claim(&source(2), DISTANT_MS).unwrap();
+            assert!(!slots.intersects(&requested));
+            requested = requested.union(&slots);
+            requests.send(peer, Purpose::Bootstrap, slots, 0);
+        }
+        assert!(requests.in_flight().len() > 1);
+        assert_eq!(requested, SlotSet::all());
+    }
+
+    #[test]
+    fn the_nearest_peer_is_chosen_unless_it_has_had_its_turn() {
+        let mut requests = RepairRequests::numbered_after(0);
+        let chosen = |requests: &RepairRequests| {
+            requests
+                .choose(vec![(source(2), 80), (source(3), 20)])
+                .unwrap()
+                .peer
+        };
+        assert_eq!(chosen(&requests), member(3));
+        requests.end_turn(member(3), 0);
+        assert_eq!(chosen(&requests), member(2));
+    }
 }

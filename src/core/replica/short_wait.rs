@@ -12,14 +12,15 @@
 
 use std::collections::BTreeSet;
 
-use super::Replica;
+use super::buffer::CausalBuffer;
+use super::held_slots::HeldSlots;
+use super::peers::Peers;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{WriteId, Writer};
+use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::membership::liveness::Contact;
 use crate::core::sharding::placement::slot_of;
-use crate::core::write::Dependencies;
-use crate::core::write::PushedWrite;
+use crate::core::write::{Dependencies, PushedWrite};
 
 /// The part of the wait that is independent of distance. It covers the scheduling delays of a
 /// loaded machine, a push that its sender holds briefly, and TCP's minimum retransmission timeout
@@ -29,10 +30,17 @@ const FLOOR_MS: Millis = 250;
 /// A push needs half a round trip. The rest allows for jitter and for retransmissions.
 const ROUND_TRIPS: u64 = 4;
 
-impl Replica {
+/// The parts of a replica that decide the short wait.
+pub(super) struct ShortWait<'a> {
+    pub(super) peers: &'a Peers,
+    pub(super) slots: &'a HeldSlots,
+    pub(super) buffer: &'a CausalBuffer,
+}
+
+impl ShortWait<'_> {
     /// Returns how long a request should wait for the dependencies `missing`, or `None` if any of
     /// them is not on its way. The caller limits the request's total wait.
-    pub fn short_wait_ms(&self, missing: &Dependencies) -> Option<Millis> {
+    pub(super) fn duration_ms(&self, missing: &Dependencies) -> Option<Millis> {
         // A `base` stands for writes that all owners once had. No push will bring them again.
         let is_expected = missing.base == Timestamp::ZERO && self.are_on_their_way(missing);
         is_expected.then(|| {
@@ -71,9 +79,9 @@ impl Replica {
     /// True if `writer` belongs to a member's current generation, and the link to that member is
     /// steady. A member's writers count up from its generation, one for each change of shard.
     fn pushes_steadily(&self, writer: Writer) -> bool {
-        self.link(writer.member).contact == Contact::Steady
-            && self.cluster.is_member(writer.member)
-            && writer.generation >= self.cluster.generation(writer.member)
+        self.peers.link(writer.member).contact == Contact::Steady
+            && self.peers.cluster().is_member(writer.member)
+            && writer.generation >= self.peers.cluster().generation(writer.member)
     }
 
     /// True if the push of a write would have arrived by now. That holds if the writer's
@@ -81,10 +89,10 @@ impl Replica {
     /// reported a delay. The latest heartbeat proves nothing, because it may overtake a push.
     fn is_overdue(&self, id: WriteId) -> bool {
         let member = id.writer.member;
-        let is_delayed = self.arriving.get(&member).is_some_and(|arriving| {
+        let is_delayed = self.peers.arriving().get(&member).is_some_and(|arriving| {
             arriving.first.writer == id.writer && arriving.first.timestamp <= id.timestamp
         });
-        let reports = self.stability.peer(member, &self.cluster);
+        let reports = self.peers.reports(member);
         let report = reports.and_then(|reports| reports.previous.as_deref());
         !is_delayed
             && report.is_some_and(|report| {
@@ -95,7 +103,7 @@ impl Replica {
 
     /// True if the buffered write cannot be applied before `earlier`, which precedes it.
     fn holds_back(&self, earlier: WriteId, buffered: &PushedWrite) -> bool {
-        let range_state = self.range_states.get(slot_of(&buffered.write.key));
+        let range_state = self.slots.assigned().get(slot_of(&buffered.write.key));
         earlier.writer.range == buffered.write.id().writer.range
             && range_state.is_some_and(|it| it.coverage.awaits(&earlier))
     }
@@ -104,12 +112,12 @@ impl Replica {
     /// other owners of this shard. All owners count, because a write from a near peer may turn out
     /// to wait in the causal buffer for a write from a far one.
     fn longest_round_trip_ms(&self, missing: &Dependencies) -> u64 {
-        let map = self.cluster.active_map();
-        let shard = self.writer.map(|own| own.range.shard());
-        let owners = self.links.keys().copied();
+        let map = self.peers.cluster().active_map();
+        let shard = map.range_of(self.peers.own()).map(ShardRange::shard);
+        let owners = self.peers.linked();
         let owners = owners.filter(|peer| shard.is_some_and(|shard| map.is_owner(*peer, shard)));
         let writers = write_ids(missing).map(|id| id.writer.member);
-        let links = owners.chain(writers).map(|peer| self.link(peer));
+        let links = owners.chain(writers).map(|peer| self.peers.link(peer));
         let steady = links.filter(|link| link.contact == Contact::Steady);
         steady.map(|link| link.round_trip_ms).max().unwrap_or(0)
     }
@@ -132,6 +140,7 @@ mod tests {
     use crate::core::membership::cluster::ClusterState;
     use crate::core::membership::liveness::LinkStatus;
     use crate::core::metadata::Metadata;
+    use crate::core::replica::Replica;
     use crate::core::sharding::map::ShardMap;
     use crate::core::testing::{
         CONFIG, batch, bootstrapped, heartbeat, member, wall, write_after, write_id, writer,

@@ -159,11 +159,12 @@ impl StabilityTracker {
     /// timestamp.
     pub fn closed_and_covered(
         &mut self,
-        own: (Member, Timestamp),
+        own: Member,
+        closed: Timestamp,
         range_states: &RangeStates,
         cluster: &ClusterState,
     ) -> Timestamp {
-        let (own, mut least) = own;
+        let mut least = closed;
         for member in cluster.members().filter(|member| *member != own) {
             let reports = self.peers.get_mut(&member);
             least = least.min(reports.map_or(Timestamp::ZERO, |reports| {
@@ -181,11 +182,12 @@ impl StabilityTracker {
     /// comes from it, and would otherwise be taken for one from before those slots started empty.
     pub fn stable(
         &mut self,
-        own: (Member, Watermark),
+        own: Member,
+        watermark: Watermark,
         mut origin: Timestamp,
         cluster: &ClusterState,
     ) -> &Watermark {
-        let (own, mut least) = own;
+        let mut least = watermark;
         for member in cluster.members().filter(|member| *member != own) {
             let Some(report) = self.peers.get(&member).and_then(|it| it.agreed.as_deref()) else {
                 return &self.stable;
@@ -227,6 +229,13 @@ impl StabilityTracker {
 }
 
 impl PeerReports {
+    /// Returns the slots for which the peer has finished copying its initial data.
+    pub fn bootstrapped_slots(&self) -> SlotSet {
+        let states = self.latest.report.range_states.iter();
+        let bootstrapped = states.filter(|it| it.bootstrapped);
+        bootstrapped.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
+    }
+
     fn holds_any(&self, slots: &SlotSet) -> bool {
         let mut range_states = self.latest.report.range_states.iter();
         range_states.any(|it| it.slots.intersects(slots))
@@ -299,10 +308,14 @@ mod tests {
     /// Returns the time in milliseconds to which member 1 may raise its watermark. Member 1 has the
     /// closed timestamp 1,000 ms, and has applied member 2's writes up to `applied_ms`.
     fn bound(tracker: &mut StabilityTracker, peers: &[u16], applied_ms: u64) -> u64 {
-        let own = (member(1), at(1_000));
         let replica = replica(1, peers);
         tracker
-            .closed_and_covered(own, &applied(applied_ms), replica.cluster())
+            .closed_and_covered(
+                member(1),
+                at(1_000),
+                &applied(applied_ms),
+                replica.cluster(),
+            )
             .ms()
     }
 
@@ -381,7 +394,8 @@ mod tests {
         let stable = |tracker: &mut StabilityTracker| {
             tracker
                 .stable(
-                    (member(1), watermark(900)),
+                    member(1),
+                    watermark(900),
                     Timestamp::ZERO,
                     replica.cluster(),
                 )

@@ -5,18 +5,20 @@
 //! owners may move an entry into their stable parts at different moments. Each can then derive the
 //! other's part from its own clock. A replica fetches the part from the peer, page by page, only if
 //! it lacks some entries. That happens at a bootstrap or a merge.
+//!
+//! Invariant: the entries of each cached part hash to its ID.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{RepairOutcome, Replica};
+use super::held_slots::HeldSlots;
+use super::stability::PeerReports;
 use crate::core::Millis;
 use crate::core::clock::Clock;
 use crate::core::clock::range_state::RangeState;
 use crate::core::clock::vector_clock::{StableClock, StableId, VectorClock};
 use crate::core::id::writer::Member;
-use crate::core::replica::stability::PeerReports;
 use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
 
 /// The cache drops the stable part of a vector clock after this long without use. The replica
@@ -25,11 +27,13 @@ const UNUSED_MAX_MS: Millis = 10_000;
 
 /// A cache of the stable parts of this replica's and its peers' vector clocks. A stable part holds
 /// the entries of writers that have ended.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct StableClocks {
     /// The stable parts by ID, each with the time of its last use.
     known: BTreeMap<StableId, (StableClock, Millis)>,
     fetch: Option<Fetch>,
+    /// The maximum number of entries in one response.
+    page_entries: usize,
 }
 
 /// The progress of fetching the stable part of a peer's vector clock, one page at a time.
@@ -43,7 +47,24 @@ struct Fetch {
     may_continue: bool,
 }
 
+/// The result of receiving a page of entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClockPageOutcome {
+    /// The fetch is complete, or may go on.
+    Accepted,
+    /// No fetch was in progress, or its entries do not match the ID. The fetch has ended.
+    Discarded,
+}
+
 impl StableClocks {
+    pub(super) fn new(page_entries: usize) -> Self {
+        Self {
+            known: BTreeMap::new(),
+            fetch: None,
+            page_entries,
+        }
+    }
+
     fn get(&self, id: StableId) -> Option<StableClock> {
         self.known.get(&id).map(|(stable, _)| stable.clone())
     }
@@ -61,35 +82,37 @@ impl StableClocks {
     pub(super) fn is_fetching(&self) -> bool {
         self.fetch.as_ref().is_some_and(|fetch| fetch.may_continue)
     }
-}
 
-impl Replica {
     /// Caches the stable parts of this replica's vector clocks, so that peers can fetch them.
     /// Messages carry only the ID of a stable part.
-    pub(super) fn register_own_clocks(&mut self, now: Millis) {
-        let persisted = self
-            .persisted_report
-            .iter()
-            .flat_map(|report| &report.range_states);
-        let held = self.range_states.iter().chain(self.handoff_copies.iter());
-        for range_state in held.chain(persisted) {
+    pub(super) fn register_own<'a>(
+        &mut self,
+        own: impl Iterator<Item = &'a RangeState>,
+        now: Millis,
+    ) {
+        for range_state in own {
             let stable = range_state.coverage.clock.stable();
-            self.stable_clocks.register(stable, now);
+            self.register(stable, now);
         }
     }
 
     /// Replaces the ID of the stable part in a peer's `clock` with the part's entries. Takes them
     /// from the cache, or derives them from this replica's clocks. Returns false if this replica
     /// must fetch them from the peer.
-    pub(super) fn resolve(&mut self, clock: &mut VectorClock, now: Millis) -> bool {
+    pub(super) fn resolve(
+        &mut self,
+        slots: &HeldSlots,
+        clock: &mut VectorClock,
+        now: Millis,
+    ) -> bool {
         if clock.stable().is_resolved() {
             return true;
         }
         let derive = |own: &RangeState| own.coverage.clock.derive_stable_of(clock);
-        let known = self.stable_clocks.get(clock.stable().id());
-        let found = known.or_else(|| self.held_states().find_map(derive));
+        let known = self.get(clock.stable().id());
+        let found = known.or_else(|| slots.iter().find_map(derive));
         if let Some(stable) = &found {
-            self.stable_clocks.register(stable, now);
+            self.register(stable, now);
         }
         clock.resolve(|_| found)
     }
@@ -99,33 +122,31 @@ impl Replica {
     /// part that it needs.
     pub(super) fn resolve_heartbeat(
         &mut self,
+        slots: &HeldSlots,
         heartbeat: &mut Arc<Heartbeat>,
         now: Millis,
     ) -> bool {
         let mut is_resolved = true;
         for at in 0..heartbeat.report.range_states.len() {
-            if self.needs_resolving(&heartbeat.report.range_states[at]) {
+            if needs_resolving(slots, &heartbeat.report.range_states[at]) {
                 let report = Arc::make_mut(&mut Arc::make_mut(heartbeat).report);
-                is_resolved &= self.resolve(&mut report.range_states[at].coverage.clock, now);
+                is_resolved &=
+                    self.resolve(slots, &mut report.range_states[at].coverage.clock, now);
             }
         }
         is_resolved
     }
 
-    pub(super) fn needs_resolving(&self, theirs: &RangeState) -> bool {
-        let is_resolved = theirs.coverage.clock.stable().is_resolved();
-        !is_resolved
-            && self
-                .held_states()
-                .any(|own| own.slots.intersects(&theirs.slots))
-    }
-
     /// Finds a vector clock in the peer's last heartbeat whose stable part this replica must still
     /// fetch. Returns the range state that contains that clock.
-    pub(super) fn unknown_clock<'a>(&self, peer: &'a PeerReports) -> Option<&'a RangeState> {
+    pub(super) fn unknown_clock<'a>(
+        &self,
+        slots: &HeldSlots,
+        peer: &'a PeerReports,
+    ) -> Option<&'a RangeState> {
         peer.latest.report.range_states.iter().find(|theirs| {
             let id = theirs.coverage.clock.stable().id();
-            self.needs_resolving(theirs) && !self.stable_clocks.known.contains_key(&id)
+            needs_resolving(slots, theirs) && !self.known.contains_key(&id)
         })
     }
 
@@ -141,13 +162,13 @@ impl Replica {
             }
             let mut theirs = theirs.clone();
             let clock = &mut theirs.coverage.clock;
-            let is_resolved = clock.resolve(|id| self.stable_clocks.get(id));
+            let is_resolved = clock.resolve(|id| self.get(id));
             is_resolved.then_some(Cow::Owned(theirs))
         })
     }
 
-    pub(super) fn begin_clock_fetch(&mut self, from: Member, id: StableId) {
-        self.stable_clocks.fetch = Some(Fetch {
+    pub(super) fn begin_fetch(&mut self, from: Member, id: StableId) {
+        self.fetch = Some(Fetch {
             from,
             id,
             entries: Clock::default(),
@@ -158,10 +179,10 @@ impl Replica {
     /// Continues to fetch the stable part of a peer's vector clock. Returns the peer and the
     /// request for the next page. Returns `None` if no fetch is in progress or the last request got
     /// no answer.
-    pub(super) fn next_clock_query(&mut self) -> Option<(Member, RepairQuery)> {
-        let fetch = self.stable_clocks.fetch.take();
+    pub(super) fn next_query(&mut self) -> Option<(Member, RepairQuery)> {
+        let fetch = self.fetch.take();
         let fetch = fetch.filter(|fetch| fetch.may_continue)?;
-        let fetch = self.stable_clocks.fetch.insert(fetch);
+        let fetch = self.fetch.insert(fetch);
         fetch.may_continue = false;
         let id = fetch.id;
         let skip = fetch.entries.len();
@@ -170,31 +191,82 @@ impl Replica {
 
     /// Returns one page of entries from the stable part with this `id`, for a peer that is fetching
     /// it. The page starts after the first `skip` entries.
-    pub(super) fn clock_page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
-        let Some(stable) = self.stable_clocks.get(id) else {
+    pub(super) fn page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
+        let Some(stable) = self.get(id) else {
             return RepairResponse::Refused(RepairRefusal::UnknownClock);
         };
-        self.stable_clocks.register(&stable, now);
+        self.register(&stable, now);
         let entries = stable.entries().iter().skip(skip);
-        RepairResponse::Clock(entries.take(self.config.clock_page_entries).collect())
+        RepairResponse::Clock(entries.take(self.page_entries).collect())
     }
 
-    pub(super) fn receive_clock_page(&mut self, page: &Clock, now: Millis) -> RepairOutcome {
-        let Some(mut fetch) = self.stable_clocks.fetch.take() else {
-            return RepairOutcome::Discarded;
+    pub(super) fn receive_page(&mut self, page: &Clock, now: Millis) -> ClockPageOutcome {
+        let Some(mut fetch) = self.fetch.take() else {
+            return ClockPageOutcome::Discarded;
         };
         let before = fetch.entries.len();
         fetch.entries.merge(page);
         if fetch.entries.len() < fetch.id.len && fetch.entries.len() > before {
             fetch.may_continue = true;
-            self.stable_clocks.fetch = Some(fetch);
-            return RepairOutcome::ClockFetch;
+            self.fetch = Some(fetch);
+            return ClockPageOutcome::Accepted;
         }
         let stable = StableClock::new(fetch.entries);
         if stable.id() != fetch.id {
-            return RepairOutcome::Discarded;
+            return ClockPageOutcome::Discarded;
         }
-        self.stable_clocks.register(&stable, now);
-        RepairOutcome::ClockFetch
+        self.register(&stable, now);
+        ClockPageOutcome::Accepted
+    }
+}
+
+/// True if `theirs` concerns held slots, and has only the ID of its clock's stable part.
+pub(super) fn needs_resolving(slots: &HeldSlots, theirs: &RangeState) -> bool {
+    let is_resolved = theirs.coverage.clock.stable().is_resolved();
+    !is_resolved && slots.iter().any(|own| own.slots.intersects(&theirs.slots))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{member, write_id};
+
+    fn stable_part(ms: u64) -> StableClock {
+        let ids = (1..=3).map(|n| write_id(n, ms));
+        StableClock::new(ids.map(|id| (id.writer, id.timestamp)).collect())
+    }
+
+    /// Fetches the part `wanted` from a peer that sends the entries of `sent`, two on each page.
+    fn fetch(wanted: StableId, sent: &StableClock) -> (StableClocks, Vec<ClockPageOutcome>) {
+        let mut peer = StableClocks::new(2);
+        peer.register(sent, 0);
+        let mut cache = StableClocks::new(2);
+        cache.begin_fetch(member(2), wanted);
+        let mut outcomes = Vec::new();
+        while let Some((_, RepairQuery::StableClock { skip, .. })) = cache.next_query() {
+            let RepairResponse::Clock(page) = peer.page(sent.id(), skip, 0) else {
+                panic!("the peer has the part");
+            };
+            outcomes.push(cache.receive_page(&page, 0));
+        }
+        (cache, outcomes)
+    }
+
+    #[test]
+    fn a_part_is_fetched_page_by_page_and_dropped_when_it_is_unused() {
+        let part = stable_part(5);
+        let (mut cache, outcomes) = fetch(part.id(), &part);
+        assert_eq!(outcomes, [ClockPageOutcome::Accepted; 2]);
+        cache.prune(UNUSED_MAX_MS - 1);
+        assert_eq!(cache.get(part.id()).unwrap().entries(), part.entries());
+        cache.prune(UNUSED_MAX_MS);
+        assert!(cache.get(part.id()).is_none());
+    }
+
+    #[test]
+    fn entries_that_do_not_match_the_id_are_not_cached() {
+        let (cache, outcomes) = fetch(stable_part(5).id(), &stable_part(6));
+        assert_eq!(outcomes.last(), Some(&ClockPageOutcome::Discarded));
+        assert!(cache.known.is_empty() && !cache.is_fetching());
     }
 }

@@ -1,51 +1,103 @@
-//! The rules that depend on wall time: the closed timestamp, and when values expire.
+//! The replica's clocks: the wall time that it trusts, its hybrid logical clock, and the time by
+//! which values expire (protocol §15).
+//!
+//! Invariant: the hybrid logical clock never falls, and has reached every timestamp that the
+//! replica has applied or issued.
 //!
 //! A node first hides an expired value and later removes it. Hiding is reversible, so the node
 //! decides by its own time. Removal is permanent, so the node also checks the other members'
 //! clocks. A minority of members with wrong clocks therefore cannot cause a removal.
 
-use super::Replica;
+use super::peers::Peers;
+use super::stability::PeerReports;
 use crate::core::Millis;
-use crate::core::clock::wall_time::{TimeSupport, WallTime};
+use crate::core::clock::wall_time::{ClockVote, TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
+use crate::core::membership::cluster::ClusterState;
 use crate::core::metadata::Metadata;
-use crate::core::replica::stability::PeerReports;
+use crate::core::wire::Heartbeat;
+use crate::core::write::Write;
 
-/// The round trips that the closed timestamp's margin allows for retransmissions of a push.
-const MARGIN_ROUND_TRIPS: u64 = 4;
+/// The wall time and the hybrid logical clock of a replica.
+#[derive(Debug)]
+pub(super) struct Timekeeper {
+    vote: ClockVote,
+    /// The latest reading of the hybrid logical clock.
+    hlc: Timestamp,
+    /// The latest wall time that other members have checked, in milliseconds, and when this node
+    /// took it. `None` until there is one.
+    checked_time: Option<(u64, Millis)>,
+    max_drift_ms: u64,
+}
 
-impl Replica {
-    /// Returns the wall time that this node should use. This is `raw_ms`, the reading of its own
-    /// clock, unless a majority of the members agrees on a very different time.
-    pub fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
-        self.clock_vote.read(raw_ms, now)
+impl Timekeeper {
+    pub(super) fn new(max_drift_ms: u64, members: usize, now: Millis) -> Self {
+        Self {
+            vote: ClockVote::new(max_drift_ms, members, now),
+            hlc: Timestamp::ZERO,
+            checked_time: None,
+            max_drift_ms,
+        }
     }
 
-    /// After a start or a clock jump, the node waits to compare its clock with its peers' clocks.
-    /// Returns the time at which that wait ends at the latest, or `None` if the node is not
-    /// waiting.
-    pub fn wall_time_pending_until(&self) -> Option<Millis> {
-        self.clock_vote.pending_until()
+    /// Continues from the values of a checkpoint.
+    pub(super) fn resume(&mut self, hlc: Timestamp, checked_ms: u64, now: Millis) {
+        self.hlc = hlc;
+        self.checked_time = (checked_ms > 0).then_some((checked_ms, now));
     }
 
     /// Updates the set of members whose clocks this node compares to choose its wall time.
-    pub(super) fn update_voters(&mut self, now: Millis) {
-        let members: Vec<Member> = self.cluster.members().collect();
-        self.clock_vote.set_members(&members, now);
+    pub(super) fn update_voters(&mut self, cluster: &ClusterState, now: Millis) {
+        let members: Vec<Member> = cluster.members().collect();
+        self.vote.set_members(&members, now);
     }
 
-    /// Returns the time at which to evaluate a request. Values that expire by then are hidden, and
-    /// new TTLs count from then. It is normally no earlier than the client's timestamp or the
-    /// replica's closed timestamp. A client that saw a value expire therefore does not see it
-    /// again.
+    pub(super) fn record_heartbeat(&mut self, heartbeat: &Heartbeat, now: Millis) {
+        self.vote
+            .record(heartbeat.from.member, heartbeat.raw_wall_ms, now);
+        // Later local writes must be above the peer's closed timestamp, even if this node's wall
+        // clock is slow, or the peer would drop their pushes.
+        self.hlc = self.hlc.max(heartbeat.report.closed_timestamp);
+    }
+
+    /// Moves the hybrid logical clock up to the timestamps of a peer's writes.
+    pub(super) fn observe(&mut self, writes: &[Write]) {
+        let timestamps = writes.iter().map(|write| write.id().timestamp);
+        self.hlc = timestamps.fold(self.hlc, Timestamp::max);
+    }
+
+    /// Returns a new timestamp, which is larger than `seen`.
+    pub(super) fn next_timestamp(&mut self, seen: Timestamp, wall_ms: u64) -> Timestamp {
+        self.hlc = self.hlc.tick(seen, wall_ms);
+        self.hlc
+    }
+
+    pub(super) fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
+        self.vote.read(raw_ms, now)
+    }
+
+    pub(super) fn vote(&self) -> &ClockVote {
+        &self.vote
+    }
+
+    pub(super) fn hlc(&self) -> Timestamp {
+        self.hlc
+    }
+
+    /// Returns the latest wall time that other members have checked, or zero.
+    pub(super) fn checked_ms(&self) -> u64 {
+        self.checked_time.map_or(0, |(ms, _)| ms)
+    }
+
+    /// Returns the latest of the wall time, the hybrid logical clock and `seen`.
     ///
     /// If a majority confirms `wall`, this function ignores timestamps more than twice
     /// `max_drift_ms` ahead of it. Any two majorities overlap, so such a timestamp must come from a
     /// wrong clock.
-    pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
+    pub(super) fn latest_plausible(&self, seen: [Timestamp; 2], wall: WallTime) -> Timestamp {
         let limit = self.time_limit(wall);
-        let seen = [self.hlc, self.closed_timestamp, metadata.timestamp].into_iter();
+        let seen = seen.into_iter().chain([self.hlc]);
         let plausible = seen.filter(|timestamp| *timestamp <= limit);
         plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
     }
@@ -54,51 +106,19 @@ impl Replica {
     pub(super) fn time_limit(&self, wall: WallTime) -> Timestamp {
         match wall.support {
             TimeSupport::Majority => {
-                Timestamp::from_ms(wall.ms.saturating_add(2 * self.config.max_drift_ms))
+                Timestamp::from_ms(wall.ms.saturating_add(2 * self.max_drift_ms))
             }
             TimeSupport::OwnClock | TimeSupport::Pending => Timestamp::MAX,
         }
     }
 
-    /// Advances the closed timestamp as far as the clocks and the links allow. This node makes no
-    /// more writes at or below that timestamp, and can never lower it. The function therefore does
-    /// nothing unless a majority supports `wall` or every peer has reported its time.
-    pub(super) fn advance_closed_timestamp(&mut self, wall: WallTime) {
-        let is_checked = match wall.support {
-            TimeSupport::Majority => true,
-            TimeSupport::OwnClock => {
-                (self.stability).all(self.other_members(), &self.cluster, |_| true)
-            }
-            TimeSupport::Pending => false,
-        };
-        if is_checked {
-            let closed = Timestamp::from_ms(self.closable_ms(wall.ms));
-            self.closed_timestamp = self.closed_timestamp.max(closed);
+    /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
+    /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
+    pub(super) fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
+        if metadata.timestamp <= self.hlc {
+            return 0;
         }
-    }
-
-    /// Returns the slowest member's wall time minus the margin, or less if that would make a
-    /// delayed push too late.
-    fn closable_ms(&self, wall_ms: u64) -> u64 {
-        let distance_ms = MARGIN_ROUND_TRIPS.saturating_mul(self.largest_round_trip_ms());
-        let margin_ms = self.config.margin_ms.saturating_add(distance_ms);
-        let by_clocks = self.slowest_clock_ms(wall_ms).saturating_sub(margin_ms);
-        let delayed = self.arriving.values().map(|it| it.first.timestamp);
-        let open = delayed.filter(|first| *first > self.closed_timestamp);
-        (open.map(|first| first.ms().saturating_sub(1))).fold(by_clocks, u64::min)
-    }
-
-    /// Returns the minimum of `own_ms` and the wall time that each peer last reported. Peers that
-    /// are down count too.
-    pub(super) fn slowest_clock_ms(&self, own_ms: u64) -> u64 {
-        let slowest = self.stability.slowest_clock_ms();
-        slowest.map_or(own_ms, |slowest| slowest.min(own_ms))
-    }
-
-    /// Returns the minimum of `own_ms` and the wall times of the reachable peers.
-    pub(super) fn slowest_reachable_clock_ms(&self, own_ms: u64, now: Millis) -> u64 {
-        let clocks = self.reachable(now).map(|peer| peer.latest.report.wall_ms);
-        clocks.fold(own_ms, u64::min)
+        metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
     /// Returns the time up to which this node may remove expired values; zero while the wall time
@@ -107,27 +127,75 @@ impl Replica {
     /// If a majority of the members is reachable, that is the slowest wall time among them. Without
     /// one, the last checked time advances with the monotonic clock, which no wrong setting can
     /// move, but never past a reachable wall clock. The stable watermark is a checked time too.
-    pub(super) fn expired_upto(&mut self, now: Millis, wall: WallTime) -> Timestamp {
+    pub(super) fn expired_upto(
+        &mut self,
+        peers: &Peers,
+        stable_upto: Timestamp,
+        gc_horizon: Timestamp,
+        now: Millis,
+        wall: WallTime,
+    ) -> Timestamp {
         if wall.support == TimeSupport::Pending {
             return Timestamp::ZERO;
         }
-        let slowest_ms = self.slowest_reachable_clock_ms(wall.ms, now);
+        let slowest_ms = peers.slowest_reachable_clock_ms(wall.ms, now);
         // The watermark stays ahead after the clock of a whole cluster has been corrected.
-        let watermark = self.stable_watermark().min(Timestamp::from_ms(wall.ms));
-        let checked_ms = if 2 * (self.reachable(now).count() + 1) > self.cluster.members().count() {
-            // A peer counts as reachable for some time after its last report. That lag must not
-            // enter the checked time, where it would last for a whole outage.
-            let aged = |peer: &PeerReports| {
-                let age_ms = now - peer.received_at;
-                peer.latest.report.wall_ms.saturating_add(age_ms)
+        let watermark = stable_upto.min(Timestamp::from_ms(wall.ms));
+        let checked_ms =
+            if 2 * (peers.reachable(now).count() + 1) > peers.cluster().members().count() {
+                // A peer counts as reachable for some time after its last report. That lag must not
+                // enter the checked time, where it would last for a whole outage.
+                let aged = |peer: &PeerReports| {
+                    let age_ms = now - peer.received_at;
+                    peer.latest.report.wall_ms.saturating_add(age_ms)
+                };
+                peers.reachable(now).map(aged).fold(wall.ms, u64::min)
+            } else {
+                let advanced_ms = self.checked_time.map_or(0, |(ms, at)| ms + (now - at));
+                // A node that has started empty knows a stable watermark only from its copy.
+                advanced_ms.max(watermark.max(gc_horizon).ms().min(wall.ms))
             };
-            self.reachable(now).map(aged).fold(wall.ms, u64::min)
-        } else {
-            let advanced_ms = self.checked_time.map_or(0, |(ms, at)| ms + (now - at));
-            // A node that has started empty knows a stable watermark only from its copy.
-            advanced_ms.max(watermark.max(self.gc_horizon()).ms().min(wall.ms))
-        };
         self.checked_time = (checked_ms > 0).then_some((checked_ms, now));
         watermark.max(Timestamp::from_ms(checked_ms.min(slowest_ms)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{bootstrapped, heartbeat, wall, write_after};
+
+    #[test]
+    fn a_new_timestamp_is_above_all_observed_ones_whatever_the_wall_clock_shows() {
+        let mut time = Timekeeper::new(100, 1, 0);
+        time.observe(&[write_after(2, 900, &[]), write_after(3, 5, &[])]);
+        let first = time.next_timestamp(Timestamp::ZERO, 10);
+        assert!(first > Timestamp::from_ms(900));
+        assert!(time.next_timestamp(Timestamp::ZERO, 10) > first);
+    }
+
+    #[test]
+    fn a_timestamp_far_ahead_of_a_majority_does_not_set_the_time() {
+        let time = Timekeeper::new(100, 1, 0);
+        let seen = [210, 211].map(Timestamp::from_ms);
+        assert_eq!(time.latest_plausible(seen, wall(10)), seen[0]);
+        let alone = WallTime {
+            support: TimeSupport::OwnClock,
+            ..wall(10)
+        };
+        assert_eq!(time.latest_plausible(seen, alone), seen[1]);
+    }
+
+    #[test]
+    fn a_node_without_a_majority_removes_values_only_as_its_checked_time_advances() {
+        let mut peers = bootstrapped(1, &[2, 3]).peers;
+        peers.record_heartbeat(heartbeat(&bootstrapped(2, &[1, 3]), 1_000), true, 0);
+        let mut time = Timekeeper::new(100, 3, 0);
+        let mut expired_ms = |now, wall_ms| {
+            time.expired_upto(&peers, Timestamp::ZERO, Timestamp::ZERO, now, wall(wall_ms))
+                .ms()
+        };
+        assert_eq!(expired_ms(0, 9_000), 1_000);
+        assert_eq!(expired_ms(50, 9_050), 1_050);
     }
 }

@@ -15,6 +15,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::metadata::{Metadata, read_token};
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::placement::slot_of;
 use crate::core::write::{Content, Value, Version};
 
@@ -177,6 +178,15 @@ pub enum ReadError {
     NoIndex,
     /// The values have more bytes than this limit of the selection.
     TooLarge(usize),
+}
+
+impl From<ReadError> for ClientRefusal {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::NoIndex => Self::Starting,
+            ReadError::TooLarge(limit) => Self::ValuesTooLarge(limit),
+        }
+    }
 }
 
 /// A read of a selection in one shard range.

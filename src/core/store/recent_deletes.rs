@@ -74,8 +74,8 @@ impl RecentDeletes {
         self.bytes
     }
 
-    /// Returns the keys that were deleted or have expired after `since`, or `None` if the record may
-    /// lack some.
+    /// Returns the keys that were deleted or have expired after `since`, or `None` if the record
+    /// may lack some.
     pub fn after(&self, since: Timestamp) -> Option<impl Iterator<Item = &Key>> {
         let later = self.entries.iter().filter(move |it| it.absent_from > since);
         (since >= self.complete_after).then(|| later.map(|entry| &entry.key))

@@ -1,8 +1,8 @@
 //! The versions of one slot, in a compact form.
 //!
 //! The records lie in a dense vector, and a hash table holds their positions. A hash table of whole
-//! records would be up to half empty. A record contains its key, unless the key is long, so a lookup
-//! follows no pointer for the comparison.
+//! records would be up to half empty. A record contains its key, unless the key is long, so a
+//! lookup follows no pointer for the comparison.
 //!
 //! A record holds only the fields that differ from key to key. Records share their [`Origin`]. The
 //! dependencies lie in a second table until they are stable; see the `pruning` module.

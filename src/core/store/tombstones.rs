@@ -1,10 +1,10 @@
 //! The collection of tombstones (protocol §6 and §8).
 //!
 //! No member has a write that a tombstone below the GC horizon must suppress, but a node that is
-//! away may have one. The tombstones of DELETEs therefore outlast the horizon while such a write can
-//! still arrive; until the node returns, in up to half of the budget. Those of expired values never
-//! do: they are the bulk that made the cluster forget the node. A removed field or member counts
-//! as a DELETE.
+//! away may have one. The tombstones of DELETEs therefore outlast the horizon while such a write
+//! can still arrive; until the node returns, in up to half of the budget. Those of expired values
+//! never do: they are the bulk that made the cluster forget the node. A removed field or member
+//! counts as a DELETE.
 
 use super::ledger::{Ledger, TombstoneQueue};
 use super::{Store, StoreLimits};

@@ -29,8 +29,8 @@ const CHANGE_COST: usize = 192;
 /// The cost of one entry in a change's metadata.
 const DEPENDENCY_COST: usize = 56;
 
-/// The state of a replica, as far as its feeds need it. It is valid for a store that has applied all
-/// writes that the replica had applied.
+/// The state of a replica, as far as its feeds need it. It is valid for a store that has applied
+/// all writes that the replica had applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedProgress {
     /// The replica's writer, which changes with its shard range and its generation. `None` if the

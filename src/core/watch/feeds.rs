@@ -1,7 +1,7 @@
 //! All feeds of one replica, and the readers that poll them.
 //!
-//! The caller reports each changed key, the replica's progress, and a *pulse* every [`PULSE_MS`]. It
-//! holds each reader's poll until [`Feeds::is_answer_due`]. A change costs one lookup for each
+//! The caller reports each changed key, the replica's progress, and a *pulse* every [`PULSE_MS`].
+//! It holds each reader's poll until [`Feeds::is_answer_due`]. A change costs one lookup for each
 //! distinct length of a watched prefix, whatever the number of feeds.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,8 +16,8 @@ use crate::core::store::Store;
 
 /// The time between two calls of [`Feeds::pulse`].
 pub const PULSE_MS: Millis = 100;
-/// Each feed sends a checkpoint, and each poll is answered, once in this many pulses. The feeds take
-/// turns, so that many idle watches cause no burst of work.
+/// Each feed sends a checkpoint, and each poll is answered, once in this many pulses. The feeds
+/// take turns, so that many idle watches cause no burst of work.
 const CHECKPOINT_PULSES: u64 = 10;
 /// A reader that has not polled for this many pulses is dropped with its feeds, and so is a feed
 /// that no reader has claimed.
@@ -89,8 +89,8 @@ pub struct Feeds {
     /// The feeds by the length of their prefix, and by the prefix.
     by_prefix: BTreeMap<usize, BTreeMap<String, BTreeSet<FeedId>>>,
     readers: Readers,
-    /// `None` until the first call of [`Feeds::advance`]. Its `now` and `merge_mark` never decrease,
-    /// except that a wrong clock's time is taken back.
+    /// `None` until the first call of [`Feeds::advance`]. Its `now` and `merge_mark` never
+    /// decrease, except that a wrong clock's time is taken back.
     progress: Option<FeedProgress>,
     pulses: u64,
     last_id: u64,
@@ -151,8 +151,8 @@ impl Feeds {
         self.progress = Some(progress);
     }
 
-    /// Resets all feeds if `mark` shows that old data has returned. Returning data can undo a delete,
-    /// so call this before the store applies it.
+    /// Resets all feeds if `mark` shows that old data has returned. Returning data can undo a
+    /// delete, so call this before the store applies it.
     pub fn note_merge(&mut self, mark: Timestamp) {
         if let Some(progress) = self.progress.as_mut().filter(|it| mark > it.merge_mark) {
             progress.merge_mark = mark;

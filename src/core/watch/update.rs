@@ -1,8 +1,9 @@
 //! The messages between a feed and the node that reads it, which may be another node.
 //!
 //! A *reader* stands for all watches of one HTTP worker that have a feed at one owner. It polls for
-//! them together, so the number of connections between nodes does not grow with the watchers. A feed
-//! sends one update for each time that it is *wanted*, so a slow client holds back only its own feed.
+//! them together, so the number of connections between nodes does not grow with the watchers. A
+//! feed sends one update for each time that it is *wanted*, so a slow client holds back only its
+//! own feed.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,8 @@ pub struct FeedId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReaderId(pub u64);
 
-/// A reader's request for updates. It replaces the reader's previous poll, if that is still waiting.
+/// A reader's request for updates. It replaces the reader's previous poll, if that is still
+/// waiting.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FeedPoll {
     /// `None` in the first poll, whose response assigns the ID.

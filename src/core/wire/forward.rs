@@ -5,27 +5,27 @@
 //! depends on HTTP.
 
 mod batch;
+pub mod frozen;
 mod kvs;
 mod wait;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::batch::{
-    BATCH_VERSION, ClientWrite, PART_ENTRIES_MAX_BYTES, Part, PartKind, PartQuery, PartRequest,
-    RunResponse, VersionTag, WriteEffect, WriteRun,
+    PART_ENTRIES_MAX_BYTES, Part, PartKind, PartQuery, PartRequest, RunResponse, VersionTag,
+    WriteReceipt, WriteRun,
 };
 pub use self::kvs::{
-    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue,
-    WriteConcern,
+    InvalidRequest, KvsMethod, KvsOperation, KvsRequest, KvsResponse, StoredValue, WriteConcern,
 };
 pub use self::wait::{SHORT_WAIT_MAX_MS, Wait};
-use super::PATCH_VERSION;
 use crate::core::clock::losses::LostWrites;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::ListQuery;
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
@@ -76,17 +76,6 @@ impl ForwardedOperation {
             Self::Kvs(request) => request.is_conditional(),
             Self::WriteRun(run) => run.writes.iter().any(|it| it.if_unchanged.is_some()),
             _ => false,
-        }
-    }
-
-    /// True if an owner with this protocol version knows the operation.
-    pub fn is_known_in(&self, version: u8) -> bool {
-        match self {
-            Self::ReadPart(_) | Self::WriteRun(_) => version >= BATCH_VERSION,
-            Self::Kvs(request) if matches!(request.operation, KvsOperation::Patch { .. }) => {
-                version >= PATCH_VERSION
-            }
-            _ => true,
         }
     }
 
@@ -258,6 +247,31 @@ pub enum ForwardResponse {
 }
 
 impl ForwardResponse {
+    /// Returns the response with which an owner passes on the refusal of its replica.
+    pub fn refusing(refusal: ClientRefusal) -> Self {
+        Self::Failed(match refusal {
+            ClientRefusal::UnmetDependencies {
+                missing,
+                on_their_way,
+            } => OwnerError::UnmetDependencies {
+                missing,
+                on_their_way,
+            },
+            ClientRefusal::Paused => OwnerError::Paused,
+            ClientRefusal::ClockSkew { ahead_ms } => OwnerError::ClockSkew { ahead_ms },
+            ClientRefusal::StoreFull => OwnerError::StoreFull,
+            ClientRefusal::Overloaded => OwnerError::Overloaded,
+            ClientRefusal::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
+            ClientRefusal::LevelBlocked(members) => OwnerError::LevelBlocked(members),
+            // Another owner may still execute the request.
+            ClientRefusal::Starting
+            | ClientRefusal::Removed
+            | ClientRefusal::Stopping
+            | ClientRefusal::DiskHung => return Self::NotServing,
+            ClientRefusal::Moved => return Self::NotOwner,
+        })
+    }
+
     /// Estimates the size of the value and the metadata in the response to a [`KvsRequest`], in
     /// bytes. A refusal has neither.
     pub fn weight(&self) -> usize {
@@ -281,7 +295,7 @@ impl ForwardResponse {
     }
 }
 
-/// The reason why a running owner of the shard rejected a forwarded request. Nothing was applied.
+/// The frozen shape of a [`ClientRefusal`] or an [`InvalidRequest`] in a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnerError {
     /// The client's request is malformed.
@@ -308,6 +322,29 @@ pub enum OwnerError {
     ValuesTooLarge(usize),
     /// The owner cannot raise the level, because it has no link in a new version to these members.
     LevelBlocked(Vec<Address>),
+}
+
+impl TryFrom<OwnerError> for ClientRefusal {
+    type Error = InvalidRequest;
+
+    fn try_from(error: OwnerError) -> Result<Self, InvalidRequest> {
+        Ok(match error {
+            OwnerError::Invalid(defect) => return Err(defect),
+            OwnerError::UnmetDependencies {
+                missing,
+                on_their_way,
+            } => Self::UnmetDependencies {
+                missing,
+                on_their_way,
+            },
+            OwnerError::Paused => Self::Paused,
+            OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
+            OwnerError::StoreFull => Self::StoreFull,
+            OwnerError::Overloaded => Self::Overloaded,
+            OwnerError::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
+            OwnerError::LevelBlocked(members) => Self::LevelBlocked(members),
+        })
+    }
 }
 
 impl OwnerError {

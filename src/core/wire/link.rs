@@ -17,7 +17,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 pub use self::forwarding::{
-    FORWARD_MAX_BYTES, FORWARD_WINDOW, FORWARDING_VERSION, ForwardFrame, LinkRequest, RequestId,
+    FORWARD_MAX_BYTES, FORWARD_WINDOW, ForwardFrame, LinkRequest, RequestId,
 };
 pub use self::heartbeat::{ClusterTable, EncodedHeartbeat};
 pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE};
@@ -68,7 +68,7 @@ pub enum Frame {
     Acknowledgement(Acknowledgement),
     /// The sender is shutting down. No frame follows.
     Goodbye,
-    /// A client's request or its response. Only from [`FORWARDING_VERSION`] on.
+    /// A client's request or its response. Only from protocol 8 on.
     Forward(ForwardFrame),
 }
 

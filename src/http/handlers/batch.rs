@@ -7,11 +7,13 @@ mod body;
 use actix_web::HttpResponse;
 
 use self::body::BatchParser;
+use super::keys::describe;
 use crate::core::id::Key;
+use crate::core::request::KeyOutcome;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
-use crate::core::wire::forward::{VersionTag, WriteEffect};
-use crate::http::error::{ApiError, ErrorBody, rejection};
+use crate::core::wire::forward::{VersionTag, WriteReceipt};
+use crate::http::error::{ApiError, ErrorBody};
 use crate::http::request::Request;
 use crate::http::response::{self, push_array, push_string};
 use crate::service::ServiceError;
@@ -39,7 +41,8 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
     let context = request.context(metadata).await?;
     let served = request.router().write_batch(&batch, context).await?;
     let done = &served.response;
-    let has_succeeded = |it: &Result<WriteEffect, _>| it.as_ref().is_ok_and(|it| !it.is_conflict());
+    let has_succeeded =
+        |it: &Result<WriteReceipt, _>| it.as_ref().is_ok_and(|it| !it.outcome.is_conflict());
     let is_complete = done.results.iter().all(has_succeeded);
     let mut body = format!(r#"{{"complete":{is_complete},"results":"#);
     let results = batch.writes.iter().map(|it| &it.key).zip(&done.results);
@@ -78,23 +81,20 @@ fn push_read(body: &mut String, key: &Key, snapshot: &Snapshot) {
 fn push_written(
     body: &mut String,
     key: &Key,
-    result: &Result<WriteEffect, ServiceError>,
+    result: &Result<WriteReceipt, ServiceError>,
     may_read: impl Fn() -> bool,
 ) {
     body.push_str(r#"{"key":"#);
     push_string(body, key.as_str());
     match result {
-        Ok(effect) => {
-            push_status(body, effect);
-            if let WriteEffect::Patched {
-                counter: Some(counter),
-                ..
-            } = effect
+        Ok(receipt) => {
+            push_status(body, receipt.outcome);
+            if let Some(counter) = receipt.counter
                 && may_read()
             {
-                body.extend([r#","value":"#, itoa::Buffer::new().format(*counter)]);
+                body.extend([r#","value":"#, itoa::Buffer::new().format(counter)]);
             }
-            if let Some(version) = effect.version(key) {
+            if let Some(version) = receipt.version(key) {
                 push_version(body, version);
             }
             body.push('}');
@@ -107,22 +107,11 @@ fn push_written(
     }
 }
 
-fn push_status(body: &mut String, effect: &WriteEffect) {
-    body.push_str(r#","status":"#);
-    match effect {
-        WriteEffect::Created(_)
-        | WriteEffect::Patched {
-            is_created: true, ..
-        } => body.push_str("201"),
-        WriteEffect::Replaced(_) | WriteEffect::Deleted(_) | WriteEffect::Patched { .. } => {
-            body.push_str("200");
-        }
-        WriteEffect::Absent => body.push_str("404"),
-        WriteEffect::Conflict(_) => body.push_str(r#"409,"error":"Key has changed""#),
-        WriteEffect::Rejected(error) => {
-            let (status, members) = rejection(*error);
-            body.extend([status.as_str(), ",", members]);
-        }
+fn push_status(body: &mut String, outcome: KeyOutcome) {
+    let (status, members) = describe(outcome);
+    body.extend([r#","status":"#, status.as_str()]);
+    if outcome.is_conflict() {
+        body.extend([",", members]);
     }
 }
 

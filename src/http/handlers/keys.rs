@@ -10,8 +10,9 @@ use serde_json::value::RawValue;
 use super::patch;
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
+use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::wire::forward::{
-    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue, Wait,
+    InvalidRequest, KvsMethod, KvsOperation, KvsRequest, KvsResponse, Wait,
 };
 use crate::core::write::Value;
 use crate::http::error::{ApiError, rejection};
@@ -51,20 +52,16 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
         Method::DELETE => KvsMethod::Delete,
         _ => KvsMethod::Put,
     };
-    change(request, parse(request, method), method).await
+    change(request, parse(request, method)).await
 }
 
 /// Changes a part of the value of the key in the path. Its headers work as those of a PUT.
 pub(in crate::http) async fn patch(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    change(request, parse_patch(request)?, KvsMethod::Put).await
+    change(request, parse_patch(request)?).await
 }
 
-async fn change(
-    request: &Request<'_>,
-    mut parsed: KvsRequest,
-    method: KvsMethod,
-) -> Result<HttpResponse, ApiError> {
-    let precondition = Precondition::of(request.http.headers(), method)?;
+async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpResponse, ApiError> {
+    let precondition = Precondition::of(request.http.headers(), request.http.method())?;
     if precondition == Precondition::KeyIsAbsent {
         if parsed.is_conditional() {
             return Err(ApiError::UnsupportedPrecondition);
@@ -73,19 +70,15 @@ async fn change(
     }
     let wanted = parsed.write_concern.replicas;
     let mut served = execute(request, parsed).await?;
-    let outcome = &mut served.response.outcome;
-    if matches!(outcome, KvsOutcome::Conflict(_)) && precondition == Precondition::KeyIsAbsent {
+    let response = &mut served.response;
+    if response.outcome == KeyOutcome::Conflict && precondition == Precondition::KeyIsAbsent {
         return Err(ApiError::PreconditionFailed("the key exists"));
     }
-    if let KvsOutcome::Conflict(stored)
-    | KvsOutcome::Patched {
-        counter: stored, ..
-    } = outcome
-    {
-        // The key's owner does not know the token, so the value is withheld here.
-        let key = || target::key(request.http.uri()).decode_utf8_lossy();
-        stored.take_if(|_| !request.caller.may(|grants| grants.may_read(&key())));
-    }
+    // The key's owner does not know the token, so the value is withheld here.
+    let key = || target::key(request.http.uri()).decode_utf8_lossy();
+    response
+        .value
+        .take_if(|_| !request.caller.may(|grants| grants.may_read(&key())));
     Ok(print(&served, wanted, request.has_metadata_header()))
 }
 
@@ -111,6 +104,7 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
     let invalid = |error| KvsOperation::Invalid {
         key: key.clone().ok(),
         method,
+        is_conditional: false,
         error,
     };
     let parsed = match ClientBody::parse(&request.body) {
@@ -146,11 +140,13 @@ fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
     let [_, ttl, condition, parts @ ..] = known.map_err(ApiError::MalformedPatch)?;
     let missing = || format!("expected one of {}", patch::KINDS);
     let patch = patch::parse(parts).and_then(|patch| patch.ok_or_else(missing));
-    let operation = KvsOperation::Patch {
-        patch: patch.map_err(ApiError::MalformedPatch)?.into(),
-        ttl_ms: parse_ttl(ttl)?,
-        key: parse_key(request.http.uri(), request.shared().limits.key_max_chars)?,
-    };
+    let patch = patch.map_err(ApiError::MalformedPatch)?;
+    let ttl_ms = parse_ttl(ttl)?;
+    let key = parse_key(request.http.uri(), request.shared().limits.key_max_chars)?;
+    let operation = KvsOperation::Write(ClientWrite {
+        ttl_ms,
+        ..ClientWrite::patch(key, patch)
+    });
     let mut parsed = KvsRequest::new(operation, metadata);
     if let Some(json) = condition {
         parsed.require_unchanged(&parse_condition(json)?);
@@ -189,13 +185,14 @@ fn parse_operation(
         KvsMethod::Get => KvsOperation::Get {
             key: checked_key()?,
         },
-        KvsMethod::Delete => KvsOperation::Delete {
-            key: checked_key()?,
-        },
+        KvsMethod::Delete => KvsOperation::Write(ClientWrite::delete(checked_key()?)),
         KvsMethod::Put => {
             let (value, ttl_ms) = parse_content(body)?;
             let key = checked_key()?;
-            KvsOperation::Put { key, value, ttl_ms }
+            KvsOperation::Write(ClientWrite {
+                ttl_ms,
+                ..ClientWrite::put(key, value)
+            })
         }
     })
 }
@@ -217,8 +214,8 @@ fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
     }
 }
 
-/// Parses a key. Only this node checks `max_chars`: an owner with a lower setting still executes the
-/// forwarded request, so the result does not depend on the choice of owner.
+/// Parses a key. Only this node checks `max_chars`: an owner with a lower setting still executes
+/// the forwarded request, so the result does not depend on the choice of owner.
 fn parse_key(uri: &Uri, max_chars: usize) -> Result<Key, InvalidRequest> {
     let text = target::key(uri).decode_utf8();
     let text = text.map_err(|_| InvalidRequest::KeyNotUtf8)?;
@@ -271,7 +268,8 @@ pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
 /// value straight from the store's buffer. `wanted` is the write concern.
 fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> HttpResponse {
     let result = &served.response;
-    let (status, start, stored) = describe(&result.outcome);
+    let (status, start) = describe(result.outcome);
+    let stored = result.value.as_ref();
     let metadata = result.metadata.to_json();
     let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
     let mut response = match stored.map(|stored| &stored.value) {
@@ -301,35 +299,19 @@ fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> Http
     response
 }
 
-/// Returns the status, the first JSON fields and the value of the response for an outcome.
-fn describe(outcome: &KvsOutcome) -> (StatusCode, &'static str, Option<&StoredValue>) {
-    const CREATED: &str = r#""result":"created""#;
+/// Returns the status and the first JSON members of the response for an outcome.
+pub(super) fn describe(outcome: KeyOutcome) -> (StatusCode, &'static str) {
     match outcome {
-        KvsOutcome::Created => (StatusCode::CREATED, CREATED, None),
-        KvsOutcome::Replaced => (StatusCode::OK, r#""result":"replaced""#, None),
-        KvsOutcome::Deleted => (StatusCode::OK, r#""result":"deleted""#, None),
-        KvsOutcome::Found(stored) => (StatusCode::OK, r#""result":"found""#, Some(stored)),
-        KvsOutcome::Absent => (
-            StatusCode::NOT_FOUND,
-            r#""error":"Key does not exist""#,
-            None,
-        ),
-        KvsOutcome::Conflict(stored) => (
-            StatusCode::CONFLICT,
-            r#""error":"Key has changed""#,
-            stored.as_ref(),
-        ),
-        KvsOutcome::Patched {
-            is_created: true,
-            counter,
-        } => (StatusCode::CREATED, CREATED, counter.as_ref()),
-        KvsOutcome::Patched { counter, .. } => {
-            (StatusCode::OK, r#""result":"updated""#, counter.as_ref())
+        KeyOutcome::Created | KeyOutcome::Patched { is_created: true } => {
+            (StatusCode::CREATED, r#""result":"created""#)
         }
-        KvsOutcome::Rejected(error) => {
-            let (status, members) = rejection(*error);
-            (status, members, None)
-        }
+        KeyOutcome::Patched { is_created: false } => (StatusCode::OK, r#""result":"updated""#),
+        KeyOutcome::Replaced => (StatusCode::OK, r#""result":"replaced""#),
+        KeyOutcome::Deleted => (StatusCode::OK, r#""result":"deleted""#),
+        KeyOutcome::Found => (StatusCode::OK, r#""result":"found""#),
+        KeyOutcome::Absent => (StatusCode::NOT_FOUND, r#""error":"Key does not exist""#),
+        KeyOutcome::Conflict => (StatusCode::CONFLICT, r#""error":"Key has changed""#),
+        KeyOutcome::Rejected(error) => rejection(error),
     }
 }
 

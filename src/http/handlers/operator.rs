@@ -8,6 +8,7 @@ use futures::stream;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
+use crate::core::request::ClientRefusal;
 use crate::http::audit;
 use crate::http::connection_state::ConnectionState;
 use crate::http::error::ApiError;
@@ -48,7 +49,7 @@ pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpRespon
         "/ready" => Err(ApiError::CannotStart(
             "it is loading its data directory".to_owned(),
         )),
-        _ => Err(ServiceError::Starting.into()),
+        _ => Err(ServiceError::Refused(ClientRefusal::Starting).into()),
     }
 }
 

@@ -4,6 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use serde_json::json;
 
+use crate::core::request::ClientRefusal;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response;
@@ -15,7 +16,7 @@ use crate::service::{ServiceError, admin, catch_up};
 /// other members, so it needs the grant that `GET /view` needs.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let readiness = admin::check_ready(request.handle()).await;
-    if readiness == Err(ServiceError::Starting)
+    if readiness == Err(ServiceError::Refused(ClientRefusal::Starting))
         && request.caller.may(Grants::may_monitor)
         && let Some(reason) = admin::why_not_started(request.handle()).await
     {

@@ -77,7 +77,8 @@ fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
     })
 }
 
-/// Returns the query and the text of the cursor. The error tells the client which parameter is wrong.
+/// Returns the query and the text of the cursor. The error tells the client which parameter is
+/// wrong.
 fn parse_query(query: &str) -> Result<(WatchQuery, String), String> {
     let mut parameters = target::parameters(query)?;
     let mut take = |name| parameters.remove(name);

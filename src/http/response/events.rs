@@ -13,8 +13,8 @@ use crate::core::watch::{KeyChange, KeyState, WatchEvent, WatchUpdate};
 /// A comment, which tells the client that the watch is alive.
 const KEEP_ALIVE: &str = ":\n\n";
 
-/// Returns the text of an update in pieces. A piece is created only when the connection has room for
-/// it, so a slow client holds no copy of a large value.
+/// Returns the text of an update in pieces. A piece is created only when the connection has room
+/// for it, so a slow client holds no copy of a large value.
 pub(in crate::http) fn render(update: WatchUpdate) -> Box<dyn Iterator<Item = Bytes>> {
     let WatchUpdate { event, cursor } = update;
     let text = match event {

@@ -6,24 +6,26 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 use super::NodeHandle;
+use crate::core::gate::{ClientResponse, Operation};
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
 use crate::core::replica::{CatchUpStatus, MemberProgress};
+use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::StoreSnapshot;
 use crate::core::watch::{FeedPoll, PollResponse};
-use crate::core::wire::forward::{ClientWrite, Wait, WriteConcern};
+use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{
     ForwardResponse, Level, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
 };
 use crate::core::write::{Dependencies, Write};
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
-    DigestReport, ExportSnapshot, NodeStatus, Operation, RaiseLevel, ReadCatchUp, ReadDigest,
-    ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClusterCondition, DigestReport,
+    ExportSnapshot, NodeStatus, RaiseLevel, ReadCatchUp, ReadDigest, ReadMemberProgress,
+    ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -138,7 +140,7 @@ impl NodeHandle {
     ) -> Result<Level, ServiceError> {
         let message = |reply| RaiseLevel { level, reply };
         let raised = self.ask(&self.parts.edges.raise_level, message).await?;
-        raised.map_err(ServiceError::LevelBlocked)
+        raised.map_err(|members| ClientRefusal::LevelBlocked(members).into())
     }
 
     pub(in crate::service) async fn catch_up_status(&self) -> Result<CatchUpStatus, ServiceError> {
@@ -178,7 +180,9 @@ impl NodeHandle {
         let message = |reply| AwaitCondition { condition, reply };
         match self.ask(&self.parts.edges.await_condition, message).await {
             // The actor also drops the reply when its list of waiters is full.
-            Err(ServiceError::ActorStopped) if !self.is_stopping() => Err(ServiceError::Overloaded),
+            Err(ServiceError::ActorStopped) if !self.is_stopping() => {
+                Err(ServiceError::Refused(ClientRefusal::Overloaded))
+            }
             result => result,
         }
     }
@@ -208,19 +212,19 @@ impl NodeHandle {
     }
 
     /// Returns a snapshot of the keys that this node owns, and the writes that all its slots have.
-    /// Fails with [`ServiceError::Starting`] while the node is not serving or is in the middle of
+    /// Fails with [`ClientRefusal::Starting`] while the node is not serving or is in the middle of
     /// a repair.
     pub async fn export(&self) -> Result<(StoreSnapshot, Dependencies), ServiceError> {
         let message = |reply| ExportSnapshot { reply };
         match self.ask(&self.parts.edges.export_snapshot, message).await {
             // The actor declines by dropping the reply.
-            Err(ServiceError::ActorStopped) => Err(ServiceError::Starting),
+            Err(ServiceError::ActorStopped) => Err(ServiceError::Refused(ClientRefusal::Starting)),
             result => result,
         }
     }
 
-    /// Waits for updates of this node's feeds. A full mailbox does not refuse the poll, because that
-    /// would end all watches of the reader, and a reader has at most two polls in flight.
+    /// Waits for updates of this node's feeds. A full mailbox does not refuse the poll, because
+    /// that would end all watches of the reader, and a reader has at most two polls in flight.
     pub(in crate::service) async fn poll_feeds(
         &self,
         poll: FeedPoll,

@@ -36,7 +36,7 @@ async fn a_waiting_reshard_is_answered_at_shutdown() {
     let node = Fixture::new();
     node.actors().held_conditions = Some(Vec::new());
     let result = with_event(reshard(node.handle(), 3), || node.handle().begin_shutdown()).await;
-    assert_eq!(result, Err(ServiceError::Stopping));
+    assert_eq!(result, Err(ServiceError::Refused(ClientRefusal::Stopping)));
 }
 
 #[actix_rt::test]

@@ -2,21 +2,18 @@
 
 use super::*;
 use crate::core::testing::write_id;
-use crate::core::wire::forward::{
-    ClientWrite, ForwardedOperation, RunResponse, WriteConcern, WriteEffect,
-};
-use crate::messages::causality::ClientRefusal;
+use crate::core::wire::forward::{ForwardedOperation, RunResponse, WriteConcern, WriteReceipt};
 use crate::service::{Batch, RequestContext, ServiceError};
 
-type Results = Vec<Result<WriteEffect, ServiceError>>;
+type Results = Vec<Result<WriteReceipt, ServiceError>>;
 
-fn created() -> WriteEffect {
-    WriteEffect::Created(write_id(2, 1))
+fn created() -> WriteReceipt {
+    WriteReceipt::new(KeyOutcome::Created, Some(write_id(2, 1)))
 }
 
-fn ran(effects: &[Option<WriteEffect>]) -> ForwardResponse {
+fn ran(receipts: &[Option<WriteReceipt>]) -> ForwardResponse {
     ForwardResponse::Run(RunResponse {
-        effects: effects.to_vec(),
+        receipts: receipts.to_vec(),
         metadata: Metadata {
             timestamp: write_id(2, 1).timestamp,
             ..Metadata::default()
@@ -79,12 +76,15 @@ async fn a_refusal_ends_only_an_ordered_batch_and_is_the_error_if_nothing_was_ex
     let refused = write(&node, &[LOCAL, REMOTE], true).await;
     assert_eq!(
         (refused, node.take_receivers()),
-        (Err(ServiceError::StoreFull), vec![])
+        (Err(ServiceError::Refused(ClientRefusal::StoreFull)), vec![])
     );
     node.peers_will([Ok(ran(&[Some(created())]))]);
     let results = write(&node, &[LOCAL, REMOTE], false).await;
     assert_eq!(
         results,
-        Ok(vec![Err(ServiceError::StoreFull), Ok(created())])
+        Ok(vec![
+            Err(ServiceError::Refused(ClientRefusal::StoreFull)),
+            Ok(created())
+        ])
     );
 }

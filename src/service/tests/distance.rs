@@ -10,7 +10,7 @@ use crate::service::ServiceError;
 async fn requests_go_to_the_nearest_owner_and_fail_over_to_farther_ones() {
     let node = Fixture::new();
     node.actors().set_round_trips(&[(2, 250), (4, 80), (6, 1)]);
-    let absent = || Ok(executed(KvsOutcome::Absent));
+    let absent = || Ok(executed(KeyOutcome::Absent));
     node.peers_will([absent(), absent(), Ok(unmet()), Ok(unmet()), absent()]);
     for _ in 0..3 {
         node.router.kvs(get(REMOTE)).await.unwrap();
@@ -22,7 +22,7 @@ async fn requests_go_to_the_nearest_owner_and_fail_over_to_farther_ones() {
 async fn a_conditional_write_goes_to_the_first_owner_however_far_it_is() {
     let node = Fixture::new();
     node.actors().set_round_trips(&[(2, 250), (4, 80), (6, 1)]);
-    node.peers_will([Ok(executed(KvsOutcome::Created))]);
+    node.peers_will([Ok(executed(KeyOutcome::Created))]);
     node.router.kvs(conditional_put()).await.unwrap();
     assert_eq!(node.take_receivers(), [2]);
 }
@@ -33,7 +33,7 @@ async fn the_timeout_of_a_call_follows_the_round_trip_to_its_owner() {
     node.actors().set_round_trips(&[(2, 0), (4, 600), (6, 900)]);
     for (unreachable, allowance_ms) in [(&[][..], 0), (&[2], 8 * 600)] {
         node.actors().set_unreachable(unreachable);
-        node.peers_will([Ok(executed(KvsOutcome::Absent))]);
+        node.peers_will([Ok(executed(KeyOutcome::Absent))]);
         node.router.kvs(get(REMOTE)).await.unwrap();
         let expected = Duration::from_millis(FORWARD_TIMEOUT_MS + allowance_ms);
         assert_eq!(node.peers.timeout.get(), expected);
@@ -48,10 +48,10 @@ async fn a_write_fails_over_when_the_connection_attempt_to_a_far_owner_times_out
     let connect_timeout = Duration::from_millis(CONNECT_TIMEOUT_MS + 4 * 600);
     node.peers.delay.set(connect_timeout);
     let timed_out = CallError::Unreachable("timed out".to_owned());
-    node.peers_will([Err(timed_out), Ok(executed(KvsOutcome::Created))]);
+    node.peers_will([Err(timed_out), Ok(executed(KeyOutcome::Created))]);
     let fail_owner = || node.actors().set_unreachable(&[2]);
     let result = with_event(node.router.kvs(put(REMOTE)), fail_owner).await;
-    assert_eq!(result, Ok(kvs_response(KvsOutcome::Created)));
+    assert_eq!(result, Ok(kvs_response(KeyOutcome::Created)));
 }
 
 #[actix_rt::test]
@@ -70,7 +70,7 @@ async fn a_write_from_a_far_sender_waits_longer_for_the_link_to_that_sender() {
     for (round_trip_ms, operations) in [(0, 0), (600, 1)] {
         node.actors().set_round_trips(&[(2, round_trip_ms)]);
         node.actors().set_unreachable(&[2]);
-        node.actors().outcomes = [ClientOutcome::Absent(None)].into();
+        node.actors().outcomes = [ClientOutcome::Key(KeyOutcome::Absent, None)].into();
         let reconnect = async {
             sleep(Duration::from_secs(2)).await;
             node.actors().set_unreachable(&[]);
@@ -101,7 +101,9 @@ async fn with_a_default_wait_of_zero_a_conditional_write_still_waits_a_few_round
         let result = node.router.kvs(conditional_put()).await;
         assert!(matches!(
             result,
-            Err(ServiceError::UnmetDependencies { .. })
+            Err(ServiceError::Refused(
+                ClientRefusal::UnmetDependencies { .. }
+            ))
         ));
         assert_eq!(node.take_calls(), [(2, wait_ms)]);
     }

@@ -21,9 +21,9 @@ async fn a_node_keeps_to_one_owner_while_it_is_reachable() {
     for unreachable in [&[4][..], &[], &[2, 4], &[4]] {
         node.actors().set_unreachable(unreachable);
         tokio::time::advance(Duration::from_secs(1)).await;
-        node.peers_will([Ok(executed(KvsOutcome::Absent))]);
+        node.peers_will([Ok(executed(KeyOutcome::Absent))]);
         let response = node.router.kvs(get(REMOTE)).await;
-        assert_eq!(response, Ok(kvs_response(KvsOutcome::Absent)));
+        assert_eq!(response, Ok(kvs_response(KeyOutcome::Absent)));
     }
     assert_eq!(node.take_receivers(), [2, 2, 6, 2]);
     assert!(node.actors().operations.is_empty(), "nothing ran locally");
@@ -41,7 +41,7 @@ async fn a_write_is_retried_on_the_next_owner_if_it_was_certainly_not_applied() 
         Ok(ForwardResponse::Failed(OwnerError::StoreFull)),
         Ok(unmet()),
     ] {
-        node.peers_will([failure.clone(), Ok(executed(KvsOutcome::Created))]);
+        node.peers_will([failure.clone(), Ok(executed(KeyOutcome::Created))]);
         assert!(node.router.kvs(put(REMOTE)).await.is_ok(), "{failure:?}");
         assert_eq!(node.take_receivers().len(), 2, "{failure:?}");
     }
@@ -86,7 +86,7 @@ async fn if_all_owners_refuse_the_first_refusal_is_returned() {
     ]);
     assert_eq!(
         node.router.kvs(get(REMOTE)).await,
-        Err(ServiceError::Paused)
+        Err(ServiceError::Refused(ClientRefusal::Paused))
     );
 }
 
@@ -101,7 +101,9 @@ async fn only_one_owner_may_wait_and_only_after_all_have_refused() {
     let result = node.router.kvs(request).await;
     assert!(matches!(
         result,
-        Err(ServiceError::UnmetDependencies { .. })
+        Err(ServiceError::Refused(
+            ClientRefusal::UnmetDependencies { .. }
+        ))
     ));
     assert_eq!(node.take_calls(), [(2, 0), (4, 0), (6, 0), (2, 3_000)]);
 }
@@ -109,7 +111,7 @@ async fn only_one_owner_may_wait_and_only_after_all_have_refused() {
 #[actix_rt::test]
 async fn conditional_writes_always_go_to_the_first_available_owner() {
     let node = Fixture::new();
-    let created = || Ok(executed(KvsOutcome::Created));
+    let created = || Ok(executed(KeyOutcome::Created));
     node.peers_will([
         created(),
         created(),
@@ -144,7 +146,7 @@ async fn a_newer_map_in_a_response_is_adopted_and_used_for_the_retry() {
     let node = Fixture::new();
     node.peers_will([
         Ok(ForwardResponse::OtherMap(next_map(2))),
-        Ok(executed(KvsOutcome::Created)),
+        Ok(executed(KeyOutcome::Created)),
     ]);
     node.router.kvs(put(REMOTE)).await.unwrap();
     let calls = node.peers.calls.take();
@@ -168,11 +170,11 @@ async fn shutdown_ends_requests_in_flight_and_forwards_no_new_ones() {
     let node = Fixture::new();
     let both = futures::future::join(node.router.kvs(get(REMOTE)), node.router.kvs(put(REMOTE)));
     let (read, write) = with_event(both, || node.handle().begin_shutdown()).await;
-    assert_eq!(read, Err(ServiceError::Stopping));
+    assert_eq!(read, Err(ServiceError::Refused(ClientRefusal::Stopping)));
     assert_eq!(write, Err(ServiceError::ForwardUnanswered));
     assert_eq!(
         node.router.kvs(put(REMOTE)).await,
-        Err(ServiceError::Stopping)
+        Err(ServiceError::Refused(ClientRefusal::Stopping))
     );
     assert_eq!(node.take_receivers().len(), 2);
 }
@@ -184,6 +186,7 @@ async fn an_unavailable_shard_is_reported_before_a_malformed_request() {
     let operation = KvsOperation::Invalid {
         key: Some(key_in(REMOTE)),
         method: KvsMethod::Get,
+        is_conditional: false,
         error: InvalidRequest::UnreadableBody(String::new()),
     };
     let result = node

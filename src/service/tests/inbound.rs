@@ -1,9 +1,9 @@
 //! Requests that node 2 forwards to the node under test.
 
 use super::*;
+use crate::core::gate::ReplyChannel;
 use crate::core::id::ShardId;
 use crate::core::wire::forward::ForwardedOperation;
-use crate::messages::causality::ClientRefusal;
 use crate::service::{PeerError, peer};
 
 /// Returns the encoded response to a call in this protocol version.
@@ -93,7 +93,7 @@ async fn an_unreachable_sender_gets_its_reads_executed_but_not_its_writes() {
     node.actors().set_unreachable(&[2]);
     node.actors()
         .outcomes
-        .push_back(ClientOutcome::Absent(None));
+        .push_back(ClientOutcome::Key(KeyOutcome::Absent, None));
     assert_eq!(
         receive(&node, put(LOCAL)).await,
         ForwardResponse::NotServing
@@ -111,7 +111,7 @@ async fn a_parked_write_is_abandoned_when_its_sender_becomes_unreachable() {
     let response = with_event(receive(&node, put(LOCAL)), fail_sender).await;
     assert_eq!(response, ForwardResponse::Abandoned);
     assert!(
-        node.actors().parked[0].reply.is_closed(),
+        node.actors().parked[0].reply.channel.is_closed(),
         "the write is cancelled"
     );
 }

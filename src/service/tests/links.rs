@@ -15,10 +15,10 @@ async fn receive(node: &Fixture, mut request: KvsRequest) -> ForwardResponse {
 #[actix_rt::test]
 async fn a_refusal_on_a_link_fails_over_like_that_of_a_call() {
     let node = Fixture::new();
-    let responses = [unmet(), executed(KvsOutcome::Created)];
+    let responses = [unmet(), executed(KeyOutcome::Created)];
     node.actors().link_results = responses.map(|it| Ok(Some(it))).into();
     let response = node.router.kvs(put(REMOTE)).await;
-    assert_eq!(response, Ok(kvs_response(KvsOutcome::Created)));
+    assert_eq!(response, Ok(kvs_response(KeyOutcome::Created)));
     assert_eq!(node.actors().link_receivers, [2, 4].map(address));
     assert!(node.take_calls().is_empty());
 }
@@ -26,7 +26,7 @@ async fn a_refusal_on_a_link_fails_over_like_that_of_a_call() {
 #[actix_rt::test]
 async fn a_request_that_the_link_returns_goes_to_the_same_owner_as_a_call() {
     let node = Fixture::new();
-    node.peers_will([Ok(executed(KvsOutcome::Absent))]);
+    node.peers_will([Ok(executed(KeyOutcome::Absent))]);
     assert!(node.router.kvs(get(REMOTE)).await.is_ok());
     assert_eq!(node.actors().link_receivers, [address(2)]);
     assert_eq!(node.take_receivers(), [2]);
@@ -35,7 +35,7 @@ async fn a_request_that_the_link_returns_goes_to_the_same_owner_as_a_call() {
 #[actix_rt::test]
 async fn only_a_read_is_repeated_after_its_connection_has_ended() {
     let node = Fixture::new();
-    node.actors().link_results = [Err(()), Err(()), Ok(Some(executed(KvsOutcome::Absent)))].into();
+    node.actors().link_results = [Err(()), Err(()), Ok(Some(executed(KeyOutcome::Absent)))].into();
     let written = node.router.kvs(put(REMOTE)).await;
     assert_eq!(written, Err(ServiceError::ForwardUnanswered));
     assert_eq!(node.actors().link_receivers.len(), 1);

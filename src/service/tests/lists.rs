@@ -1,11 +1,11 @@
 //! Tests of list requests, which merge the keys of this node's shard with those of the other shard.
 
 use super::*;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::snapshot::{PartContents, Snapshot};
-use crate::core::store::{KeyOrder, ListQuery};
+use crate::core::store::{KeyOrder, ListQuery, PartEntry};
 use crate::core::testing::{increment, write_after};
 use crate::core::wire::forward::{ForwardedOperation, ListPage, Part, PartKind};
-use crate::messages::causality::ClientRefusal;
 use crate::service::{RequestContext, ServiceError};
 
 fn keys(names: &[&str]) -> Vec<Key> {
@@ -38,12 +38,22 @@ fn page(names: &[&str], metadata: Metadata) -> ListPage {
 
 /// Returns a part that has observed the write of node `n`, and covers those of nodes 1 and 2.
 fn part(names: &[&str], n: u16) -> Part {
-    let mut part = Part::from(page(names, observed(n)));
-    if let PartKind::Current { coverage, .. } = &mut part.kind {
-        coverage.merge(&observed(1).deps);
-        coverage.merge(&observed(2).deps);
+    let mut coverage = Dependencies::clone(&observed(1).deps);
+    coverage.merge(&observed(2).deps);
+    let pairs = keys(names).into_iter().zip(values(names));
+    Part {
+        kind: PartKind::Current {
+            coverage,
+            end: None,
+            position: None,
+        },
+        entries: pairs
+            .map(|(key, value)| PartEntry::existing(key, Some(value)))
+            .collect(),
+        now: Timestamp::ZERO,
+        metadata: observed(n),
+        lost: LossReport::default(),
     }
-    part
 }
 
 fn local_page(names: &[&str]) -> ClientOutcome {
@@ -109,7 +119,9 @@ async fn a_list_fails_as_a_whole_if_one_shard_refuses() {
     node.peers_will(vec![Ok(unmet()); 3]);
     assert!(matches!(
         list(&node, None).await,
-        Err(ServiceError::UnmetDependencies { .. })
+        Err(ServiceError::Refused(
+            ClientRefusal::UnmetDependencies { .. }
+        ))
     ));
 }
 
@@ -169,7 +181,10 @@ async fn a_cause_that_no_owner_has_leaves_a_list_its_first_round_and_fails_a_bat
     let keys = [LOCAL, REMOTE].map(key_in);
     let context = RequestContext::default();
     let error = node.router.snapshot(&keys, &context).await.unwrap_err();
-    assert!(matches!(error, ServiceError::UnmetDependencies { .. }));
+    assert!(matches!(
+        error,
+        ServiceError::Refused(ClientRefusal::UnmetDependencies { .. })
+    ));
 }
 
 #[actix_rt::test]
@@ -192,11 +207,7 @@ async fn owners_without_snapshots_serve_a_list_and_are_named_for_anything_else()
     assert!(matches!(&calls[..], [(_, it)] if matches!(it.operation, ForwardedOperation::List(_))));
     let error = read(&node, KeyOrder::Descending, None).await.unwrap_err();
     assert_eq!(error, ServiceError::OutdatedOwners(outdated.into()));
-    let patch = KvsOperation::Patch {
-        key: key_in(ShardId(1)),
-        patch: increment(1).into(),
-        ttl_ms: None,
-    };
+    let patch = KvsOperation::Write(ClientWrite::patch(key_in(ShardId(1)), increment(1)));
     let request = KvsRequest::new(patch, Metadata::default());
     assert_eq!(node.router.kvs(request).await, Err(error));
 }

@@ -3,17 +3,21 @@
 use super::*;
 use crate::core::testing::write_after;
 use crate::core::wire::forward::{InvalidRequest, KvsMethod, WriteConcern};
-use crate::messages::causality::ClientRefusal;
 use crate::service::ServiceError;
 
 fn created() -> ClientOutcome {
-    ClientOutcome::Created(write_after(1, 5, &[]).version)
+    ClientOutcome::Key(KeyOutcome::Created, Some(write_after(1, 5, &[]).version))
 }
 
 fn invalid(key: Option<Key>, error: InvalidRequest) -> KvsRequest {
     let method = KvsMethod::Put;
     KvsRequest::new(
-        KvsOperation::Invalid { key, method, error },
+        KvsOperation::Invalid {
+            key,
+            method,
+            is_conditional: false,
+            error,
+        },
         Metadata::default(),
     )
 }
@@ -25,7 +29,7 @@ async fn a_local_write_returns_metadata_that_covers_it_and_calls_no_peer() {
     let response = node.router.kvs(put(LOCAL)).await.unwrap();
     assert_eq!(
         (response.outcome, response.replicas),
-        (KvsOutcome::Created, None)
+        (KeyOutcome::Created, None)
     );
     let id = write_after(1, 5, &[]).id();
     assert_eq!(response.metadata.deps.clock.get(&id.writer), id.timestamp);
@@ -61,12 +65,12 @@ async fn a_starting_owner_forwards_and_reports_starting_if_no_other_owner_serves
     let node = Fixture::new();
     let starting = || ClientOutcome::Refused(ClientRefusal::Starting);
     node.actors().outcomes.extend([starting(), starting()]);
-    node.peers_will([Ok(executed(KvsOutcome::Absent))]);
+    node.peers_will([Ok(executed(KeyOutcome::Absent))]);
     assert!(node.router.kvs(get(LOCAL)).await.is_ok());
     node.peers_will(vec![Ok(ForwardResponse::NotServing); 2]);
     assert_eq!(
         node.router.kvs(get(LOCAL)).await,
-        Err(ServiceError::Starting)
+        Err(ServiceError::Refused(ClientRefusal::Starting))
     );
     assert_eq!(node.take_receivers(), [3, 3, 5]);
 }
@@ -100,7 +104,9 @@ async fn unmet_dependencies_are_reported_before_an_invalid_key() {
     let send = || node.router.kvs(invalid(None, InvalidRequest::KeyTooLong));
     assert!(matches!(
         send().await,
-        Err(ServiceError::UnmetDependencies { .. })
+        Err(ServiceError::Refused(
+            ClientRefusal::UnmetDependencies { .. }
+        ))
     ));
     assert_eq!(
         send().await,

@@ -3,11 +3,10 @@
 use super::lists::{list, remote_page};
 use super::*;
 use crate::core::wire::forward::ForwardedOperation;
-use crate::messages::causality::ClientRefusal;
 use crate::service::ServiceError;
 
 fn absent() -> ForwardResponse {
-    executed(KvsOutcome::Absent)
+    executed(KeyOutcome::Absent)
 }
 
 /// Returns the wait that the latest call allowed its receiver.
@@ -24,7 +23,12 @@ fn last_wait(node: &Fixture) -> Option<Wait> {
 
 async fn assert_unmet(node: &Fixture, request: KvsRequest) {
     let result = node.router.kvs(request).await;
-    let is_unmet = matches!(result, Err(ServiceError::UnmetDependencies { .. }));
+    let is_unmet = matches!(
+        result,
+        Err(ServiceError::Refused(
+            ClientRefusal::UnmetDependencies { .. }
+        ))
+    );
     assert!(is_unmet, "{result:?}");
 }
 

@@ -4,7 +4,7 @@
 use super::super::plan::{Action, PlannedRequest};
 use super::{Clients, PendingRequest, SessionState, has_ttl};
 use crate::checker::{OperationId, Outcome};
-use crate::core::wire::forward::{ClientWrite, KvsOperation, WriteConcern, WriteEffect};
+use crate::core::wire::forward::{KvsOperation, WriteConcern, WriteReceipt};
 use crate::service::{Batch, BatchResponse, ServiceError};
 
 /// The offsets of a batch's keys, which rotate from one batch to the next, and its actions.
@@ -37,15 +37,11 @@ impl Clients {
             single.key += WRITES[(step + turn) % WRITES.len()].0;
             single.action = action;
             let mut sent = self.send(&single, now_ms);
-            sent.request.expected_token = None;
             self.sent_timestamps.remove(&OperationId(sent.id as u64));
-            writes.push(match sent.request.operation.clone() {
-                KvsOperation::Put { key, value, ttl_ms } => ClientWrite {
-                    ttl_ms,
-                    ..ClientWrite::put(key, value)
-                },
-                _ => ClientWrite::delete(sent.key.clone()),
-            });
+            if let KvsOperation::Write(write) = &mut sent.request.operation {
+                write.if_unchanged = None;
+                writes.push(write.clone());
+            }
             requests.push(sent);
         }
         let batch = Batch {
@@ -88,9 +84,9 @@ impl Clients {
     fn batch_outcome(
         &mut self,
         request: &PendingRequest,
-        result: Option<&Result<WriteEffect, ServiceError>>,
+        result: Option<&Result<WriteReceipt, ServiceError>>,
     ) -> Outcome {
-        match result.map(|it| it.as_ref().map(|effect| effect.written())) {
+        match result.map(|it| it.as_ref().map(|receipt| receipt.id)) {
             Some(Ok(Some(write))) => {
                 self.acknowledged
                     .insert(write, OperationId(request.id as u64));

@@ -11,10 +11,10 @@ use super::writes::{request_of, tag_of};
 use crate::core::id::Key;
 use crate::core::metadata::waiver::Waiver;
 use crate::core::metadata::{Metadata, read_token};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
 use crate::core::store::Selection;
-use crate::core::wire::forward::{ClientWrite, Wait, WriteEffect};
-use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse};
+use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse, Wait, WriteReceipt};
 use crate::core::write::patch::PatchError;
 use crate::service::{BatchResponse, ServiceError};
 use crate::sim::clients::value_in;
@@ -145,21 +145,23 @@ impl PatchClients {
     /// Returns a request for one key in the form that a router takes.
     pub(in crate::sim) fn kvs_request(&self, sent: &Sent, key: Key) -> KvsRequest {
         let write = self.writes(sent).pop();
-        let operation = match write.map(|it| (it.patch, it.value, it.ttl_ms)) {
-            Some((Some(patch), _, ttl_ms)) => KvsOperation::Patch { key, patch, ttl_ms },
-            Some((None, Some(value), ttl_ms)) => KvsOperation::Put { key, value, ttl_ms },
-            Some((None, None, _)) => KvsOperation::Delete { key },
+        let if_unchanged = sent.expected_token;
+        let operation = match write {
+            Some(write) => KvsOperation::Write(ClientWrite {
+                if_unchanged,
+                ..write
+            }),
             None => KvsOperation::Get { key },
         };
         let mut request = KvsRequest::new(operation, sent.metadata().clone());
         request.metadata.read_token = tag_of(sent.writes.start);
-        request.expected_token = sent.expected_token;
+
         request.wait = sent.wait_s.map(|seconds| Wait::Stated(seconds * 1_000));
         request
     }
 
-    /// Records the waiver of a request before it runs. Such a request follows no earlier answer, but
-    /// the client's next one does again.
+    /// Records the waiver of a request before it runs. Such a request follows no earlier answer,
+    /// but the client's next one does again.
     pub(in crate::sim) fn waive(&mut self, sent: &mut Sent, waiver: &Waiver) {
         if !waiver.missing.is_empty() && sent.expected_token.is_none() {
             sent.parents.clear();
@@ -199,7 +201,7 @@ impl PatchClients {
         if matches!(error, ServiceError::Invalid(_)) {
             (self.history).report("valid request rejected", error.to_string());
         }
-        if matches!(error, ServiceError::LevelBlocked(_)) {
+        if matches!(error, ServiceError::Refused(ClientRefusal::LevelBlocked(_))) {
             self.count("patches refused for the level");
         }
         if !error.may_have_applied() {
@@ -224,35 +226,31 @@ impl PatchClients {
         result: &Result<KvsResponse, ServiceError>,
         now_ms: u64,
     ) {
-        let KvsResponse {
-            outcome, metadata, ..
-        } = match result {
+        let response = match result {
             Ok(response) => response,
             Err(error) => return self.record_error(sent.writes.clone(), error),
         };
+        let metadata = &response.metadata;
+        let json = value_in(response);
         let id = sent.writes.start;
         let token = Some(metadata.read_token);
         let mut answer = self.answer(sent, now_ms);
-        match outcome {
-            KvsOutcome::Found(_) | KvsOutcome::Absent | KvsOutcome::Conflict(_) => {
+        match response.outcome {
+            KeyOutcome::Found | KeyOutcome::Absent | KeyOutcome::Conflict => {
                 for id in sent.writes.clone() {
                     self.history.requests[id].outcome = Outcome::Refused;
                 }
                 answer = self.read_answer(sent, metadata, now_ms);
-                let json = value_in(outcome);
+
                 answer.views.extend(self.history.view(key, json, token));
             }
-            KvsOutcome::Rejected(error) => self.record_rejection(id, *error),
-            KvsOutcome::Patched {
-                is_created,
-                counter,
-            } => {
-                let json = counter.as_ref().map(|it| it.value.json());
+            KeyOutcome::Rejected(error) => self.record_rejection(id, error),
+            KeyOutcome::Patched { is_created } => {
                 let after = json.and_then(|json| self.history.view(key, Some(json), token));
-                answer = self.acknowledge(sent, id, *is_created, after, now_ms);
+                answer = self.acknowledge(sent, id, is_created, after, now_ms);
             }
-            KvsOutcome::Created | KvsOutcome::Replaced | KvsOutcome::Deleted => {
-                let is_created = *outcome == KvsOutcome::Created;
+            KeyOutcome::Created | KeyOutcome::Replaced | KeyOutcome::Deleted => {
+                let is_created = response.outcome == KeyOutcome::Created;
                 answer = self.acknowledge(sent, id, is_created, None, now_ms);
             }
         }
@@ -330,9 +328,12 @@ impl PatchClients {
         let mut answers = Vec::new();
         for id in sent.writes.clone() {
             match results.next() {
-                Some(Ok(WriteEffect::Rejected(error))) => self.record_rejection(id, error),
-                Some(Ok(effect)) if effect.written().is_some() => {
-                    let (is_created, after) = self.state_after(id, effect);
+                Some(Ok(WriteReceipt {
+                    outcome: KeyOutcome::Rejected(error),
+                    ..
+                })) => self.record_rejection(id, error),
+                Some(Ok(receipt)) if receipt.id.is_some() => {
+                    let (is_created, after) = self.state_after(id, receipt);
                     let answer = self.acknowledge(sent, id, is_created, after, now_ms);
                     answers.push(self.history.push(answer));
                     self.count("writes in batches of patches");
@@ -345,19 +346,14 @@ impl PatchClients {
     }
 
     /// Returns whether a write of a batch has created its key, and the counter afterwards.
-    fn state_after(&mut self, id: RequestId, effect: WriteEffect) -> (bool, Option<View>) {
-        let WriteEffect::Patched {
-            token,
-            is_created,
-            counter,
-            ..
-        } = effect
-        else {
-            return (matches!(effect, WriteEffect::Created(_)), None);
+    fn state_after(&mut self, id: RequestId, receipt: WriteReceipt) -> (bool, Option<View>) {
+        let KeyOutcome::Patched { is_created } = receipt.outcome else {
+            return (receipt.outcome == KeyOutcome::Created, None);
         };
         let key = patch_key(self.history.requests[id].planned.key);
-        let view =
-            counter.and_then(|sum| (self.history).view(&key, Some(&sum.to_string()), Some(token)));
+        let token = receipt.tag.map(|tag| tag.token);
+        let sum = receipt.counter.map(|sum| sum.to_string());
+        let view = sum.and_then(|sum| self.history.view(&key, Some(&sum), token));
         (is_created, view)
     }
 

@@ -378,6 +378,7 @@ mod tests {
     use super::super::writes::tag_of;
     use super::*;
     use crate::core::id::timestamp::Timestamp;
+    use crate::core::request::Change;
     use crate::core::sharding::placement::slot_of;
     use crate::core::testing::write_id;
     use crate::sim::plan::{Edit, PlannedWrite};
@@ -407,8 +408,11 @@ mod tests {
                 at_ms: 0,
                 sent_timestamp: Timestamp::ZERO,
                 sent_token: tag_of(id),
-                value: sent.value.map(|it| it.json().to_owned()),
-                patch: sent.patch,
+                value: match &sent.change {
+                    Change::Put(value) => Some(value.json().to_owned()),
+                    Change::Delete | Change::Patch(_) => None,
+                },
+                patch: sent.change.as_patch().cloned(),
                 deadline: None,
                 bytes: 0,
                 value_bytes: 0,

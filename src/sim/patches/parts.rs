@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::core::id::Key;
-use crate::core::wire::forward::ClientWrite;
+use crate::core::request::ClientWrite;
 use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 use crate::sim::plan::{Edit, PATCH_PREFIX, PlannedWrite, ValueType};
@@ -82,7 +82,7 @@ fn digits(sum: i128) -> Result<BTreeMap<String, u32>, Violation> {
         }
         digits.extend((times == 1).then(|| (digit.to_string(), PRESENT)));
         rest = (rest - times) / i128::from(RADIX);
-        digit = digit + 1;
+        digit += 1;
     }
     Ok(digits)
 }

@@ -7,7 +7,7 @@ use super::history::{History, Outcome, Request, RequestId};
 use super::parts::{Effect, is_patch_key, request_for};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
-use crate::core::write::Value;
+use crate::core::request::Change;
 use crate::sim::ledger::RecordedWrite;
 use crate::sim::plan::Edit;
 use crate::sim::reach::Separation;
@@ -70,8 +70,13 @@ pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<Req
         let tag = if request.is_batched { 0 } else { tag_of(*id) };
         tag == write.sent_token && {
             let sent = request_for(&request.planned);
-            let value = sent.value.as_ref().map(Value::json);
-            (&sent.key, value, &sent.patch) == (&write.key, write.value.as_deref(), &write.patch)
+            let value = match &sent.change {
+                Change::Put(value) => Some(value.json()),
+                Change::Delete | Change::Patch(_) => None,
+            };
+            sent.key == write.key
+                && value == write.value.as_deref()
+                && sent.change.as_patch() == write.patch.as_ref()
         }
     });
     found.map(|(id, _)| id)

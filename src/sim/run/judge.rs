@@ -128,8 +128,8 @@ impl Run {
         }
     }
 
-    /// Checks that an acknowledged write was lost only if a disk that had it was taken away, or lost
-    /// power before the periodic sync.
+    /// Checks that an acknowledged write was lost only if a disk that had it was taken away, or
+    /// lost power before the periodic sync.
     fn judge_disks(&mut self, writes: &[RecordedWrite]) {
         let excuses: &[Damage] = match self.plan.cluster.disks {
             Some(Durability::Always) => &[Damage::Disk],

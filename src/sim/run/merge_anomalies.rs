@@ -1,8 +1,8 @@
 //! The anomalies that the final checks allow when old data returns and is merged (protocol §8).
 //!
 //! Readers may miss a write that was out of reach. If its value is seen again, it may also have
-//! undone an expiry of its key. It may have undone a DELETE only if the replicas had no duty to keep
-//! that tombstone: they keep it for a member that is away, as long as they have room.
+//! undone an expiry of its key. It may have undone a DELETE only if the replicas had no duty to
+//! keep that tombstone: they keep it for a member that is away, as long as they have room.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +27,9 @@ impl Run {
 
     /// Returns the reasons why the peers no longer expected a write with so old a timestamp. Each
     /// node promises its peers to make no more writes below some timestamp. A node can break that
-    /// promise if it restarts in isolation with its clock set back. Peers that have forgotten a node
-    /// do not wait for its promise, and the node learns their watermark only by its next repair.
+    /// promise if it restarts in isolation with its clock set back. Peers that have forgotten a
+    /// node do not wait for its promise, and the node learns their watermark only by its next
+    /// repair.
     pub(super) fn backdating(&self, write: &RecordedWrite) -> impl Iterator<Item = Cause> {
         let closed_ms = |cause| {
             let node = self.cluster.index_of(write.id.writer.member.address())?;

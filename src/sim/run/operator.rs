@@ -62,8 +62,8 @@ impl Run {
         });
     }
 
-    /// Asks `via` for the cluster's status. With `replaces_disk`, first requires that all nodes have
-    /// caught up, and repeats both checks until they pass for all nodes.
+    /// Asks `via` for the cluster's status. With `replaces_disk`, first requires that all nodes
+    /// have caught up, and repeats both checks until they pass for all nodes.
     pub(super) async fn check_status(&mut self, via: usize, replaces_disk: bool) {
         let router = self.network.router(self.cluster.addresses[via]);
         let clock = self.cluster.clock(via);

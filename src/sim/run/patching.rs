@@ -11,6 +11,7 @@ use super::requests::{ClientConnection, waiver_for};
 use super::{Claim, Run};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
+use crate::core::request::ClientRefusal;
 use crate::core::store::{KeyOrder, ListQuery, Selection};
 use crate::core::wire::forward::WriteConcern;
 use crate::service::{Batch, RequestContext, Router, ServiceError, availability};
@@ -38,7 +39,7 @@ impl Run {
             let mut reads = Vec::new();
             for node in 0..self.cluster.addresses.len() {
                 if let Some(response) = self.read(node, key.as_str(), &newest).await {
-                    let json = value_in(&response.outcome).map(str::to_owned);
+                    let json = value_in(&response).map(str::to_owned);
                     reads.push((node, json, response.metadata.read_token));
                 }
             }
@@ -115,7 +116,8 @@ impl Exchange {
         let (map, result) = self.connection.call(execute).await?;
         let now_ms = self.connection.now_ms();
         (self.clients.borrow_mut()).record_response(&sent, &key, &result, now_ms);
-        (result == Err(ServiceError::StoreFull)).then_some(Claim::StoreFull { key, map, sent_ms })
+        (result == Err(ServiceError::Refused(ClientRefusal::StoreFull)))
+            .then_some(Claim::StoreFull { key, map, sent_ms })
     }
 
     async fn write_many(&self, mut sent: Sent, is_ordered: bool) {

@@ -13,6 +13,7 @@ use super::{Claim, Run};
 use crate::core::id::Address;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
+use crate::core::request::ClientRefusal;
 use crate::core::store::Selection;
 use crate::service::{RequestContext, Router, ServiceError, availability};
 
@@ -93,7 +94,7 @@ impl ClientConnection {
                 replicas: response.replicas?,
                 write: written_id(&response)?,
             }),
-            Err(ServiceError::StoreFull) => Some(Claim::StoreFull {
+            Err(ServiceError::Refused(ClientRefusal::StoreFull)) => Some(Claim::StoreFull {
                 key: sent.request.operation.key()?.clone(),
                 map: topology.map.clone(),
                 sent_ms,

@@ -9,10 +9,11 @@ use tokio::time::Instant;
 
 use super::super::watcher::Watcher;
 use super::Run;
+use crate::core::gate::{ClientOutcome, ClientResponse, Operation};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
+use crate::core::request::KeyOutcome;
 use crate::core::write::Value;
-use crate::messages::causality::{ClientOutcome, ClientResponse, Operation};
 
 /// A copy must equal the store after this many `synced` events at rest. The first may have waited
 /// for a slow reader, and the second may consist of batches that were already on their way.
@@ -57,8 +58,8 @@ impl Run {
         self.violations.extend(violations);
     }
 
-    /// Reads the token and the value of each key of the plan at one of its owners. Returns `None` if
-    /// a read is refused.
+    /// Reads the token and the value of each key of the plan at one of its owners. Returns `None`
+    /// if a read is refused.
     async fn present_keys(&self) -> Option<BTreeMap<Key, (u64, Value)>> {
         let mut present = BTreeMap::new();
         for name in self.key_names() {
@@ -74,11 +75,11 @@ impl Run {
                 outcome, admitted, ..
             } = response.ok()?;
             match outcome {
-                ClientOutcome::Found(version) => {
+                ClientOutcome::Key(KeyOutcome::Found, Some(version)) => {
                     let token = version.read_token(&key, admitted.now);
                     present.insert(key, (token, version.content.value()?.clone()));
                 }
-                ClientOutcome::Absent(_) => {}
+                ClientOutcome::Key(KeyOutcome::Absent, _) => {}
                 _ => return None,
             }
         }

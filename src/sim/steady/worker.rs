@@ -12,11 +12,12 @@ use super::super::cluster::Cluster;
 use super::super::network::Network;
 use super::super::violation::Violation;
 use super::SteadyPlan;
+use crate::core::gate::{ClientOutcome, Operation};
 use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
+use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::wire::forward::Wait;
 use crate::core::write::Value;
-use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
 /// The number of keys that all clients overwrite and never delete.
 const SHARED_KEYS: u32 = 20;
@@ -170,7 +171,9 @@ impl Worker {
         let key = self.own_key(index);
         let outcome = self.execute(&key, |key| Operation::Get { key }).await;
         let found = match &outcome {
-            ClientOutcome::Found(version) => version.content.value().map(|it| it.json().to_owned()),
+            ClientOutcome::Key(KeyOutcome::Found, Some(version)) => {
+                version.content.value().map(|it| it.json().to_owned())
+            }
             _ => None,
         };
         self.workload.increment("reads");

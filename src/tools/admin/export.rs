@@ -72,7 +72,8 @@ impl AdminClient {
 
 impl ExportStream {
     /// Returns the next batch, or `None` at the end of a complete export. Fails if the stream ends
-    /// without a trailer that matches the number of lines, or if the replica stalls during the call.
+    /// without a trailer that matches the number of lines, or if the replica stalls during the
+    /// call.
     pub(crate) async fn next_batch(&mut self) -> Result<Option<ExportBatch>, RequestError> {
         #[derive(Deserialize)]
         struct Trailer {

@@ -171,7 +171,8 @@ impl Requests {
         );
     }
 
-    /// Replaces `out` with a request that looks for keys with the prefix. `cursor` is `None` at first.
+    /// Replaces `out` with a request that looks for keys with the prefix. `cursor` is `None` at
+    /// first.
     pub(super) fn for_search(&self, out: &mut Vec<u8>, cursor: Option<&str>, headers: &str) {
         let encode = |text| utf8_percent_encode(text, ENCODED_IN_KEYS);
         let (start, body) = match self.api {

@@ -1,7 +1,8 @@
 //! A phase of random reads and writes: the warm-up, or the measurement.
 //!
 //! In a closed loop, each session sends its next request as soon as it has a response. In an open
-//! loop, a [`Schedule`] releases the requests, and the session that has been idle longest takes one.
+//! loop, a [`Schedule`] releases the requests, and the session that has been idle longest takes
+//! one.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! Writes all keys of a running cluster as JSON lines.
 //!
 //! The export first takes a [`survey`] of the writes that the reachable members have. It then
-//! reads each shard from a [`source`] that has them all. The [`output`] says whether it is complete.
+//! reads each shard from a [`source`] that has them all. The [`output`] says whether it is
+//! complete.
 
 mod destination;
 mod error;

@@ -1,8 +1,8 @@
 //! Finds out whether a key or a body is within a limit of the replica, without writing anything.
 //!
-//! A probe of the same size shows whether an entry fits. Far beyond the limit on bodies, the replica
-//! closes the connection before the client can read the refusal. Each probe is therefore at most
-//! twice as large as an allowed one.
+//! A probe of the same size shows whether an entry fits. Far beyond the limit on bodies, the
+//! replica closes the connection before the client can read the refusal. Each probe is therefore at
+//! most twice as large as an allowed one.
 
 use super::probe::{ProbeError, Prober, SMALL_PROBE_MAX, start_of};
 

@@ -1,8 +1,8 @@
 //! Writes the keys of an export into a running cluster.
 //!
 //! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
-//! foreign format before any key is written, and finds repeated keys. The second pass ([`mod@write`])
-//! sends the keys in batches. Both passes stream through the same stages:
+//! foreign format before any key is written, and finds repeated keys. The second pass
+//! ([`mod@write`]) sends the keys in batches. Both passes stream through the same stages:
 //!
 //! | stage | turns | into |
 //! |---|---|---|

@@ -3,21 +3,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::core::metadata::Metadata;
+use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::write::Content;
-use causet::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientWrite, Operation, StoreLimitCrossed,
-};
-use causet::messages::store::ConditionConfirmed;
+use causet::messages::causality::StoreLimitCrossed;
 
 use super::fixtures::{
-    HOUR_MS, address, at, delete, deps, get, id, key, list, metadata, only, put, refusal, unmet,
-    value, write, writer,
+    HOUR_MS, address, approved, at, delete, deps, get, id, key, list, metadata, only, put, refusal,
+    unmet, value, write, writer,
 };
 use super::harness::{CONFIG, Harness, Setup, ToBroadcaster, ToStore};
 use crate::support::{answered, in_virtual_time, pass};
+use causet::core::request::KeyOutcome;
 
 fn conditional_put() -> Operation {
     Operation::Write(ClientWrite {
@@ -70,7 +70,8 @@ fn a_read_with_met_dependencies_is_passed_to_the_store_with_its_reply() {
 
         let read = only(take!(node.store, ToStore::ReadKey));
         assert_eq!((read.key, read.now), (key("k"), at(502)));
-        read.reply.send(ClientOutcome::Absent(None));
+        read.reply
+            .send(ClientOutcome::Key(KeyOutcome::Absent, None));
         let response = response.await.unwrap();
         assert_eq!((response.admitted.now, response.shard), (at(502), None));
         assert!(!response.admitted.has_losses());
@@ -137,10 +138,10 @@ fn a_delete_becomes_a_tombstone_once_the_store_confirms_that_the_key_exists() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let mut response = node.submit(delete(), &[]).await;
-        let check = only(take!(node.store, ToStore::CheckCondition));
+        let check = only(take!(node.store, ToStore::CheckWrite));
         assert_eq!(node.applied(), []);
 
-        node.send(ConditionConfirmed(check)).await;
+        node.send(approved(check)).await;
         let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
         assert_eq!(push.pushed.write.version.content, Content::Tombstone);
         assert_eq!(node.applied(), [push.pushed.write.id()]);
@@ -153,14 +154,14 @@ fn a_condition_is_checked_again_if_the_key_was_written_during_the_check() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let _response = node.submit(conditional_put(), &[]).await;
-        let outdated = only(take!(node.store, ToStore::CheckCondition));
+        let outdated = only(take!(node.store, ToStore::CheckWrite));
         node.push(write(id(2, 1), &[])).await;
-        node.send(ConditionConfirmed(outdated)).await;
+        node.send(approved(outdated)).await;
         assert_eq!(node.applied(), [id(2, 1)]);
 
-        let current = only(take!(node.store, ToStore::CheckCondition));
-        assert_eq!(current.write.if_unchanged, Some(7));
-        node.send(ConditionConfirmed(current)).await;
+        let current = only(take!(node.store, ToStore::CheckWrite));
+        assert_eq!(current.0.pending.write.if_unchanged, Some(7));
+        node.send(approved(current)).await;
         assert_eq!(node.applied(), [id(2, 1), id(1, 504)]);
     });
 }
@@ -171,8 +172,8 @@ fn nothing_is_written_for_a_client_that_has_disconnected() {
         let node = Harness::serving().await;
         drop(node.request(put(), Metadata::default(), None));
         drop(node.submit(delete(), &[]).await);
-        let check = only(take!(node.store, ToStore::CheckCondition));
-        node.send(ConditionConfirmed(check)).await;
+        let check = only(take!(node.store, ToStore::CheckWrite));
+        node.send(approved(check)).await;
         assert!(node.store.borrow().is_empty());
         assert!(node.broadcaster.borrow().is_empty());
     });
@@ -190,7 +191,7 @@ fn a_full_store_refuses_only_puts() {
         let _delete = node.submit(delete(), &[]).await;
         assert!(matches!(
             node.store.borrow()[..],
-            [ToStore::ReadKey(_), ToStore::CheckCondition(_)]
+            [ToStore::ReadKey(_), ToStore::CheckWrite(_)]
         ));
 
         node.send(StoreLimitCrossed { full: false }).await;

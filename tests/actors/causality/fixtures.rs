@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use causet::core::clock::Clock;
+use causet::core::gate::{ClientOutcome, ClientResponse, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key};
 use causet::core::membership::cluster::ClusterState;
 use causet::core::metadata::Metadata;
+use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::{KeyOrder, ListQuery, Selection};
+use causet::core::store::{KeyOrder, ListQuery, Selection, WritePlan};
 use causet::core::wire::forward::PartQuery;
 use causet::core::write::{Content, Dependencies, Value, Version, Write};
-use causet::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientResponse, ClientWrite, Operation,
-};
+use causet::messages::store::{CheckWrite, WriteChecked};
 
 /// The wall time at which every test starts. It falls on a whole minute. Digests skip values that
 /// expire soon, and their cutoff moves once a minute; it must not move during a test.
@@ -166,4 +166,10 @@ pub(super) fn refusal(response: ClientResponse) -> ClientRefusal {
 pub(super) fn only<T: std::fmt::Debug>(mut items: Vec<T>) -> T {
     assert_eq!(items.len(), 1, "expected exactly one of {items:?}");
     items.remove(0)
+}
+
+/// Returns the answer of a store that finds the condition of a write true.
+pub(super) fn approved(CheckWrite(check): CheckWrite) -> WriteChecked {
+    let verdict = Ok(WritePlan::default());
+    WriteChecked { check, verdict }
 }

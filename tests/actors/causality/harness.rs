@@ -10,6 +10,7 @@ use actix::{Actor, Handler};
 use causet::actors::causality::{Causality, CausalityConfig, CausalityEdges, CausalityParts};
 use causet::core::clock::range_state::{Coverage, RangeState};
 use causet::core::clock::watermark::Watermark;
+use causet::core::gate::{ClientResponse, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Member, WriteId};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
@@ -18,6 +19,7 @@ use causet::core::metadata::Metadata;
 use causet::core::replica::buffer::BufferLimits;
 use causet::core::replica::persistence::SyncPolicy;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
+use causet::core::request::ClientRefusal;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
@@ -25,16 +27,15 @@ use causet::core::wire::{
 };
 use causet::core::write::Write;
 use causet::messages::causality::{
-    ClientRefusal, ClientReply, ClientRequest, ClientResponse, DeliverBatch, Operation,
-    PeerReported, PersistTick, ReadStatus,
+    ClientReply, ClientRequest, DeliverBatch, PeerReported, PersistTick, ReadStatus,
 };
 use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
-    CheckPatch, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart,
-    ReadSnapshot, ReadSummary, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite,
+    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
+    ReadSummary, ReleaseSlots,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -46,8 +47,7 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 
 sum_of_messages! {
     /// The messages to `Store`.
-    ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckCondition,
-    CheckPatch, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
+    ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
 sum_of_messages! {
@@ -155,8 +155,7 @@ impl Setup {
             acknowledge_push: store_mailbox.edge(),
             apply_page: store_mailbox.edge(),
             read_key: store_mailbox.edge(),
-            check_condition: store_mailbox.edge(),
-            check_patch: store_mailbox.edge(),
+            check_write: store_mailbox.edge(),
             read_part: store_mailbox.edge(),
             open_feed: store_mailbox.edge(),
             advance_feeds: periodic_mailbox.edge(),

@@ -2,14 +2,14 @@
 //! generations that identify its runs.
 
 use causet::core::id::writer::ShardRange;
+use causet::core::request::ClientRefusal;
 use causet::core::wire::{PushRefusal, PushResponse, ServingStatus};
-use causet::messages::causality::{ClientRefusal, Drain, ExportSnapshot};
+use causet::messages::causality::{Drain, ExportSnapshot};
 use causet::messages::lifecycle::Halt;
-use causet::messages::store::ConditionConfirmed;
 
 use super::fixtures::{
-    START_MS, address, at, delete, generation, get, id, later_generation, list, member, metadata,
-    only, put, refusal, write,
+    START_MS, address, approved, at, delete, generation, get, id, later_generation, list, member,
+    metadata, only, put, refusal, write,
 };
 use super::harness::{Harness, Setup, ToBroadcaster, ToStore, ToView};
 use crate::support::{answered, in_virtual_time, pass};
@@ -164,14 +164,14 @@ fn a_drain_refuses_parked_and_later_requests_and_tells_the_peers() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let checked = node.submit(delete(), &[]).await;
-        let check = only(take!(node.store, ToStore::CheckCondition));
+        let check = only(take!(node.store, ToStore::CheckWrite));
         let mut parked = node.request(get(), metadata(&[id(2, 1)]), Some(10_000));
         node.actor.ask(|reply| Drain { reply }).await;
         let parked = answered(&mut parked).expect("it is answered before the drain");
         assert_eq!(refusal(parked), ClientRefusal::Stopping);
 
         assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Stopping);
-        node.send(ConditionConfirmed(check)).await;
+        node.send(approved(check)).await;
         assert_eq!(refusal(checked.await.unwrap()), ClientRefusal::Stopping);
         let pushed = node.push(write(id(2, 1), &[])).await;
         assert_eq!(pushed.await.unwrap(), NOT_SERVING);

@@ -2,7 +2,7 @@
 
 use causet::actors::causality::CausalityConfig;
 use causet::core::id::writer::WriteId;
-use causet::messages::causality::ClientRefusal;
+use causet::core::request::ClientRefusal;
 
 use super::fixtures::{HOUR_MS, get, id, ids, metadata, put, refusal, unmet, write};
 use super::harness::{CONFIG, Harness, Setup, ToStore};

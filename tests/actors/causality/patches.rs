@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::liveness::{Contact, LinkStatus};
+use causet::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use causet::core::store::WritePlan;
 use causet::core::wire::Level;
 use causet::core::write::Content;
 use causet::core::write::patch::{Patch, PatchError, PatchPlan, RunningTotal};
-use causet::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientWrite, Operation, RaiseLevel, StoreLimitCrossed,
-};
+use causet::messages::causality::{RaiseLevel, StoreLimitCrossed};
 use causet::messages::peers::LinkChanged;
-use causet::messages::store::{CheckPatch, PatchChecked};
+use causet::messages::store::{CheckWrite, WriteChecked};
 
-use super::fixtures::{address, id, key, only, write};
+use super::fixtures::{address, approved, id, key, only, write};
 use super::harness::{Harness, Setup, ToStore};
 use crate::support::{in_virtual_time, pass};
 
@@ -46,15 +47,13 @@ impl Harness {
         node
     }
 
-    fn checks(&self) -> Vec<CheckPatch> {
-        take!(self.store, ToStore::CheckPatch)
+    fn checks(&self) -> Vec<CheckWrite> {
+        take!(self.store, ToStore::CheckWrite)
     }
 
     /// Approves the one check that `Store` has got, and returns the number of resulting writes.
     async fn approve(&self) -> usize {
-        let check = only(self.checks());
-        let verdict = Ok(PatchPlan::default());
-        self.send(PatchChecked { check, verdict }).await;
+        self.send(approved(only(self.checks()))).await;
         take!(self.store, ToStore::ApplyLocalWrite).len()
     }
 
@@ -67,9 +66,12 @@ impl Harness {
             valid: Timestamp::ZERO..Timestamp::MAX,
         });
         let deadline = None;
-        let check = only(self.checks());
-        let verdict = Ok(PatchPlan { deadline, total });
-        self.send(PatchChecked { check, verdict }).await;
+        let CheckWrite(check) = only(self.checks());
+        let verdict = Ok(WritePlan {
+            patch: PatchPlan { deadline, total },
+            creates_key: false,
+        });
+        self.send(WriteChecked { check, verdict }).await;
         let written = take!(self.store, ToStore::ApplyLocalWrite);
         let changes = (written.iter()).map(|it| it.write.version.content.cell_changes().unwrap());
         changes.map(|it| it[0].cell().unwrap().amount()).collect()
@@ -131,7 +133,7 @@ fn a_patch_that_the_plan_does_not_serve_gets_its_own_check() {
             let _fourth = node.submit(increment(), &[]).await;
             assert_eq!(node.approve_total(0).await, [1]);
             assert_eq!(node.approve_total(1).await, [2]);
-            assert_eq!(only(node.checks()).followers, 1);
+            assert_eq!(only(node.checks()).0.followers, 1);
         }
     });
 }
@@ -143,11 +145,15 @@ fn a_rejected_or_abandoned_patch_passes_its_turn_on() {
         let rejected = node.submit(increment(), &[]).await;
         drop(node.submit(increment(), &[]).await);
         let _last = node.submit(increment(), &[]).await;
-        let verdict = Err(ClientOutcome::Rejected(PatchError::WrongType, None));
-        let check = only(node.checks());
-        node.send(PatchChecked { check, verdict }).await;
+        let wrong_type = KeyOutcome::Rejected(PatchError::WrongType);
+        let verdict = Err(KeyResult {
+            outcome: wrong_type,
+            state: None,
+        });
+        let CheckWrite(check) = only(node.checks());
+        node.send(WriteChecked { check, verdict }).await;
         let outcome = rejected.await.unwrap().outcome;
-        assert!(matches!(outcome, ClientOutcome::Rejected(..)));
+        assert!(matches!(outcome, ClientOutcome::Key(it, None) if it == wrong_type));
         assert_eq!([node.approve().await, node.approve().await], [0, 1]);
     });
 }

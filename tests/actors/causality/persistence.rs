@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use causet::core::id::writer::WriteId;
 use causet::core::replica::persistence::{DiskRoom, SyncPolicy};
+use causet::core::request::ClientRefusal;
 use causet::core::wire::{Level, ProgressReport, PushRefusal, PushResponse, ServingStatus};
 use causet::messages::causality::{
-    AcknowledgementRequested, AwaitCondition, ClientRefusal, ClusterCondition, PersistTick,
-    Persisted, RaiseLevel, ReadStatus,
+    AcknowledgementRequested, AwaitCondition, ClusterCondition, PersistTick, Persisted, RaiseLevel,
+    ReadStatus,
 };
 use causet::messages::store::Persist;
 

@@ -1,22 +1,22 @@
 //! Shards and resharding (protocol §9 and §10). Node 1 is one of four nodes.
 
+use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::writer::{ShardRange, WriteId, Writer};
 use causet::core::id::{Key, ShardId};
+use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::sharding::map::{MapId, MapOrigin, ShardMap};
 use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{RepairQuery, ServingStatus};
-use causet::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientWrite, ClusterCondition, Operation,
-};
-use causet::messages::store::ConditionConfirmed;
+use causet::messages::causality::ClusterCondition;
 
 use super::fixtures::{
-    START_MS, address, at, cluster, get, id, key, list, member, metadata, only, refusal, value,
-    writer,
+    START_MS, address, approved, at, cluster, get, id, key, list, member, metadata, only, refusal,
+    value, writer,
 };
 use super::harness::{Harness, Periodic, Setup, ToBroadcaster, ToStore, ToView};
 use super::waiting::await_condition;
 use crate::support::{answered, in_virtual_time};
+use causet::core::request::KeyOutcome;
 
 const PEERS: [u8; 3] = [2, 3, 4];
 
@@ -87,7 +87,7 @@ fn a_write_is_pushed_only_to_the_owners_of_its_shard() {
         assert_eq!(push.pushed.write.id().writer.range, range(0));
 
         let local = only(take!(node.store, ToStore::ApplyLocalWrite));
-        let outcome = ClientOutcome::Created(local.write.version);
+        let outcome = ClientOutcome::Key(KeyOutcome::Created, Some(local.write.version));
         local.reply.send(outcome);
         assert_eq!(response.await.unwrap().shard, Some(ShardId(0)));
     });
@@ -185,9 +185,9 @@ fn a_confirmed_delete_is_refused_if_its_key_has_moved_during_the_check() {
         let mut node = serving_with_shards(1).await;
         let delete = Operation::Write(ClientWrite::delete(key_in(1)));
         let response = node.submit(delete, &[]).await;
-        let check = only(take!(node.store, ToStore::CheckCondition));
+        let check = only(take!(node.store, ToStore::CheckWrite));
         split(&mut node).await;
-        node.send(ConditionConfirmed(check)).await;
+        node.send(approved(check)).await;
         assert_eq!(refusal(response.await.unwrap()), ClientRefusal::Moved);
         assert_eq!(node.applied(), []);
     });

@@ -1,9 +1,10 @@
 //! Requests that state no wait, and lack a write that may be on its way (contract §2).
 
 use causet::actors::causality::CausalityConfig;
+use causet::core::gate::Operation;
 use causet::core::id::writer::{ShardRange, WriteId};
 use causet::core::membership::liveness::{Contact, LinkStatus};
-use causet::messages::causality::{ClientRefusal, Operation};
+use causet::core::request::ClientRefusal;
 use causet::messages::peers::LinkChanged;
 
 use super::fixtures::{address, deps, get, id, list, metadata, put, refusal, unmet, write};

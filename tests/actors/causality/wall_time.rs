@@ -4,7 +4,8 @@ use causet::actors::causality::CausalityConfig;
 use causet::core::clock::wall_time::PENDING_MAX_MS;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::Metadata;
-use causet::messages::causality::{ClientRefusal, Drain, ExportSnapshot};
+use causet::core::request::ClientRefusal;
+use causet::messages::causality::{Drain, ExportSnapshot};
 
 use super::fixtures::{HOUR_MS, get, id, member, only, put, refusal};
 use super::harness::{CONFIG, Harness, Setup, ToStore};

@@ -1,8 +1,9 @@
 //! Admitting the feeds of watches, and telling them of the replica's progress (protocol §19).
 
+use causet::core::gate::{ClientOutcome, FeedStart, Operation};
 use causet::core::id::writer::{ShardRange, WriteId};
+use causet::core::request::ClientRefusal;
 use causet::core::watch::{Cursor, FeedProgress, ResetReason, SentWrites, WatchQuery};
-use causet::messages::causality::{ClientOutcome, ClientRefusal, FeedStart, Operation};
 
 use super::fixtures::{generation, id, only, unmet};
 use super::harness::{Harness, Periodic, ToStore};

@@ -1,54 +1,39 @@
 //! Checking and applying patches.
 
-use causet::core::metadata::Metadata;
-use causet::core::store::OpenTotals;
+use causet::core::gate::{ClientOutcome, ClientResponse};
+use causet::core::request::{ClientWrite, KeyOutcome};
 use causet::core::write::patch::{Patch, PatchError, PatchPlan};
 use causet::core::write::{Content, Value};
-use causet::messages::causality::{ClientOutcome, ClientReply, ClientResponse};
-use causet::messages::store::{ApplyLocalWrite, CheckPatch, PatchChecked, PendingPatch};
+use causet::messages::store::{ApplyLocalWrite, WriteChecked};
 use tokio::sync::oneshot;
 
 use super::{Fixture, Outcome};
-use crate::builders::{at, delete, key, put, write_by, writer};
-use crate::support::{in_virtual_time, pass};
+use crate::builders::{at, delete, key, put, write_by};
+use crate::support::in_virtual_time;
 
 const INCREMENT: Patch = Patch::Increment {
     amount: 5,
     id: None,
 };
 
+/// A checked patch, and the channel on which its client waits.
+type CheckedPatch = (WriteChecked, oneshot::Receiver<ClientResponse>);
+
 impl Fixture {
-    async fn begin_patch(
-        &self,
-        patch: Patch,
-        if_unchanged: Option<u64>,
-    ) -> (PatchChecked, oneshot::Receiver<ClientResponse>) {
-        let response = self.actor.request(|sender| CheckPatch {
-            pending: Box::new(PendingPatch {
-                key: key("k"),
-                patch: patch.into(),
-                ttl_ms: None,
-                if_unchanged,
-                metadata: Metadata::default(),
-                reply: ClientReply::new(sender),
-            }),
-            totals: OpenTotals {
-                writer: writer(1),
-                ended_upto: at(0),
-            },
-            write_counter: (0, 0),
-            followers: 0,
-        });
-        pass(1).await;
-        (self.checked.take().pop().unwrap(), response)
+    async fn begin_patch(&self, patch: Patch, if_unchanged: Option<u64>) -> CheckedPatch {
+        let write = ClientWrite {
+            if_unchanged,
+            ..ClientWrite::patch(key("k"), patch)
+        };
+        self.begin_check(write, 0).await
     }
 
-    async fn check_patch(
-        &self,
-        patch: Patch,
-        if_unchanged: Option<u64>,
-    ) -> Result<PatchPlan, ClientOutcome> {
-        self.begin_patch(patch, if_unchanged).await.0.verdict
+    /// Returns the outcome if the key does not take the patch. It must come with the key's state.
+    async fn check_patch(&self, patch: Patch, if_unchanged: Option<u64>) -> Option<KeyOutcome> {
+        let (checked, _) = self.begin_patch(patch, if_unchanged).await;
+        let result = checked.verdict.err()?;
+        assert!(result.state.is_some());
+        Some(result.outcome)
     }
 
     /// Increments the key `k` at `ms`. Returns the counter, and whether the key was created.
@@ -57,18 +42,17 @@ impl Fixture {
         self.finish_increment(checked, ms).await
     }
 
-    async fn finish_increment(
-        &self,
-        (checked, response): (PatchChecked, oneshot::Receiver<ClientResponse>),
-        ms: u64,
-    ) -> (String, bool) {
-        let changes = INCREMENT.changes(&checked.verdict.unwrap(), put("k", ms).id());
+    async fn finish_increment(&self, checked: CheckedPatch, ms: u64) -> (String, bool) {
+        let (WriteChecked { check, verdict }, response) = checked;
+        let plan = verdict.unwrap();
+        let changes = INCREMENT.changes(&plan.patch, put("k", ms).id());
         self.actor.tell(ApplyLocalWrite {
             write: write_by(1, "k", ms, Content::Patch(changes)),
-            reply: checked.check.pending.reply,
+            creates_key: plan.creates_key,
+            reply: check.pending.reply,
         });
         match response.await.unwrap().outcome {
-            ClientOutcome::Patched { state, is_created } => (
+            ClientOutcome::Key(KeyOutcome::Patched { is_created }, Some(state)) => (
                 state.content.value().map_or("", Value::json).to_owned(),
                 is_created,
             ),
@@ -110,14 +94,14 @@ fn a_check_reports_a_wrong_type_and_a_failed_condition() {
     in_virtual_time(async {
         let store = Fixture::new();
         store.apply([put("k", 1)]);
-        assert!(matches!(
+        assert_eq!(
             store.check_patch(Patch::Members(Vec::new()), None).await,
-            Err(ClientOutcome::Rejected(PatchError::WrongType, Some(_)))
-        ));
+            Some(KeyOutcome::Rejected(PatchError::WrongType))
+        );
         let token = put("k", 1).version.read_token(&key("k"), at(0));
-        assert!(store.check_patch(INCREMENT, Some(token)).await.is_ok());
+        assert_eq!(store.check_patch(INCREMENT, Some(token)).await, None);
         store.increment(2).await;
         let verdict = store.check_patch(INCREMENT, Some(token)).await;
-        assert!(matches!(verdict, Err(ClientOutcome::Conflict(Some(_)))));
+        assert_eq!(verdict, Some(KeyOutcome::Conflict));
     });
 }

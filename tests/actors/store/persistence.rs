@@ -12,8 +12,7 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{LogUsage, SegmentUsage, Store as VersionStore};
-use causet::core::wire::Level;
-use causet::core::wire::{PushResponse, RepairPage};
+use causet::core::wire::{Level, PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::ClientReply;
 use causet::messages::store::{AcknowledgePush, ApplyLocalWrite, ApplyPage, Persist};
@@ -135,6 +134,7 @@ fn a_write_of_a_run_is_answered_at_once_and_signals_when_it_is_persisted() {
         let (signal, mut persisted) = oneshot::channel();
         let response = store.actor.ask(|sender| ApplyLocalWrite {
             write: put("k", 1),
+            creates_key: false,
             reply: ClientReply::before_persisting(sender, signal),
         });
         assert_eq!(Outcome::of(&response.await), Created(1));

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use causet::core::gate::ClientOutcome;
 use causet::core::id::ShardId;
 use causet::core::id::writer::ShardRange;
+use causet::core::request::ClientRefusal;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::{AdmittedQuery, PartContents};
@@ -11,7 +13,7 @@ use causet::core::store::{ListQuery, Resume, Selection, Store as VersionStore, S
 use causet::core::wire::DigestScope;
 use causet::core::wire::forward::{PartKind, PartQuery};
 use causet::core::write::Dependencies;
-use causet::messages::causality::{ClientOutcome, ClientRefusal, ClientReply, DigestReport};
+use causet::messages::causality::{ClientReply, DigestReport};
 use causet::messages::store::{ComputeDigest, ReadPart, ReadSnapshot, ReadSummary};
 
 use super::Outcome::{Absent, Found};

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use causet::core::gate::ClientOutcome;
 use causet::core::id::timestamp::Timestamp;
+use causet::core::request::ClientRefusal;
 use causet::core::store::RepairPage;
 use causet::core::watch::{
     Cursor, FeedId, FeedPoll, FeedProgress, FeedUpdate, PollResponse, ReaderId, ResetReason,
     SentWrites, WatchQuery,
 };
-use causet::messages::causality::{ClientOutcome, ClientRefusal, ClientReply};
+use causet::messages::causality::ClientReply;
 use causet::messages::store::{AdvanceFeeds, ApplyPage, OpenFeed, PollFeeds};
 use tokio::sync::oneshot;
 

@@ -1,44 +1,30 @@
 //! Local and pushed writes, the checks of conditional writes, and the size limit.
 
-use causet::core::metadata::{Metadata, read_token};
+use causet::core::gate::ClientOutcome;
+use causet::core::metadata::read_token;
+use causet::core::request::{ClientWrite, KeyOutcome};
 use causet::core::store::Store as VersionStore;
 use causet::core::wire::PushResponse;
 use causet::core::write::Write;
-use causet::messages::causality::{ClientOutcome, ClientReply, ClientResponse, ClientWrite};
 use causet::messages::lifecycle::Halt;
-use causet::messages::store::{AcknowledgePush, CheckCondition};
-use tokio::sync::oneshot;
+use causet::messages::store::AcknowledgePush;
 
 use super::Outcome::{Absent, Conflict, Created, Deleted, Found, Replaced};
 use super::{Fixture, Outcome, Setup, put_bytes};
 use crate::builders::{at, delete, key, put, put_expiring, value};
-use crate::support::{answered, in_virtual_time, pass};
+use crate::support::{answered, in_virtual_time};
 
 /// The time at which the store checks the conditions of conditional writes, in milliseconds.
 const NOW_MS: u64 = 100;
 
 impl Fixture {
-    fn begin_check(&self, change: ClientWrite) -> oneshot::Receiver<ClientResponse> {
-        self.actor.request(|sender| CheckCondition {
-            write: change,
-            metadata: Metadata {
-                timestamp: at(42),
-                ..Metadata::default()
-            },
-            now: at(NOW_MS),
-            write_counter: (3, 4),
-            reply: ClientReply::new(sender),
-        })
-    }
-
-    /// Asks the store to check the condition of a write. Returns the response if the store answers
-    /// the client itself, or `None` if it tells `Causality` to go ahead with the write.
-    async fn check(&self, change: ClientWrite) -> Option<Outcome> {
-        let mut response = self.begin_check(change);
-        pass(1).await;
-        let outcome = answered(&mut response).as_ref().map(Outcome::of);
-        assert_eq!(self.confirmed.take().len(), usize::from(outcome.is_none()));
-        outcome
+    /// Asks the store to check the condition of a write. Returns the outcome for the client, or
+    /// `None` if the write may be made.
+    async fn check(&self, write: ClientWrite) -> Option<Outcome> {
+        let (checked, response) = self.begin_check(write, NOW_MS).await;
+        let result = checked.verdict.err()?;
+        checked.check.pending.reply.send(result.into());
+        Some(Outcome::of(&response.await.unwrap()))
     }
 }
 
@@ -100,15 +86,19 @@ fn a_delete_of_an_existing_key_is_returned_to_causality_unchanged() {
     in_virtual_time(async {
         let store = Fixture::new();
         store.apply([put("k", 1)]);
-        let mut response = store.begin_check(ClientWrite::delete(key("k")));
+        let delete = ClientWrite::delete(key("k"));
+        let (checked, mut response) = store.begin_check(delete.clone(), NOW_MS).await;
         assert_eq!(store.read("k").await, Found(1), "the check writes nothing");
-        pass(1).await;
         assert!(answered(&mut response).is_none());
-        let check = store.confirmed.take().pop().unwrap().0;
-        assert_eq!(check.write.key, key("k"));
-        assert_eq!(check.metadata.timestamp, at(42));
-        assert_eq!(check.write_counter, (3, 4));
-        check.reply.send(ClientOutcome::Absent(None));
+        assert!(checked.verdict.is_ok());
+        let check = checked.check;
+        assert_eq!(check.pending.write, delete);
+        assert_eq!(check.pending.metadata.timestamp, at(42));
+        assert_eq!(check.followers, 3);
+        check
+            .pending
+            .reply
+            .send(ClientOutcome::Key(KeyOutcome::Absent, None));
         assert!(answered(&mut response).is_some(), "it carries the reply");
     });
 }

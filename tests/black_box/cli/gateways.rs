@@ -1,4 +1,5 @@
-//! `causet get`, `put`, `delete` and `list` behind faulty gateways, and at full or lagging replicas.
+//! `causet get`, `put`, `delete` and `list` behind faulty gateways, and at full or lagging
+//! replicas.
 
 use crate::support::files::{TempDir, temp_dir};
 use crate::support::full_replica::full_replica;

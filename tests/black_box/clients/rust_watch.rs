@@ -1,4 +1,5 @@
-//! Watches and mirrors of the crate `causet-client`, while replicas are killed, frozen and isolated.
+//! Watches and mirrors of the crate `causet-client`, while replicas are killed, frozen and
+//! isolated.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,8 +42,8 @@ pub(super) async fn next_update(watch: &mut Watch) -> Result<Update, Error> {
     }
 }
 
-/// Reads events until time alone advances the cursor. Before that, the cursors of a new cluster lead
-/// to a reset.
+/// Reads events until time alone advances the cursor. Before that, the cursors of a new cluster
+/// lead to a reset.
 async fn await_advancing_cursor(watch: &mut Watch) -> Result<(), Error> {
     while !matches!(watch.next().await?, Event::Synced { .. }) {}
     let first = watch.cursor().map(str::to_owned);

@@ -1,6 +1,7 @@
 //! The metrics that alerts need: limits beside their gauges, and counters that start at 0.
 //!
-//! `tests/system/deploy/operations/series.rs` holds the alert rules against the series of real nodes.
+//! `tests/system/deploy/operations/series.rs` holds the alert rules against the series of real
+//! nodes.
 
 use crate::support::metrics::series;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};

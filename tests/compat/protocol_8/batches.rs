@@ -1,10 +1,11 @@
 //! Samples of snapshot reads and of runs of writes, and of their results.
 
 use causet::core::id::Key;
+use causet::core::request::ClientWrite;
 use causet::core::store::{JournalPosition, KeyOrder, MergedEntry, PartEntry, Resume, Selection};
+use causet::core::wire::forward::frozen::FrozenReceipt;
 use causet::core::wire::forward::{
-    ClientWrite, Part, PartKind, PartQuery, PartRequest, RunResponse, VersionTag, Wait,
-    WriteConcern, WriteEffect, WriteRun,
+    Part, PartKind, PartQuery, PartRequest, RunResponse, VersionTag, Wait, WriteConcern, WriteRun,
 };
 
 use super::patches;
@@ -116,27 +117,31 @@ pub(super) fn write_runs() -> impl Iterator<Item = WriteRun> {
 }
 
 pub(super) fn run_responses() -> impl Iterator<Item = RunResponse> {
-    let patched = |is_created, counter| WriteEffect::Patched {
+    let patched = |is_created, counter| FrozenReceipt::Patched {
         id: write_id(124),
         token: TOKEN,
         is_created,
         counter,
     };
-    let mut effects = vec![
-        WriteEffect::Created(write_id(120)),
-        WriteEffect::Replaced(write_id(121)),
-        WriteEffect::Deleted(write_id(122)),
-        WriteEffect::Absent,
-        WriteEffect::Conflict(VersionTag {
+    let mut receipts = vec![
+        FrozenReceipt::Created(write_id(120)),
+        FrozenReceipt::Replaced(write_id(121)),
+        FrozenReceipt::Deleted(write_id(122)),
+        FrozenReceipt::Absent,
+        FrozenReceipt::Conflict(VersionTag {
             timestamp: at(123),
             token: TOKEN,
         }),
         patched(false, Some(patches::LARGE_AMOUNT)),
         patched(true, None),
     ];
-    effects.extend(patches::ERRORS.map(WriteEffect::Rejected));
+    receipts.extend(patches::ERRORS.map(FrozenReceipt::Rejected));
     let response = move |replicas| RunResponse {
-        effects: effects.iter().copied().map(Some).chain([None]).collect(),
+        receipts: receipts
+            .iter()
+            .map(|it| Some((*it).into()))
+            .chain([None])
+            .collect(),
         metadata: metadata(),
         replicas,
         lost: losses(),

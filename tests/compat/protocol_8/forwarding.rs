@@ -1,30 +1,29 @@
 //! The call `forward`.
 
 use causet::core::id::ShardId;
+use causet::core::wire::forward::frozen::{FrozenOperation, FrozenOutcome};
 use causet::core::wire::forward::{
-    ForwardResponse, ForwardedOperation, KvsMethod, KvsOperation, KvsOutcome, KvsRequest,
-    KvsResponse, OwnerError, StoredValue,
+    ForwardResponse, ForwardedOperation, KvsMethod, KvsRequest, KvsResponse, OwnerError,
+    StoredValue,
 };
 use causet::core::write::Value;
 
 use super::{FIXTURES, batches, patches};
-use crate::samples::{address, forwarding, key, metadata};
+use crate::samples::{address, forwarding, key};
 
 /// Returns the requests for one key that the samples of protocol 7 lack.
 pub(super) fn more_kvs_requests() -> impl Iterator<Item = KvsRequest> {
-    let patches = patches::patches().map(|patch| KvsOperation::Patch {
+    let patches = patches::patches().map(|patch| FrozenOperation::Patch {
         key: key(),
         ttl_ms: patch.is_increment().then_some(60_003),
         patch,
     });
-    let invalid = forwarding::defects().map(|error| KvsOperation::Invalid {
+    let invalid = forwarding::defects().map(|error| FrozenOperation::Invalid {
         key: Some(key()),
         method: KvsMethod::Put,
         error,
     });
-    patches
-        .chain(invalid)
-        .map(|it| KvsRequest::new(it, metadata()))
+    patches.chain(invalid).map(forwarding::plain_request)
 }
 
 fn patch_responses() -> impl Iterator<Item = KvsResponse> {
@@ -33,23 +32,24 @@ fn patch_responses() -> impl Iterator<Item = KvsResponse> {
         ttl_ms: Some(59_001),
     };
     let mut outcomes = vec![
-        KvsOutcome::Patched {
+        FrozenOutcome::Patched {
             is_created: false,
             counter: Some(counter),
         },
-        KvsOutcome::Patched {
+        FrozenOutcome::Patched {
             is_created: true,
             counter: None,
         },
     ];
-    outcomes.extend(patches::ERRORS.map(KvsOutcome::Rejected));
-    outcomes.into_iter().map(|outcome| KvsResponse {
-        metadata: metadata(),
-        shard: outcome.is_write().then_some(ShardId(1)),
-        replicas: outcome.is_write().then_some(203),
-        lost: forwarding::losses(),
-        outcome,
-    })
+    outcomes.extend(patches::ERRORS.map(FrozenOutcome::Rejected));
+    outcomes
+        .into_iter()
+        .map(forwarding::response)
+        .map(|it| KvsResponse {
+            shard: it.outcome.is_write().then_some(ShardId(1)),
+            replicas: it.outcome.is_write().then_some(203),
+            ..it
+        })
 }
 
 pub(super) fn responses() -> Vec<ForwardResponse> {

@@ -3,10 +3,10 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
+use causet::core::gate::Operation;
 use causet::core::metadata::Metadata;
+use causet::core::request::ClientWrite;
 use causet::core::wire::envelope::EnvelopeIdentity;
-use causet::core::wire::forward::ClientWrite;
-use causet::messages::causality::Operation;
 use causet::service::peer::handle_call;
 use causet::sim::cluster::Cluster;
 use causet::sim::plan::{ClusterConfig, OutageConfig};

@@ -4,36 +4,38 @@ use causet::core::id::{Key, ShardId};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::ListQuery;
 use causet::core::watch::{Cursor, FeedId, WatchQuery};
+use causet::core::wire::forward::frozen::{
+    FrozenOperation, FrozenOutcome, FrozenRequest, FrozenResponse,
+};
 use causet::core::wire::forward::{
     FeedOpening, FeedRequest, ForwardRequest, ForwardResponse, ForwardedOperation, InvalidRequest,
-    KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, ListPage, ListRequest,
-    LossReport, OwnerError, StoredValue, Wait, WriteConcern,
+    KvsMethod, KvsRequest, KvsResponse, ListPage, ListRequest, LossReport, OwnerError, StoredValue,
+    Wait, WriteConcern,
 };
 
 use crate::samples::{self, address, at, key, metadata, value};
 use crate::variants::{every_variant, every_variant_before};
 
 pub(crate) fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
-    let put = |ttl_ms| KvsOperation::Put {
+    let put = |ttl_ms| FrozenOperation::Put {
         key: key(),
         value: value(),
         ttl_ms,
     };
     let mut operations = vec![
-        KvsOperation::Get { key: key() },
+        FrozenOperation::Get { key: key() },
         put(None),
-        KvsOperation::Delete { key: key() },
+        FrozenOperation::Delete { key: key() },
     ];
     let methods = every_variant([KvsMethod::Get, KvsMethod::Put, KvsMethod::Delete]);
-    operations.extend(methods.map(|method| KvsOperation::Invalid {
+    operations.extend(methods.map(|method| FrozenOperation::Invalid {
         key: (method == KvsMethod::Put).then(key),
         method,
         error: InvalidRequest::KeyTooLong,
     }));
-    let plain =
-        every_variant_before(operations, &["Patch"]).map(|it| KvsRequest::new(it, metadata()));
+    let plain = every_variant_before(operations, &["Patch"]).map(plain_request);
     let waits = every_variant([Wait::Stated(15_000), Wait::Short(1_000)]);
-    plain.chain(waits.map(move |wait| KvsRequest {
+    let conditional = waits.map(move |wait| FrozenRequest {
         operation: put(Some(60_000)),
         metadata: metadata(),
         expected_token: Some(800),
@@ -42,7 +44,19 @@ pub(crate) fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
             replicas: 200,
             timeout_ms: 2_000,
         },
-    }))
+    });
+    plain.chain(conditional.map(KvsRequest::from))
+}
+
+/// Returns a request without a condition or a wait.
+pub(crate) fn plain_request(operation: FrozenOperation) -> KvsRequest {
+    KvsRequest::from(FrozenRequest {
+        operation,
+        metadata: metadata(),
+        expected_token: None,
+        wait: None,
+        write_concern: WriteConcern::LOCAL,
+    })
 }
 
 pub(crate) fn list_query() -> ListQuery {
@@ -106,22 +120,31 @@ fn kvs_responses() -> impl Iterator<Item = KvsResponse> {
     };
     let outcomes = every_variant_before(
         [
-            KvsOutcome::Created,
-            KvsOutcome::Replaced,
-            KvsOutcome::Deleted,
-            KvsOutcome::Found(stored(Some(59_000))),
-            KvsOutcome::Absent,
-            KvsOutcome::Conflict(Some(stored(None))),
-            KvsOutcome::Conflict(None),
+            FrozenOutcome::Created,
+            FrozenOutcome::Replaced,
+            FrozenOutcome::Deleted,
+            FrozenOutcome::Found(stored(Some(59_000))),
+            FrozenOutcome::Absent,
+            FrozenOutcome::Conflict(Some(stored(None))),
+            FrozenOutcome::Conflict(None),
         ],
         &["Patched", "Rejected"],
     );
-    outcomes.map(|outcome| KvsResponse {
-        metadata: metadata(),
+    outcomes.map(response).map(|it| KvsResponse {
         shard: Some(ShardId(1)),
-        replicas: outcome.is_write().then_some(200),
-        lost: losses(),
+        replicas: it.outcome.is_write().then_some(200),
+        ..it
+    })
+}
+
+/// Returns a response without a shard or a number of replicas.
+pub(crate) fn response(outcome: FrozenOutcome) -> KvsResponse {
+    KvsResponse::from(FrozenResponse {
         outcome,
+        metadata: metadata(),
+        shard: None,
+        replicas: None,
+        lost: losses(),
     })
 }
 

@@ -26,7 +26,8 @@ pub(super) struct Candidate {
     pub(super) shard: Option<usize>,
 }
 
-/// Returns the sorted owners of each shard. `zones` holds the nodes of each zone, sorted by address.
+/// Returns the sorted owners of each shard. `zones` holds the nodes of each zone, sorted by
+/// address.
 pub(super) fn assign(zones: &[Vec<Candidate>], shards: usize) -> Vec<Vec<Member>> {
     let quotas = match zones {
         [nodes] => vec![even_quotas(nodes, shards)],

@@ -4,18 +4,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ListPage, LossReport, MetadataFields, Wait, WriteConcern};
+use super::{LossReport, MetadataFields, Wait, WriteConcern};
 use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
-use crate::core::metadata::{Metadata, read_token};
+use crate::core::metadata::{Metadata, read_token, token_at};
+use crate::core::request::{ClientWrite, KeyOutcome};
 use crate::core::store::{JournalPosition, PartEntry, Resume, Selection};
-use crate::core::write::patch::{Patch, PatchError};
-use crate::core::write::{Dependencies, Value};
-
-/// The first protocol version that has [`PartRequest`] and [`WriteRun`].
-pub const BATCH_VERSION: u8 = 8;
+use crate::core::write::{Dependencies, Version};
 
 /// A bound on the entries of a [`Part`] without their values: a thousand of the longest keys, or a
 /// page of tombstones, each with a write ID.
@@ -78,78 +75,6 @@ pub struct Part {
     pub lost: LossReport,
 }
 
-/// The page of an owner that has no snapshots. Its coverage is unknown, and therefore empty.
-impl From<ListPage> for Part {
-    fn from(page: ListPage) -> Self {
-        let mut values = page.values.into_iter();
-        let entries = (page.keys.into_iter()).map(|key| PartEntry::existing(key, values.next()));
-        Self {
-            kind: PartKind::Current {
-                coverage: Dependencies::default(),
-                end: page.after,
-                position: None,
-            },
-            entries: entries.collect(),
-            now: Timestamp::ZERO,
-            metadata: page.metadata,
-            lost: page.lost,
-        }
-    }
-}
-
-/// A client's PUT, PATCH or DELETE.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientWrite {
-    /// The key to write.
-    pub key: Key,
-    /// The value of a PUT.
-    pub value: Option<Value>,
-    /// The change of a PATCH. A write with neither a value nor a patch deletes the key.
-    pub patch: Option<Arc<Patch>>,
-    /// The value's time to live in milliseconds; `None` if it never expires.
-    pub ttl_ms: Option<u64>,
-    /// Makes the write conditional: the key's current version must still have this hash, its
-    /// [`read_token`]. `None` writes unconditionally.
-    pub if_unchanged: Option<u64>,
-}
-
-impl ClientWrite {
-    /// Returns an unconditional DELETE.
-    pub fn delete(key: Key) -> Self {
-        Self {
-            key,
-            value: None,
-            patch: None,
-            ttl_ms: None,
-            if_unchanged: None,
-        }
-    }
-
-    /// Returns an unconditional PUT of a value that never expires.
-    pub fn put(key: Key, value: Value) -> Self {
-        Self {
-            value: Some(value),
-            ..Self::delete(key)
-        }
-    }
-
-    /// Returns an unconditional PATCH. A key that it creates never expires.
-    pub fn patch(key: Key, patch: impl Into<Arc<Patch>>) -> Self {
-        Self {
-            patch: Some(patch.into()),
-            ..Self::delete(key)
-        }
-    }
-
-    /// Returns the bytes that the write adds, or `None` if it only removes.
-    pub fn added_bytes(&self) -> Option<usize> {
-        match &self.patch {
-            Some(patch) => (!patch.only_removes()).then(|| patch.bytes()),
-            None => self.value.as_ref().map(Value::size),
-        }
-    }
-}
-
 /// Writes of a batch that one owner executes, and persists together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteRun {
@@ -170,32 +95,17 @@ pub struct WriteRun {
     pub write_concern: WriteConcern,
 }
 
-/// The effect of one write of a batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WriteEffect {
-    /// A PUT wrote a key that did not exist.
-    Created(WriteId),
-    /// A PUT overwrote an existing key.
-    Replaced(WriteId),
-    /// A DELETE removed an existing key.
-    Deleted(WriteId),
-    /// A DELETE found no key.
-    Absent,
-    /// The condition failed, so nothing was written. Holds the key's state.
-    Conflict(VersionTag),
-    /// A patch was written.
-    Patched {
-        /// The patch's write.
-        id: WriteId,
-        /// The hash of the key's state afterwards.
-        token: u64,
-        /// True if the key did not exist before, and exists afterwards.
-        is_created: bool,
-        /// The counter after an increment.
-        counter: Option<i128>,
-    },
-    /// The key does not take the patch. Nothing was written.
-    Rejected(PatchError),
+/// The outcome of one write of a batch, with the facts that its client is told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WriteReceipt {
+    /// What the owner has done.
+    pub outcome: KeyOutcome,
+    /// The write that was made, if any.
+    pub id: Option<WriteId>,
+    /// The key's state after a patch or a conflict. In the other cases it follows from `id`.
+    pub tag: Option<VersionTag>,
+    /// The counter after an increment.
+    pub counter: Option<i128>,
 }
 
 /// Identifies a state of a key, for `if-unchanged`.
@@ -217,35 +127,53 @@ impl VersionTag {
     }
 }
 
-impl WriteEffect {
-    /// Returns the write that was made, if any.
-    pub fn written(self) -> Option<WriteId> {
-        match self {
-            Self::Created(id)
-            | Self::Replaced(id)
-            | Self::Deleted(id)
-            | Self::Patched { id, .. } => Some(id),
-            Self::Absent | Self::Conflict(_) | Self::Rejected(_) => None,
+impl WriteReceipt {
+    /// Returns a receipt without a tag or a counter.
+    pub fn new(outcome: KeyOutcome, id: Option<WriteId>) -> Self {
+        Self {
+            outcome,
+            id,
+            tag: None,
+            counter: None,
         }
+    }
+
+    /// Returns the receipt for `write`, after which its key had `state` at the time `now`.
+    pub fn of(
+        write: &ClientWrite,
+        outcome: KeyOutcome,
+        state: Option<&Version>,
+        now: Timestamp,
+    ) -> Self {
+        let written = state.filter(|_| outcome.is_write());
+        let mut receipt = Self::new(outcome, written.map(|it| it.id));
+        if outcome == KeyOutcome::Conflict {
+            let live = state.filter(|it| it.value_at(now).is_some());
+            receipt.tag = Some(VersionTag {
+                timestamp: live.map_or(Timestamp::ZERO, |it| it.id.timestamp),
+                token: token_at(&write.key, live, now),
+            });
+        } else if let (KeyOutcome::Patched { .. }, Some(state)) = (outcome, state) {
+            receipt.tag = Some(VersionTag {
+                timestamp: state.id.timestamp,
+                token: state.read_token(&write.key, now),
+            });
+            let counter = state
+                .content
+                .value()
+                .filter(|_| write.change.is_increment());
+            receipt.counter = counter.and_then(|value| value.json().parse().ok());
+        }
+        receipt
     }
 
     /// Returns the state of the key afterwards. A rejection does not tell it.
     pub fn version(self, key: &Key) -> Option<VersionTag> {
-        match self {
-            Self::Created(id) | Self::Replaced(id) => Some(VersionTag::of(key, Some(id))),
-            Self::Deleted(_) | Self::Absent => Some(VersionTag::of(key, None)),
-            Self::Conflict(tag) => Some(tag),
-            Self::Patched { id, token, .. } => Some(VersionTag {
-                timestamp: id.timestamp,
-                token,
-            }),
-            Self::Rejected(_) => None,
+        match self.outcome {
+            KeyOutcome::Created | KeyOutcome::Replaced => Some(VersionTag::of(key, self.id)),
+            KeyOutcome::Deleted | KeyOutcome::Absent => Some(VersionTag::of(key, None)),
+            _ => self.tag,
         }
-    }
-
-    /// True if the key's state has kept the write from being made, which ends an ordered batch.
-    pub fn is_conflict(self) -> bool {
-        matches!(self, Self::Conflict(_) | Self::Rejected(_))
     }
 }
 
@@ -253,7 +181,7 @@ impl WriteEffect {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunResponse {
     /// One for each write. `None` if the owner has refused it, or has stopped before it.
-    pub effects: Vec<Option<WriteEffect>>,
+    pub receipts: Vec<Option<WriteReceipt>>,
     /// The run's metadata, with the versions that it has written or read.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,

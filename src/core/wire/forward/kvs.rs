@@ -1,26 +1,20 @@
 //! A client's request for a single key, and its result.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
-use super::{LossReport, MetadataFields, Wait};
+use super::{LossReport, Wait};
 use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
-use crate::core::write::patch::{Patch, PatchError};
+use crate::core::request::{Change, ClientWrite, KeyOutcome};
 use crate::core::write::{Value, Write};
 
 /// A client's parsed request for one key. Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KvsRequest {
     /// The operation and its key.
     pub operation: KvsOperation,
     /// The client's causal metadata. The owner must have applied the writes that it names.
-    #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// For a conditional write, the `read_token` of the version that the client read. The token
-    /// is a hash. The write succeeds only if the key's current version has the same token.
-    pub expected_token: Option<u64>,
     /// The wait for missing dependencies. `None` selects the server's default.
     pub wait: Option<Wait>,
     /// The number of replicas that a write waits for.
@@ -34,7 +28,7 @@ impl KvsRequest {
         Self {
             operation,
             metadata,
-            expected_token: None,
+
             wait: None,
             write_concern: WriteConcern::LOCAL,
         }
@@ -48,13 +42,30 @@ impl KvsRequest {
     /// the version in that response would report a false conflict.
     pub fn require_unchanged(&mut self, read: &Metadata) {
         self.metadata.merge(read);
-        let key = self.operation.key();
-        self.expected_token = Some(key.map_or(read.read_token, |key| read.expected_token(key)));
+        match &mut self.operation {
+            KvsOperation::Write(write) => {
+                write.if_unchanged = Some(read.expected_token(&write.key));
+            }
+            KvsOperation::Invalid { is_conditional, .. } => *is_conditional = true,
+            KvsOperation::Get { .. } => {}
+        }
     }
 
     /// True if the request is a conditional write.
     pub fn is_conditional(&self) -> bool {
-        self.expected_token.is_some()
+        match &self.operation {
+            KvsOperation::Write(write) => write.if_unchanged.is_some(),
+            KvsOperation::Invalid { is_conditional, .. } => *is_conditional,
+            KvsOperation::Get { .. } => false,
+        }
+    }
+
+    /// True if the request may run without the dependencies that `Prefer: available` waives.
+    pub fn may_waive(&self) -> bool {
+        match &self.operation {
+            KvsOperation::Write(write) => write.may_waive(),
+            _ => !self.is_conditional(),
+        }
     }
 
     /// True if the request waits neither for dependencies nor for replicas, and has no condition. A
@@ -68,10 +79,13 @@ impl KvsRequest {
     /// Estimates the request's size on the wire, in bytes.
     pub fn weight(&self) -> usize {
         let content = match &self.operation {
-            KvsOperation::Put { value, .. } => value.size(),
-            KvsOperation::Patch { patch, .. } => patch.bytes(),
+            KvsOperation::Write(write) => match &write.change {
+                Change::Put(value) => value.size(),
+                Change::Patch(patch) => patch.bytes(),
+                Change::Delete => 0,
+            },
             KvsOperation::Invalid { error, .. } => error.explanation().len(),
-            KvsOperation::Get { .. } | KvsOperation::Delete { .. } => 0,
+            KvsOperation::Get { .. } => 0,
         };
         let key = self.operation.key().map_or(0, |key| key.as_bytes().len());
         key + content + metadata_weight(&self.metadata)
@@ -83,27 +97,15 @@ fn metadata_weight(metadata: &Metadata) -> usize {
 }
 
 /// The operation of a [`KvsRequest`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KvsOperation {
     /// Reads a key.
     Get {
         /// The key to read.
         key: Key,
     },
-    /// Writes a key.
-    Put {
-        /// The key to write.
-        key: Key,
-        /// The new value.
-        value: Value,
-        /// The value's time to live, in milliseconds. `None` if it never expires.
-        ttl_ms: Option<u64>,
-    },
-    /// Deletes a key.
-    Delete {
-        /// The key to delete.
-        key: Key,
-    },
+    /// Puts, patches or deletes a key.
+    Write(ClientWrite),
     /// A malformed request, which changes nothing. The node still routes it like a valid request,
     /// because other errors take precedence (contract §2). An unavailable shard is reported before
     /// any defect in the request. An unmet dependency is reported before most defects.
@@ -112,17 +114,10 @@ pub enum KvsOperation {
         key: Option<Key>,
         /// The kind of operation that the client intended.
         method: KvsMethod,
+        /// True if the client intended a conditional write.
+        is_conditional: bool,
         /// The request's first defect, in the order of checks that the API contract specifies.
         error: InvalidRequest,
-    },
-    /// Changes a part of a key's value.
-    Patch {
-        /// The key to change.
-        key: Key,
-        /// The change.
-        patch: Arc<Patch>,
-        /// The time to live if the patch creates the key, in milliseconds.
-        ttl_ms: Option<u64>,
     },
 }
 
@@ -130,11 +125,16 @@ impl KvsOperation {
     /// Returns the key, or `None` if the client sent an invalid one.
     pub fn key(&self) -> Option<&Key> {
         match self {
-            Self::Get { key }
-            | Self::Put { key, .. }
-            | Self::Delete { key }
-            | Self::Patch { key, .. } => Some(key),
+            Self::Get { key } | Self::Write(ClientWrite { key, .. }) => Some(key),
             Self::Invalid { key, .. } => key.as_ref(),
+        }
+    }
+
+    /// Returns the write, if the operation is a valid one.
+    pub fn as_write(&self) -> Option<&ClientWrite> {
+        match self {
+            Self::Write(write) => Some(write),
+            Self::Get { .. } | Self::Invalid { .. } => None,
         }
     }
 
@@ -142,13 +142,14 @@ impl KvsOperation {
     pub fn is_write(&self) -> bool {
         match self {
             Self::Get { .. } => false,
-            Self::Put { .. } | Self::Delete { .. } | Self::Patch { .. } => true,
+            Self::Write(_) => true,
             Self::Invalid { method, .. } => *method != KvsMethod::Get,
         }
     }
 }
 
-/// The kind of a [`KvsOperation`].
+/// The method of a request that may travel although it is malformed. A malformed PATCH fails at
+/// once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KvsMethod {
     /// A read.
@@ -227,13 +228,15 @@ impl WriteConcern {
 }
 
 /// The result of a [`KvsRequest`] that an owner has executed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KvsResponse {
-    /// The effect of the request, or the state of the key that it read.
-    pub outcome: KvsOutcome,
+    /// What the owner has found or done.
+    pub outcome: KeyOutcome,
+    /// The value that a GET has found, the current value after a conflict, or the counter after an
+    /// increment.
+    pub value: Option<StoredValue>,
     /// The client's new metadata. It combines the request's metadata with the version that the
     /// request read or wrote.
-    #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// The key's shard under the map that the owner used. `None` in a cluster without shards.
     pub shard: Option<ShardId>,
@@ -246,48 +249,8 @@ pub struct KvsResponse {
 
 impl KvsResponse {
     pub(super) fn weight(&self) -> usize {
-        let value = match &self.outcome {
-            KvsOutcome::Found(it) | KvsOutcome::Conflict(Some(it)) => it.value.size(),
-            _ => 0,
-        };
+        let value = self.value.as_ref().map_or(0, |it| it.value.size());
         value + metadata_weight(&self.metadata)
-    }
-}
-
-/// The effect of a [`KvsRequest`], or the state of the key that it read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KvsOutcome {
-    /// A PUT wrote a key that did not exist.
-    Created,
-    /// A PUT overwrote an existing key.
-    Replaced,
-    /// A DELETE removed an existing key.
-    Deleted,
-    /// A GET found this value.
-    Found(StoredValue),
-    /// A GET or DELETE found that the key does not exist. Nothing was written.
-    Absent,
-    /// The condition of a conditional write failed, so nothing was written. Holds the key's current
-    /// value, or `None` if the key is absent.
-    Conflict(Option<StoredValue>),
-    /// A patch was written.
-    Patched {
-        /// True if the key did not exist before, and exists afterwards.
-        is_created: bool,
-        /// The counter after an increment.
-        counter: Option<StoredValue>,
-    },
-    /// The key does not take the patch. Nothing was written.
-    Rejected(PatchError),
-}
-
-impl KvsOutcome {
-    /// True if the request wrote or deleted the key.
-    pub fn is_write(&self) -> bool {
-        matches!(
-            self,
-            Self::Created | Self::Replaced | Self::Deleted | Self::Patched { .. }
-        )
     }
 }
 

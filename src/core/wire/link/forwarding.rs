@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::core::sharding::map::MapId;
 use crate::core::wire::forward::{ForwardResponse, KvsRequest};
 
-/// The first protocol version that has [`ForwardFrame`]s.
-pub const FORWARDING_VERSION: u8 = 8;
-
 /// The maximum [weight](KvsRequest::weight) of a request in a frame, and of a read's response.
 pub const FORWARD_MAX_BYTES: usize = 16 << 10;
 

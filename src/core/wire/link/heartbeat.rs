@@ -5,7 +5,8 @@
 //! therefore sends the cluster state only when it has changed. A watermark that has the same
 //! timestamp for all members of that state, as it normally does, is sent as that one timestamp.
 //!
-//! A level above the lowest follows the other fields. No node of protocol 7 has a link at that level.
+//! A level above the lowest follows the other fields. No node of protocol 7 has a link at that
+//! level.
 
 use std::sync::Arc;
 

@@ -10,7 +10,8 @@ use serde_json::value::RawValue;
 use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
-use crate::core::wire::forward::{ClientWrite, InvalidRequest};
+use crate::core::request::{Change, ClientWrite};
+use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Value;
 use crate::http::error::ApiError;
 use crate::http::handlers::keys::parse_ttl_ms;
@@ -103,19 +104,17 @@ impl BatchParser<'_> {
         let key = self.key(key.ok_or("there is no member \"key\"")?)?;
         let ttl = ttl.map(RawValue::get).filter(|it| *it != "null");
         let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
-        let value = match (value, boolean("delete", delete)? == Some(true)) {
-            (None, false) if patch.is_some() => None,
-            _ if patch.is_some() => {
-                return Err("a patch has neither \"value\" nor \"delete\"".to_owned());
+        let change = match (patch, value, boolean("delete", delete)? == Some(true)) {
+            (Some(patch), None, false) => Change::Patch(patch),
+            (Some(_), ..) => return Err("a patch has neither \"value\" nor \"delete\"".to_owned()),
+            (None, Some(json), false) => {
+                Change::Put(Value::within(&self.0.body, json.get()).ok_or_else(too_deep)?)
             }
-            (Some(json), false) => {
-                Some(Value::within(&self.0.body, json.get()).ok_or_else(too_deep)?)
-            }
-            (None, true) if ttl.is_none() => None,
-            (None, false) => {
+            (None, None, true) if ttl.is_none() => Change::Delete,
+            (None, None, false) => {
                 return Err("expected \"value\", or \"delete\": true, or a patch".to_owned());
             }
-            (_, true) => return Err("a delete has neither \"value\" nor \"ttl\"".to_owned()),
+            (None, _, true) => return Err("a delete has neither \"value\" nor \"ttl\"".to_owned()),
         };
         let ttl_ms = ttl.map(parse_ttl_ms).transpose();
         let ttl_ms = ttl_ms.map_err(|detail| format!("ttl is malformed: {detail}"))?;
@@ -129,8 +128,7 @@ impl BatchParser<'_> {
         Ok(ClientWrite {
             if_unchanged: read.map(|read| read.expected_token(&key)),
             key,
-            value,
-            patch,
+            change,
             ttl_ms,
         })
     }

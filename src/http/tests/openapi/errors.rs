@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::{DOCUMENT, fields, names, operation, public_routes, resolve};
 use crate::core::id::ShardId;
+use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Dependencies;
@@ -58,12 +59,18 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
     };
     every![ServiceError:
         Invalid(InvalidRequest::KeyTooLong),
+        Refused(ClientRefusal::Starting), ShardDown(ShardId(0)), DataDoesNotFit(Box::new(shortfall)),
+        NoSnapshot, OutdatedOwners(Vec::new()),
+        TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
+        NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
+    ]
+}
+
+fn client_refusals() -> impl IntoIterator<Item = ClientRefusal> {
+    every![ClientRefusal:
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
         Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull,
-        DiskHung, ShardDown(ShardId(0)), DataDoesNotFit(Box::new(shortfall)),
-        ValuesTooLarge(1), NoSnapshot, OutdatedOwners(Vec::new()), LevelBlocked(Vec::new()),
-        Overloaded, TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
-        NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
+        DiskHung, ValuesTooLarge(1), LevelBlocked(Vec::new()), Overloaded,
     ]
 }
 
@@ -87,10 +94,12 @@ fn public_errors() -> Vec<ApiError> {
         MalformedPatch(String::new()), MalformedLevel, LevelNotLowered,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
-        CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Starting),
+        CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Refused(ClientRefusal::Starting)),
     ]);
     errors.extend(invalid_requests().into_iter().map(ApiError::from));
     errors.extend(service_errors().into_iter().map(ApiError::from));
+    let refused = client_refusals().into_iter().map(ServiceError::from);
+    errors.extend(refused.map(ApiError::from));
     errors.extend(refusals().into_iter().map(ApiError::from));
     errors.retain(|error| {
         use ApiError::{MalformedPeerMessage, Refused};

@@ -1,4 +1,5 @@
-//! `causet export --output`: the markers, the atomic replacement, and paths that are no plain files.
+//! `causet export --output`: the markers, the atomic replacement, and paths that are no plain
+//! files.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt, symlink};

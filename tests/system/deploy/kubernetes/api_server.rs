@@ -95,7 +95,8 @@ impl ApiServer {
         command
     }
 
-    /// Has the server validate and admit `objects`, without storing them. A warning is an error too.
+    /// Has the server validate and admit `objects`, without storing them. A warning is an error
+    /// too.
     pub(super) fn admit(&self, objects: &[Value]) -> Result<(), String> {
         let create = "create --filename - --dry-run=server --validate=strict --warnings-as-errors";
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});

@@ -1,5 +1,5 @@
-//! A client that calls the pods through a stand-in for the client Service. It never retries, because
-//! a client library's failover would hide a pod that is in the Service at the wrong time.
+//! A client that calls the pods through a stand-in for the client Service. It never retries,
+//! because a client library's failover would hide a pod that is in the Service at the wrong time.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -79,8 +79,8 @@ impl Direction {
         }
     }
 
-    /// Returns the arrival time of a packet that is sent `now`, or `None` if it is dropped. A packet
-    /// never overtakes an earlier one, because real jitter comes from queues.
+    /// Returns the arrival time of a packet that is sent `now`, or `None` if it is dropped. A
+    /// packet never overtakes an earlier one, because real jitter comes from queues.
     pub(super) fn send(&mut self, bytes: usize, now: Instant) -> Option<Instant> {
         let path = self.path;
         let overflows = self.idle_at > now + path.round_trip.max(QUEUE_MIN);

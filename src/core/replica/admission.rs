@@ -1,4 +1,4 @@
-//! Checks the dependencies of client requests, and creates their writes.
+//! Checks the dependencies of client requests.
 //!
 //! The replica *admits* (serves) a request unless it is still waiting for one of the request's
 //! dependencies in the requested slots (protocol §2). If the replica lacks a dependency but has
@@ -9,19 +9,23 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::held_slots::HeldSlots;
+use super::peers::Peers;
+use super::writer::LocalWriter;
 use crate::core::clock::losses::LostWrites;
 use crate::core::clock::range_state::RangeState;
 use crate::core::clock::watermark::Watermark;
-use crate::core::gate::parking::AwaitedWrite;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::{Slot, slot_of};
-use crate::core::store::OpenTotals;
 use crate::core::wire::forward::LossReport;
-use crate::core::write::{Content, Dependencies, Version, Write};
+use crate::core::write::{Dependencies, Version};
+
+/// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
+/// with this timestamp. With `None`, it waits until the replica's watermark reaches the timestamp.
+pub type AwaitedWrite = (Option<Writer>, Timestamp);
 
 /// The reason why a replica cannot serve a request now. Nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,8 +52,8 @@ pub struct Admission {
     /// Tombstones up to this timestamp may have been collected. A client that finds a key without
     /// any version depends on them.
     pub gc_horizon: Timestamp,
-    /// The time that decides whether a value has expired for this request. [`Replica::admit`]
-    /// leaves it at zero. The caller sets it to the result of [`Replica::time_for`].
+    /// The time that decides whether a value has expired for this request. The check
+    /// leaves it at zero, and the gate sets it.
     pub now: Timestamp,
 }
 
@@ -113,14 +117,26 @@ pub enum RequestScope<'a> {
     Any,
 }
 
-impl Replica {
+/// The parts of a replica that decide whether a dependency is met.
+pub(super) struct DependencyCheck<'a> {
+    pub(super) peers: &'a Peers,
+    pub(super) slots: &'a HeldSlots,
+    pub(super) writer: &'a LocalWriter,
+    pub(super) stable: &'a Arc<Watermark>,
+}
+
+impl<'a> DependencyCheck<'a> {
     /// Checks whether the replica can serve a request with this metadata, and which of the
     /// request's dependencies are lost.
     ///
     /// # Errors
     /// Returns [`AdmitError`] if the replica is still waiting for a dependency, or does not hold
     /// the requested slots.
-    pub fn admit(&self, scope: RequestScope, metadata: &Metadata) -> Result<Admission, AdmitError> {
+    pub(super) fn admit(
+        &self,
+        scope: RequestScope,
+        metadata: &Metadata,
+    ) -> Result<Admission, AdmitError> {
         let mut admission = Admission {
             stable: self.stable.clone(),
             ..Admission::default()
@@ -151,7 +167,7 @@ impl Replica {
 
     /// Returns the writes that all owned slots have: their least clock, and their least watermark
     /// as the `base`. It omits the writers that have ended and whose writes all members have.
-    pub fn coverage(&self) -> Dependencies {
+    pub(super) fn coverage(&self) -> Dependencies {
         let states = || (self.states_in_scope(RequestScope::All)).map(|(it, _)| &it.coverage);
         let writers = states().flat_map(|it| it.clock.recent().iter());
         let least = |(writer, _)| Some((writer, states().map(|it| it.clock.get(&writer)).min()?));
@@ -168,24 +184,25 @@ impl Replica {
     fn states_in_scope(
         &self,
         scope: RequestScope,
-    ) -> impl Iterator<Item = (&RangeState, Option<Slot>)> {
+    ) -> impl Iterator<Item = (&'a RangeState, Option<Slot>)> + use<'a> {
         let slot = match scope {
             RequestScope::Key(key) => Some(slot_of(key)),
-            RequestScope::Any => self.owned_slots().first_from(0),
+            RequestScope::Any => self.peers.owned_slots().first_from(0),
             RequestScope::All => None,
         };
         let one = slot.and_then(|slot| {
             let range_state = self
-                .range_states
+                .slots
+                .assigned()
                 .get(slot)
-                .or_else(|| self.handoff_copies.get(slot));
+                .or_else(|| self.slots.handoff().get(slot));
             range_state.map(|range_state| (range_state, Some(slot)))
         });
         // No request reads the copy for a pending map.
-        let owned = matches!(scope, RequestScope::All).then(|| self.owned_slots());
+        let owned = matches!(scope, RequestScope::All).then(|| self.peers.owned_slots());
         let is_read =
             move |it: &&RangeState| owned.as_ref().is_some_and(|own| it.slots.intersects(own));
-        let all = self.range_states.iter().filter(is_read);
+        let all = self.slots.assigned().iter().filter(is_read);
         one.into_iter()
             .chain(all.map(|range_state| (range_state, None)))
     }
@@ -198,7 +215,7 @@ impl Replica {
         range_state: &RangeState,
         slot: Option<Slot>,
     ) -> bool {
-        match (slot, self.writer) {
+        match (slot, self.writer.current()) {
             (Some(slot), _) => range.contains(slot),
             (None, Some(own)) if own.range == range => true,
             (None, Some(own)) if own.range.is_sibling_of(range) => false,
@@ -243,9 +260,9 @@ impl Replica {
         }
         let all_owners_have = |timestamp| {
             let survivor = WriteId { timestamp, ..*id };
-            self.has_passed(&range_state.gc_horizon, &survivor)
+            self.peers.has_passed(&range_state.gc_horizon, &survivor)
         };
-        self.has_passed(&range_state.coverage.watermark, id)
+        self.peers.has_passed(&range_state.coverage.watermark, id)
             && (id.timestamp <= range_state.history.untracked_upto
                 || all_owners_have(id.timestamp)
                 || all_owners_have(applied) && self.is_lost_in_all_slots(id, applied))
@@ -255,24 +272,16 @@ impl Replica {
     /// awaits a write of its writer after `applied` and up to `id`.
     fn is_lost_in_all_slots(&self, id: &WriteId, applied: Timestamp) -> bool {
         let holds_range = |own: Writer| [id.writer.range, ShardRange::ALL].contains(&own.range);
-        self.writer.is_some_and(holds_range)
-            && self.range_states.iter().all(|it| {
+        self.writer.current().is_some_and(holds_range)
+            && self.slots.assigned().iter().all(|it| {
                 it.coverage.clock.get(&id.writer) <= applied
-                    && self.has_passed(&it.coverage.watermark, id)
+                    && self.peers.has_passed(&it.coverage.watermark, id)
             })
-    }
-
-    /// True if `watermark` has reached the write. For a write from a node that is not a member, it
-    /// suffices that the entries of all members have.
-    pub(super) fn has_passed(&self, watermark: &Watermark, id: &WriteId) -> bool {
-        let has_reached = |member| watermark.get(&member) >= id.timestamp;
-        has_reached(id.writer.member)
-            || !self.cluster.is_member(id.writer.member) && self.cluster.members().all(has_reached)
     }
 
     /// True if a request can stop waiting for this dependency. If `writer` is set, the dependency
     /// is one write. Otherwise it is met once the replica's watermark reaches `timestamp`.
-    pub fn is_met(&self, scope: RequestScope, (writer, timestamp): &AwaitedWrite) -> bool {
+    pub(super) fn is_met(&self, scope: RequestScope, (writer, timestamp): &AwaitedWrite) -> bool {
         self.states_in_scope(scope)
             .all(|(range_state, _)| match *writer {
                 None => range_state.coverage.watermark.highest() >= *timestamp,
@@ -285,96 +294,20 @@ impl Replica {
                 }
             })
     }
-
-    /// Returns a counter that changes whenever this key's slot may have been written.
-    pub fn write_counter(&self, key: &Key) -> (u32, u32) {
-        self.slot_counters.get(slot_of(key))
-    }
-
-    /// Returns the totals that this replica's increments continue, or `None` if it owns no shard.
-    pub fn open_totals(&self) -> Option<OpenTotals> {
-        Some(OpenTotals {
-            writer: self.writer?,
-            ended_upto: self.totals_ended,
-        })
-    }
-
-    /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
-    /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
-    pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
-        if metadata.timestamp <= self.hlc {
-            return 0;
-        }
-        metadata.timestamp.ms().saturating_sub(wall_ms)
-    }
-
-    /// Creates a write and records it in the vector clocks. The caller must pass the write to the
-    /// store.
-    ///
-    /// Returns the new write and the timestamp of the same writer's previous write. Returns `None`
-    /// if the key is outside this node's shard range.
-    pub fn write(
-        &mut self,
-        key: Key,
-        content: Content,
-        metadata: &Metadata,
-        wall_ms: u64,
-    ) -> Option<(Write, Timestamp)> {
-        self.write_with(key, |_| content, metadata, wall_ms)
-    }
-
-    /// Like [`Replica::write`], for a content that includes the new write ID.
-    pub fn write_with(
-        &mut self,
-        key: Key,
-        content: impl FnOnce(WriteId) -> Content,
-        metadata: &Metadata,
-        wall_ms: u64,
-    ) -> Option<(Write, Timestamp)> {
-        let slot = slot_of(&key);
-        let writer = self.writer().filter(|writer| writer.range.contains(slot))?;
-        let watermarks = self
-            .range_states
-            .iter()
-            .map(|it| it.coverage.watermark.highest());
-        let seen = watermarks.fold(
-            metadata.timestamp.max(self.closed_timestamp),
-            Timestamp::max,
-        );
-        self.hlc = self.hlc.tick(seen, wall_ms);
-        let id = WriteId {
-            timestamp: self.hlc,
-            writer,
-        };
-        let previous = std::mem::replace(&mut self.last_written, id.timestamp);
-        let range_slots = self.slots_of(writer.range);
-        for range_state in self.range_states.iter_mut() {
-            if range_state.slots.intersects(&range_slots) {
-                range_state.coverage.clock.raise(writer, id.timestamp);
-            }
-        }
-        self.slot_counters.increment(slot);
-        let version = Version {
-            id,
-            deps: metadata.deps.clone(),
-            content: content(id),
-        };
-        let version = Arc::new(version);
-        Some((Write { key, version }, previous))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::core::membership::cluster::ClusterState;
+    use crate::core::replica::Replica;
     use crate::core::sharding::map::ShardMap;
     use crate::core::sharding::slots::SlotSet;
     use crate::core::testing::{
         CONFIG, batch, bootstrapped, heartbeat, member, replica, wall, write_after, write_id,
         writer,
     };
-    use crate::core::write::Value;
+    use crate::core::write::{Content, Value, Write};
 
     #[test]
     fn a_client_that_saw_a_key_expire_does_not_see_it_at_a_slower_clock() {
@@ -551,8 +484,8 @@ mod tests {
             exchange_progress(&mut replica, &mut behind, 40);
             assert!(replica.admit(RequestScope::Any, &sent).is_err());
         }
-        let repaired = replica.range_states.iter().next().unwrap();
-        behind.range_states.merge(repaired);
+        let repaired = replica.range_states().iter().next().unwrap();
+        behind.slots.assigned_mut().merge(repaired);
         exchange_progress(&mut replica, &mut behind, 40);
         let admission = replica.admit(RequestScope::Any, &sent).unwrap();
         assert!(admission.has_losses());
@@ -566,11 +499,11 @@ mod tests {
         let id = write_id(3, 30);
         let key = Key::placeholder();
         // A repair had reached all other slots when its source died.
-        let mut copied = replica.range_states.iter().next().unwrap().clone();
+        let mut copied = replica.range_states().iter().next().unwrap().clone();
         let unreached = SlotSet::between(slot_of(&key), slot_of(&key));
         copied.slots = copied.slots.difference(&unreached);
         copied.coverage.clock.raise(id.writer, id.timestamp);
-        replica.range_states.merge(&copied);
+        replica.slots.assigned_mut().merge(&copied);
         let scope = RequestScope::Key(&key);
         let sent = observing(&[id]);
         for _ in 0..3 {
@@ -578,7 +511,7 @@ mod tests {
             assert!(replica.admit(scope, &sent).is_err());
             assert!(!replica.is_met(scope, &(Some(id.writer), id.timestamp)));
         }
-        behind.range_states.merge(&copied);
+        behind.slots.assigned_mut().merge(&copied);
         exchange_progress(&mut replica, &mut behind, 40);
         assert!(replica.admit(scope, &sent).unwrap().has_losses());
     }
@@ -605,7 +538,7 @@ mod tests {
         for expected in [[false, false], [true, false], [true, true]] {
             let heartbeats = replicas.each_ref().map(|it| heartbeat(it, 40));
             for replica in &mut replicas {
-                let own = replica.own;
+                let own = replica.identity().member;
                 for heartbeat in heartbeats.iter().filter(|it| it.from.member != own) {
                     replica.receive_heartbeat(heartbeat.clone(), 40);
                 }
@@ -626,20 +559,6 @@ mod tests {
         assert_eq!(replica.skew_ms(&metadata, 100), 800);
         replica.deliver(batch(0, vec![write_after(2, 900, &[])]));
         assert_eq!(replica.skew_ms(&metadata, 100), 0);
-    }
-
-    #[test]
-    fn the_write_counter_of_a_key_changes_with_local_and_pushed_writes() {
-        let mut replica = replica(1, &[2]);
-        let pushed = write_after(2, 5, &[]);
-        let keys = [Key::placeholder(), pushed.key.clone()];
-        let counters = |replica: &Replica| keys.each_ref().map(|key| replica.write_counter(key));
-        let initial = counters(&replica);
-        put(&mut replica, &Metadata::default(), 5);
-        let after_put = counters(&replica);
-        assert!(after_put[0] != initial[0] && after_put[1] == initial[1]);
-        replica.deliver(batch(0, vec![pushed]));
-        assert_ne!(counters(&replica)[1], initial[1]);
     }
 
     #[test]

@@ -1,0 +1,128 @@
+//! Detects that a key has changed while the store was checking a write to it (ADR 8).
+//!
+//! The store answers a check some messages later. Writes that were sent to the store after the
+//! check come before the checked write, and the check has not seen them.
+//!
+//! Invariant: a key has an entry exactly while one of its checks is open.
+
+use std::collections::BTreeMap;
+
+use crate::core::id::Key;
+use crate::core::write::Write;
+
+/// The numbers of a key's changes at the start of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct CheckStamp {
+    versions: u64,
+    patches: u64,
+}
+
+/// The largest change of a key during a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interference {
+    None,
+    /// The key has only been patched.
+    Patch,
+    /// The key may have a new version, which also erases its totals.
+    Version,
+}
+
+#[derive(Debug, Default)]
+struct CheckedKey {
+    open: usize,
+    changes: CheckStamp,
+}
+
+/// The keys whose checks the store has not answered yet.
+#[derive(Debug, Default)]
+pub(super) struct OpenChecks {
+    keys: BTreeMap<Key, CheckedKey>,
+}
+
+impl OpenChecks {
+    /// Records a new check. The caller must pass its stamp to [`OpenChecks::end`].
+    pub(super) fn begin(&mut self, key: &Key) -> CheckStamp {
+        let checked = self.keys.entry(key.clone()).or_default();
+        checked.open += 1;
+        checked.changes
+    }
+
+    /// Records writes that go to the store.
+    pub(super) fn record(&mut self, writes: &[Write]) {
+        if self.keys.is_empty() {
+            return;
+        }
+        for write in writes {
+            match self.keys.get_mut(&write.key) {
+                Some(checked) if write.is_patch() => checked.changes.patches += 1,
+                Some(checked) => checked.changes.versions += 1,
+                None => {}
+            }
+        }
+    }
+
+    /// Records a page of a repair, which may also remove keys that it does not name.
+    pub(super) fn record_page(&mut self) {
+        for checked in self.keys.values_mut() {
+            checked.changes.versions += 1;
+        }
+    }
+
+    /// Ends the check that began with `stamp`, and returns what has happened to its key since.
+    pub(super) fn end(&mut self, key: &Key, stamp: CheckStamp) -> Interference {
+        let Some(checked) = self.keys.get_mut(key) else {
+            return Interference::Version;
+        };
+        let changes = checked.changes;
+        checked.open -= 1;
+        if checked.open == 0 {
+            self.keys.remove(key);
+        }
+        if changes.versions != stamp.versions {
+            Interference::Version
+        } else if changes.patches != stamp.patches {
+            Interference::Patch
+        } else {
+            Interference::None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::store::Store;
+    use crate::core::testing::{increment, patch_write, write_after};
+
+    #[test]
+    fn each_check_learns_of_the_changes_to_its_own_key_since_its_own_start() {
+        let version = write_after(2, 5, &[]);
+        let key = version.key.clone();
+        let patch = patch_write(&Store::default(), &key, &increment(1), version.id(), None);
+        let mut checks = OpenChecks::default();
+        let first = checks.begin(&key);
+        checks.record(&[version]);
+        let second = checks.begin(&key);
+        checks.record(&[patch.unwrap()]);
+        let third = checks.begin(&key);
+        checks.record(&[write_after(2, 6, &[])]);
+        assert_eq!(
+            [first, second, third].map(|stamp| checks.end(&key, stamp)),
+            [
+                Interference::Version,
+                Interference::Patch,
+                Interference::None
+            ]
+        );
+        assert!(checks.keys.is_empty());
+    }
+
+    #[test]
+    fn a_page_of_a_repair_may_have_changed_any_key() {
+        let key = Key::placeholder();
+        let mut checks = OpenChecks::default();
+        let stamp = checks.begin(&key);
+        checks.record_page();
+        assert_eq!(checks.end(&key, stamp), Interference::Version);
+    }
+}

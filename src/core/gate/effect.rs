@@ -1,0 +1,133 @@
+//! The events that the gate takes, and the effects that it returns.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::checks::CheckStamp;
+use super::request::{ClientOutcome, FeedStart, GateRequest, ReplyTo};
+use crate::core::id::Key;
+use crate::core::metadata::Metadata;
+use crate::core::request::{ClientRefusal, ClientWrite, KeyResult};
+use crate::core::snapshot::AdmittedQuery;
+use crate::core::store::{OpenTotals, RepairPage, WritePlan};
+use crate::core::watch::FeedProgress;
+use crate::core::write::patch::Patch;
+use crate::core::write::{PushedWrite, Write};
+
+/// Something that has happened at the node, and concerns its clients' requests.
+#[derive(Debug)]
+pub enum GateEvent<C> {
+    /// A client's request has arrived.
+    Request(GateRequest<C>),
+    /// The store has answered a [`GateEffect::Check`].
+    Checked(WriteCheck<C>, Result<WritePlan, KeyResult>),
+    /// The replica has applied these pushed writes, and the store must get them.
+    Delivered(Vec<Write>),
+    /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
+    Repaired(RepairPage, Vec<Write>),
+    /// The replica's periodic work may have raised its watermarks.
+    Tick,
+    /// A [deadline](super::Gate::next_deadline) may have passed, or the wall time may be known now.
+    Timer,
+    /// Another shard map has become active. The senders of parked requests must route them again.
+    MapChanged,
+    /// The node has been removed, or is stopping.
+    Closed,
+    /// The store has become full (true), or has room again.
+    StoreFull(bool),
+}
+
+/// Something that the caller must do. The store must get its share in the order of the effects.
+#[derive(Debug)]
+pub enum GateEffect<C> {
+    /// Responds to the client.
+    Respond(ReplyTo<C>, ClientOutcome),
+    /// Has the store answer a GET.
+    ReadKey(Key, ReplyTo<C>),
+    /// Has the store answer with a part of a snapshot.
+    ReadPart(Box<AdmittedQuery>, ReplyTo<C>),
+    /// Has the store open a feed, and answer with its ID.
+    OpenFeed(Box<FeedStart>, Box<FeedProgress>, ReplyTo<C>),
+    /// Has the store check a write. Its verdict must come back as [`GateEvent::Checked`].
+    Check(WriteCheck<C>),
+    /// Has the store apply a client's write and answer, and pushes the write to the other owners.
+    Commit(Commit<C>),
+    /// Has the store apply the writes of peers.
+    ApplyWrites(Vec<Write>),
+    /// Has the store apply a page of a repair.
+    ApplyPage(RepairPage),
+    /// Counts an occurrence in the metrics.
+    Count(Occurrence),
+}
+
+/// An occurrence that only the metrics show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Occurrence {
+    /// A request has begun to wait for a dependency.
+    Parked,
+    /// A request could not wait, because too many others do.
+    ParkingFull,
+    /// A request depends on lost writes.
+    LostWrites,
+}
+
+/// A client's write whose dependencies are met, and which has no write ID yet.
+#[derive(Debug)]
+pub struct PendingWrite<C> {
+    /// The write, as the client has requested it.
+    pub write: ClientWrite,
+    /// The client's causal metadata, without lost writes.
+    pub metadata: Metadata,
+    /// Receives the response. Its time is that of the write's latest check.
+    pub reply: ReplyTo<C>,
+}
+
+/// A write on its way to the store's check and back.
+#[derive(Debug)]
+pub struct WriteCheck<C> {
+    /// The write to check.
+    pub pending: Box<PendingWrite<C>>,
+    /// The totals that an increment may continue.
+    pub totals: OpenTotals,
+    /// Tells the gate afterwards whether the key has changed during the check.
+    pub stamp: CheckStamp,
+    /// The number of patches behind this one that may share its check.
+    pub followers: usize,
+}
+
+/// A client's write that has got its write ID.
+#[derive(Debug)]
+pub struct Commit<C> {
+    /// The write, with its place among those of its writer.
+    pub pushed: PushedWrite,
+    /// True if the check of a patch has found that it creates its key.
+    pub creates_key: bool,
+    /// Receives the response.
+    pub reply: ReplyTo<C>,
+    /// The metadata of the request.
+    pub sent: Metadata,
+    /// The patch of the request, if it had one. The cell of a total does not show it.
+    pub patch: Option<Arc<Patch>>,
+}
+
+/// The effects that the caller has not taken yet, oldest first.
+#[derive(Debug)]
+pub(super) struct Effects<C>(VecDeque<GateEffect<C>>);
+
+impl<C> Effects<C> {
+    pub(super) fn new() -> Self {
+        Self(VecDeque::new())
+    }
+
+    pub(super) fn push(&mut self, effect: GateEffect<C>) {
+        self.0.push_back(effect);
+    }
+
+    pub(super) fn refuse(&mut self, reply: ReplyTo<C>, refusal: ClientRefusal) {
+        self.push(GateEffect::Respond(reply, ClientOutcome::Refused(refusal)));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<GateEffect<C>> {
+        self.0.pop_front()
+    }
+}

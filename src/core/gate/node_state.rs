@@ -1,0 +1,41 @@
+//! The state of the node around the gate, at the time of one event.
+
+use crate::core::Millis;
+use crate::core::clock::wall_time::WallTime;
+use crate::core::replica::Replica;
+use crate::core::replica::persistence::PersistSchedule;
+use crate::core::request::ClientRefusal;
+use crate::core::wire::ServingStatus;
+
+/// The time, and the parts of the node that the gate consults or changes.
+#[derive(Debug)]
+pub struct NodeState<'a> {
+    /// Checks dependencies, and assigns write IDs.
+    pub replica: &'a mut Replica,
+    /// Accounts for the room on the disk. `None` if the node has no data directory.
+    pub disk: Option<&'a mut PersistSchedule>,
+    /// Only a node that is serving admits requests.
+    pub status: ServingStatus,
+    /// The number of further requests for which the store and the links have room.
+    pub room: usize,
+    /// The monotonic time.
+    pub now: Millis,
+    /// The reading of the node's own wall clock, in milliseconds.
+    pub raw_wall_ms: u64,
+}
+
+impl NodeState<'_> {
+    pub(super) fn wall_time(&mut self) -> WallTime {
+        self.replica.wall_time(self.raw_wall_ms, self.now)
+    }
+
+    /// Returns the refusal for all requests, unless the node is serving.
+    pub(super) fn status_refusal(&self) -> Option<ClientRefusal> {
+        match self.status {
+            ServingStatus::Serving => None,
+            ServingStatus::Starting => Some(ClientRefusal::Starting),
+            ServingStatus::Removed => Some(ClientRefusal::Removed),
+            ServingStatus::Stopping => Some(ClientRefusal::Stopping),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! A client's request on its way through the gate, and its response.
+
+use std::sync::Arc;
+
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::ShardRange;
+use crate::core::id::{Key, ShardId};
+use crate::core::metadata::Metadata;
+use crate::core::replica::{Admission, AdmitError, RequestScope};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use crate::core::snapshot::PartContents;
+use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
+use crate::core::wire::forward::{PartQuery, Wait};
+use crate::core::write::Version;
+
+/// The way back to a client. The gate only carries it, and asks whether the client still waits.
+pub trait ReplyChannel {
+    /// True if the client has disconnected or has stopped waiting. It may have written again since,
+    /// so its request must not be carried out any more.
+    fn is_closed(&self) -> bool;
+}
+
+/// A client's request, which gets one response unless its client has gone.
+#[derive(Debug)]
+pub struct GateRequest<C> {
+    /// The operation that the client requests.
+    pub operation: Operation,
+    /// The client's causal metadata: the writes that the request depends on.
+    pub metadata: Metadata,
+    /// The wait for missing dependencies. `None` selects the server's default.
+    pub wait: Option<Wait>,
+    /// Receives the response.
+    pub reply: ReplyTo<C>,
+}
+
+/// A request's channel, together with the parts of its response that the gate has decided.
+#[derive(Debug)]
+pub struct ReplyTo<C> {
+    /// The way back to the client.
+    pub channel: C,
+    /// The result of the dependency check; the default until the request has passed it.
+    pub admitted: Admission,
+    /// The replica's shard at that check, if the cluster has shards.
+    pub shard: Option<ShardId>,
+}
+
+impl<C> ReplyTo<C> {
+    /// Wraps the channel of a request whose dependencies have not been checked yet.
+    pub fn over(channel: C) -> Self {
+        Self {
+            channel,
+            admitted: Admission::default(),
+            shard: None,
+        }
+    }
+
+    /// Returns the time of the request, which decides whether a value counts as expired.
+    pub fn now(&self) -> Timestamp {
+        self.admitted.now
+    }
+}
+
+/// An operation that a client can request.
+#[derive(Debug, Clone)]
+pub enum Operation {
+    /// Puts, patches or deletes a key.
+    Write(ClientWrite),
+    /// Reads a key.
+    Get {
+        /// The key to read.
+        key: Key,
+    },
+    /// Reads this replica's part of a snapshot. If the replica owns another shard range than the
+    /// query names, the request is refused with [`ClientRefusal::Moved`].
+    ReadPart(Box<PartQuery>),
+    /// Opens a feed of the changes in this replica's shard. The request's metadata must include the
+    /// dependencies of the cursor.
+    OpenFeed(Box<FeedStart>),
+    /// Checks the request's causal dependencies and does nothing else. The service sends this for
+    /// an invalid request, because the HTTP API must report unmet dependencies first.
+    CheckDependencies,
+}
+
+/// The keys that a new feed follows, and the position at which it starts.
+#[derive(Debug, Clone)]
+pub struct FeedStart {
+    /// The keys to follow.
+    pub query: WatchQuery,
+    /// The position of the watch.
+    pub cursor: Cursor,
+    /// The shard range that the caller expects this replica to own. If it owns another one, the
+    /// request is refused with [`ClientRefusal::Moved`].
+    pub shard_range: ShardRange,
+}
+
+impl Operation {
+    /// Returns the keys that the operation concerns, for use in the dependency check.
+    pub fn subject(&self) -> RequestScope<'_> {
+        match self {
+            Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
+            Self::ReadPart(_) | Self::OpenFeed(_) => RequestScope::All,
+            Self::CheckDependencies => RequestScope::Any,
+        }
+    }
+}
+
+/// The result of a [`GateRequest`].
+#[derive(Debug)]
+pub enum ClientOutcome {
+    /// The outcome for one key, and the [state](KeyResult::state) on which the client now depends.
+    Key(KeyOutcome, Option<Arc<Version>>),
+    /// The store has read a part of a snapshot.
+    Part(Box<PartContents>),
+    /// The store has opened this feed.
+    FeedOpened(FeedId),
+    /// The replica cannot continue from the cursor, and has opened no feed.
+    CursorRejected(ResetReason),
+    /// The dependencies of an [`Operation::CheckDependencies`] are met.
+    DependenciesMet,
+    /// The request was refused; nothing was written.
+    Refused(ClientRefusal),
+}
+
+impl From<KeyResult> for ClientOutcome {
+    fn from(result: KeyResult) -> Self {
+        Self::Key(result.outcome, result.state)
+    }
+}
+
+impl ClientOutcome {
+    /// Returns the version that the client has read or written, if there is one.
+    pub fn observed_version(&self) -> Option<&Arc<Version>> {
+        match self {
+            Self::Key(_, state) => state.as_ref(),
+            _ => None,
+        }
+    }
+}
+
+/// The response to a [`GateRequest`].
+#[derive(Debug)]
+pub struct ClientResponse {
+    /// The result of the operation.
+    pub outcome: ClientOutcome,
+    /// The result of checking the request's causal dependencies. It has the default value if the
+    /// request failed that check or never reached it.
+    pub admitted: Admission,
+    /// The shard that the replica owned when it found the request's dependencies met. `None` if the
+    /// request did not pass that check, or if the cluster has no shards.
+    pub shard: Option<ShardId>,
+}
+
+impl ClientResponse {
+    /// Returns the causal metadata for the response. It starts from `sent`, the request's metadata,
+    /// and adds the versions that the client has just read or written. It omits lost writes and the
+    /// writes that all members already have.
+    #[must_use]
+    pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
+        let observed = self.outcome.observed_version().map(AsRef::as_ref);
+        let mut sent = sent;
+        match &self.outcome {
+            ClientOutcome::Part(part) => {
+                sent.merge(&part.observed);
+                sent.raise_base(self.admitted.gc_horizon);
+            }
+            // The key may be absent by a delete whose tombstone is gone.
+            ClientOutcome::Key(_, None) => {
+                sent.raise_base(self.admitted.gc_horizon);
+            }
+            _ => {}
+        }
+        self.admitted.response_metadata(sent, observed)
+    }
+}
+
+impl From<AdmitError> for ClientRefusal {
+    fn from(error: AdmitError) -> Self {
+        match error {
+            AdmitError::NotOwner => Self::Moved,
+            AdmitError::Unmet(missing) => Self::UnmetDependencies {
+                missing,
+                on_their_way: false,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::wire::forward::PartKind;
+
+    #[test]
+    fn an_absence_depends_on_every_delete_whose_tombstone_may_be_gone() {
+        let gc_horizon = Timestamp::from_ms(5);
+        let empty_part = ClientOutcome::Part(Box::new(PartContents {
+            kind: PartKind::Changes,
+            entries: Vec::new(),
+            observed: Metadata::default(),
+        }));
+        for outcome in [
+            ClientOutcome::Key(KeyOutcome::Absent, None),
+            ClientOutcome::Key(KeyOutcome::Conflict, None),
+            empty_part,
+        ] {
+            let response = ClientResponse {
+                outcome,
+                admitted: Admission {
+                    gc_horizon,
+                    ..Admission::default()
+                },
+                shard: None,
+            };
+            assert_eq!(
+                response.updated_metadata(Metadata::default()).deps.base,
+                gc_horizon
+            );
+        }
+    }
+}

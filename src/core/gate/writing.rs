@@ -1,0 +1,269 @@
+//! Takes admitted writes to their write IDs, and passes the writes of peers on to the store.
+//!
+//! A plain PUT gets its ID at once. Every other write depends on its key's state, so the store
+//! checks it first (ADR 8). The check is repeated if the key has changed meanwhile, and that of a
+//! patch also if the node has become another writer.
+//!
+//! Invariant: at the moment when the store applies a checked write, a new check would lead to the
+//! same write, apart from what other replicas' patches have added. This holds because all writes
+//! reach the store through this module, which records them in the open checks.
+
+use super::checks::{Interference, OpenChecks};
+use super::effect::{Commit, Effects, GateEffect, PendingWrite, WriteCheck};
+use super::node_state::NodeState;
+use super::request::ReplyChannel;
+use super::turns::Turns;
+use crate::core::clock::wall_time::WallTime;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::replica::RequestScope;
+use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
+use crate::core::store::{RepairPage, WritePlan};
+use crate::core::wire::Level;
+use crate::core::write::{Content, PushedWrite, Write};
+
+/// The most patches that wait for their turn. Further ones are refused.
+const WAITING_MAX: usize = 16_384;
+
+/// The writes between their admission and their write ID.
+#[derive(Debug)]
+pub(super) struct Writing<C> {
+    checks: OpenChecks,
+    turns: Turns<Box<PendingWrite<C>>>,
+    max_drift_ms: u64,
+}
+
+/// The surroundings of one event's work.
+pub(super) struct WriteContext<'a, 'n, C> {
+    pub(super) node: &'a mut NodeState<'n>,
+    pub(super) effects: &'a mut Effects<C>,
+    pub(super) wall: WallTime,
+}
+
+impl<C: ReplyChannel> Writing<C> {
+    pub(super) fn new(max_drift_ms: u64) -> Self {
+        Self {
+            checks: OpenChecks::default(),
+            turns: Turns::default(),
+            max_drift_ms,
+        }
+    }
+
+    /// Makes an admitted write, begins its check, or queues it behind the patches of its key.
+    pub(super) fn start(
+        &mut self,
+        pending: PendingWrite<C>,
+        context: &mut WriteContext<'_, '_, C>,
+    ) {
+        if !pending.write.needs_check() {
+            return self.commit(pending, &mut WritePlan::default(), context);
+        }
+        if !takes_turns(&pending.write) {
+            return self.check_next(Some(Box::new(pending)), context);
+        }
+        if self.turns.waiting() >= WAITING_MAX {
+            return context
+                .effects
+                .refuse(pending.reply, ClientRefusal::Overloaded);
+        }
+        if let Err(blockers) = context.node.replica.raise_level(Level::Mergeable) {
+            let blockers = blockers.into_iter().map(Member::address).collect();
+            return context
+                .effects
+                .refuse(pending.reply, ClientRefusal::LevelBlocked(blockers));
+        }
+        let key = pending.write.key.clone();
+        let first = self.turns.join(&key, Box::new(pending));
+        self.check_next(first, context);
+    }
+
+    /// Makes or answers a checked write, or repeats its check if that is outdated.
+    pub(super) fn finish_check(
+        &mut self,
+        check: WriteCheck<C>,
+        verdict: Result<WritePlan, KeyResult>,
+        context: &mut WriteContext<'_, '_, C>,
+    ) {
+        let pending = check.pending;
+        let interference = self.checks.end(&pending.write.key, check.stamp);
+        // Only a patch builds on the totals of the node's writer.
+        let has_new_writer = context.node.replica.open_totals() != Some(check.totals);
+        let is_outdated = is_outdated_by(interference, &pending.write)
+            || has_new_writer && takes_turns(&pending.write);
+        let next = match (verdict, readmission_refusal(&pending, context.node)) {
+            _ if pending.reply.channel.is_closed() => self.end_turn(&pending.write),
+            (_, Some(refusal)) => {
+                let next = self.end_turn(&pending.write);
+                context.effects.refuse(pending.reply, refusal);
+                next
+            }
+            // The result was true at the time of the check, and nothing builds on it.
+            (Err(result), None) => {
+                let next = self.end_turn(&pending.write);
+                context
+                    .effects
+                    .push(GateEffect::Respond(pending.reply, result.into()));
+                next
+            }
+            (Ok(_), None) if is_outdated => Some(pending),
+            (Ok(plan), None) => self.commit_with_followers(pending, plan, check.followers, context),
+        };
+        self.check_next(next, context);
+    }
+
+    /// Passes the writes of peers on to the store.
+    pub(super) fn apply_writes(&mut self, writes: Vec<Write>, effects: &mut Effects<C>) {
+        if !writes.is_empty() {
+            self.checks.record(&writes);
+            effects.push(GateEffect::ApplyWrites(writes));
+        }
+    }
+
+    /// Passes a page of a repair on to the store.
+    pub(super) fn apply_page(&mut self, page: RepairPage, effects: &mut Effects<C>) {
+        self.checks.record_page();
+        effects.push(GateEffect::ApplyPage(page));
+    }
+
+    /// Returns the number of patches whose turn has not begun.
+    pub(super) fn waiting(&self) -> usize {
+        self.turns.waiting()
+    }
+
+    /// Has the store check `next`. Passes its turn on while the node has no writer.
+    fn check_next(
+        &mut self,
+        mut next: Option<Box<PendingWrite<C>>>,
+        context: &mut WriteContext<'_, '_, C>,
+    ) {
+        let replica = &*context.node.replica;
+        while let Some(mut pending) = next {
+            if let Some(totals) = replica.open_totals() {
+                pending.reply.admitted.now = replica.time_for(&pending.metadata, context.wall);
+                let key = &pending.write.key;
+                return context.effects.push(GateEffect::Check(WriteCheck {
+                    totals,
+                    stamp: self.checks.begin(key),
+                    followers: self.turns.followers(key),
+                    pending,
+                }));
+            }
+            next = self.end_turn(&pending.write);
+            context.effects.refuse(pending.reply, ClientRefusal::Moved);
+        }
+    }
+
+    /// Ends the turn of `write`, if it has one. Returns the patch whose turn begins.
+    fn end_turn(&mut self, write: &ClientWrite) -> Option<Box<PendingWrite<C>>> {
+        takes_turns(write).then(|| self.turns.pass(&write.key))?
+    }
+
+    /// Makes a checked write, and then as many of its `followers` as its plan serves. Returns the
+    /// patch whose turn is next.
+    fn commit_with_followers(
+        &mut self,
+        mut pending: Box<PendingWrite<C>>,
+        mut plan: WritePlan,
+        mut followers: usize,
+        context: &mut WriteContext<'_, '_, C>,
+    ) -> Option<Box<PendingWrite<C>>> {
+        loop {
+            let next = self.end_turn(&pending.write);
+            self.commit(*pending, &mut plan, context);
+            pending = next?;
+            let now = context
+                .node
+                .replica
+                .time_for(&pending.metadata, context.wall);
+            let write = &pending.write;
+            let patch = write.change.as_patch();
+            if followers == 0
+                || !patch.is_some_and(|it| plan.patch.also_serves(it, write.if_unchanged, now))
+                || pending.reply.channel.is_closed()
+                || readmission_refusal(&pending, context.node).is_some()
+            {
+                return Some(pending);
+            }
+            pending.reply.admitted.now = now;
+            followers -= 1;
+        }
+    }
+
+    /// Assigns a write ID to a client's write, and advances `plan` past that write.
+    fn commit(
+        &mut self,
+        pending: PendingWrite<C>,
+        plan: &mut WritePlan,
+        context: &mut WriteContext<'_, '_, C>,
+    ) {
+        let PendingWrite {
+            write,
+            metadata,
+            reply,
+        } = pending;
+        let replica = &mut *context.node.replica;
+        let wall = context.wall;
+        let ahead_ms = replica.skew_ms(&metadata, wall.ms);
+        if ahead_ms > self.max_drift_ms {
+            return context
+                .effects
+                .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
+        }
+        let deadline = write.ttl_ms.map(|ttl_ms| {
+            let now = replica.time_for(&metadata, wall);
+            Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
+        });
+        let patch = write.change.as_patch().cloned();
+        let content_for = |id| match (write.change, deadline) {
+            (Change::Put(value), None) => Content::Value(value),
+            (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
+            (Change::Delete, _) => Content::Tombstone,
+            (Change::Patch(patch), _) => {
+                let changes = patch.changes(&plan.patch, id);
+                plan.patch.advance(&patch);
+                Content::Patch(changes)
+            }
+        };
+        let written = replica.write_with(write.key, content_for, &metadata, wall.ms);
+        let Some((write, previous_timestamp)) = written else {
+            return context.effects.refuse(reply, ClientRefusal::Moved);
+        };
+        self.checks.record(std::slice::from_ref(&write));
+        context.effects.push(GateEffect::Commit(Commit {
+            pushed: PushedWrite {
+                write,
+                previous_timestamp,
+            },
+            creates_key: std::mem::take(&mut plan.creates_key),
+            reply,
+            sent: metadata,
+            patch,
+        }));
+    }
+}
+
+/// True if a write waits for the earlier patches of its key. Any other is checked at once.
+fn takes_turns(write: &ClientWrite) -> bool {
+    matches!(write.change, Change::Patch(_))
+}
+
+/// True if the check of `write` must be repeated after this change of its key.
+fn is_outdated_by(interference: Interference, write: &ClientWrite) -> bool {
+    match interference {
+        Interference::None => false,
+        // A write with the turn has met only the patches of other replicas, and merges with them.
+        Interference::Patch => !takes_turns(write) || write.if_unchanged.is_some(),
+        Interference::Version => true,
+    }
+}
+
+/// Returns a refusal if the node or its shard map has changed since the write was admitted.
+fn readmission_refusal<C>(
+    pending: &PendingWrite<C>,
+    node: &NodeState<'_>,
+) -> Option<ClientRefusal> {
+    let scope = RequestScope::Key(&pending.write.key);
+    let admit = || node.replica.admit(scope, &pending.metadata);
+    node.status_refusal()
+        .or_else(|| admit().err().map(ClientRefusal::from))
+}

@@ -1,0 +1,334 @@
+//! The questions that callers ask a [`Replica`]. Each goes to the parts that can answer it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::admission::{Admission, AdmitError, AwaitedWrite, DependencyCheck, RequestScope};
+use super::buffer::CausalBuffer;
+use super::member_progress::MemberProgress;
+use super::short_wait::ShortWait;
+use super::stability::PeerReports;
+use super::{Replica, availability, member_progress};
+use crate::core::Millis;
+use crate::core::clock::Clock;
+use crate::core::clock::range_state::{RangeState, RangeStates};
+use crate::core::clock::wall_time::{TimeSupport, WallTime};
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
+use crate::core::id::{Key, ShardId};
+use crate::core::membership::cluster::{ClusterState, NodeIdentity};
+use crate::core::membership::liveness::{Contact, LinkStatus};
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::Waiver;
+use crate::core::sharding::map::MapId;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::OpenTotals;
+use crate::core::watch::{Cursor, FeedProgress, ResetReason, RunId};
+use crate::core::wire::{Level, ProgressReport};
+use crate::core::write::Dependencies;
+
+/// Client requests.
+impl Replica {
+    /// Checks whether the replica can serve a request with this metadata, and which of the
+    /// request's dependencies are lost.
+    ///
+    /// # Errors
+    /// Returns [`AdmitError`] if the replica is still waiting for a dependency, or does not hold
+    /// the requested slots.
+    pub fn admit(&self, scope: RequestScope, metadata: &Metadata) -> Result<Admission, AdmitError> {
+        self.dependency_check().admit(scope, metadata)
+    }
+
+    /// True if a request can stop waiting for this dependency.
+    pub fn is_met(&self, scope: RequestScope, awaited: &AwaitedWrite) -> bool {
+        self.dependency_check().is_met(scope, awaited)
+    }
+
+    /// Returns the writes that all owned slots have: their least clock, and their least watermark
+    /// as the `base`. It omits the writers that have ended and whose writes all members have.
+    pub fn coverage(&self) -> Dependencies {
+        self.dependency_check().coverage()
+    }
+
+    fn dependency_check(&self) -> DependencyCheck<'_> {
+        DependencyCheck {
+            peers: &self.peers,
+            slots: &self.slots,
+            writer: &self.writer,
+            stable: self.stable(),
+        }
+    }
+
+    /// Returns how long a request should wait for the dependencies `missing`, or `None` if any of
+    /// them is not on its way. The caller limits the request's total wait.
+    pub fn short_wait_ms(&self, missing: &Dependencies) -> Option<Millis> {
+        let rule = ShortWait {
+            peers: &self.peers,
+            slots: &self.slots,
+            buffer: &self.buffer,
+        };
+        rule.duration_ms(missing)
+    }
+
+    /// Returns the entries of a request's `clock` that the request should not wait for.
+    pub fn waiver(&self, clock: &Clock, now: Millis) -> Waiver {
+        availability::waiver(
+            &self.peers,
+            &self.slots,
+            &self.stable_clocks,
+            self.stable(),
+            clock,
+            now,
+        )
+    }
+
+    /// Returns the totals that this replica's increments continue, or `None` if it owns no shard.
+    pub fn open_totals(&self) -> Option<OpenTotals> {
+        self.writer.open_totals()
+    }
+
+    /// Returns `(copies, owners)` for a write that this node made. `owners` counts the owners of
+    /// `key`, and `copies` counts those known to have the write. Both counts include this node.
+    pub fn count_copies(&self, key: &Key, id: &WriteId) -> (usize, usize) {
+        self.copies.count(&self.peers, key, id)
+    }
+
+    /// Returns the reason why this replica's history does not continue that of `cursor`, if any.
+    /// `admission` is the result of admitting the cursor's dependencies for all slots.
+    pub fn check_cursor(&self, cursor: &Cursor, admission: &Admission) -> Option<ResetReason> {
+        self.watch_history
+            .check_cursor(self.cluster(), &self.slots, cursor, admission)
+    }
+
+    /// Returns the progress for the feeds. The caller must have passed all applied writes to the
+    /// store.
+    pub fn feed_progress(&self, is_serving: bool, wall: WallTime, now: Millis) -> FeedProgress {
+        let owners: Vec<Member> = self.peers.other_owners().collect();
+        let sends_writes = |owner: &Member| {
+            self.peers.link(*owner).contact == Contact::Steady
+                && self.peers.reachable_peer(*owner, now).is_some()
+        };
+        let generations = owners
+            .iter()
+            .map(|owner| self.peers.cluster().generation(*owner));
+        let oldest = generations.filter(|it| *it != Generation::UNKNOWN).min();
+        let own = self.identity().generation;
+        FeedProgress {
+            writer: self.writer().filter(|_| is_serving),
+            now: match wall.support {
+                TimeSupport::Pending => Timestamp::ZERO,
+                _ => self.time_for(&Metadata::default(), wall),
+            },
+            time_limit: self.time.time_limit(wall),
+            stable: self.stable().clone(),
+            merge_mark: self
+                .merging
+                .marks()
+                .latest
+                .max(self.watch_history.peers_merge_mark()),
+            horizon: match self.pending_merge() {
+                Some(_) => Timestamp::ZERO,
+                None => self.slots.gc_horizon(self.cluster()),
+            },
+            witnesses: [own, oldest.unwrap_or(own)].map(RunId::from),
+            unreachable: owners.iter().filter(|owner| !sends_writes(owner)).count(),
+        }
+    }
+}
+
+/// Time.
+impl Replica {
+    /// After a start or a clock jump, the node waits to compare its clock with its peers' clocks.
+    /// Returns the time at which that wait ends at the latest, or `None` if the node is not
+    /// waiting.
+    pub fn wall_time_pending_until(&self) -> Option<Millis> {
+        self.time.vote().pending_until()
+    }
+
+    /// Returns the time at which to evaluate a request. Values that expire by then are hidden, and
+    /// new TTLs count from then. It is normally no earlier than the client's timestamp or the
+    /// replica's closed timestamp. A client that saw a value expire therefore does not see it
+    /// again.
+    pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
+        let seen = [self.watermarks.closed_timestamp(), metadata.timestamp];
+        self.time.latest_plausible(seen, wall)
+    }
+
+    /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
+    /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
+    pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
+        self.time.skew_ms(metadata, wall_ms)
+    }
+}
+
+/// This replica's slots and progress.
+impl Replica {
+    /// Returns this node's member and generation.
+    pub fn identity(&self) -> NodeIdentity {
+        self.peers.identity()
+    }
+
+    /// Returns the writer identity that this node puts into new write IDs, or `None` if the node
+    /// owns no shard.
+    pub fn writer(&self) -> Option<Writer> {
+        self.writer.current()
+    }
+
+    /// Returns this node's shard, or `None` if it has none or the cluster is unsharded.
+    pub fn shard(&self) -> Option<ShardId> {
+        let map = self.cluster().active_map();
+        let range = map.range_of(self.peers.own()).filter(|_| map.is_sharded());
+        range.map(ShardRange::shard)
+    }
+
+    /// Returns the slots that the active shard map assigns to this node.
+    pub fn owned_slots(&self) -> SlotSet {
+        self.peers.owned_slots()
+    }
+
+    /// Returns the slots that this node keeps only until their new owners have them.
+    pub fn handoff_slots(&self) -> SlotSet {
+        self.slots.handoff().slots()
+    }
+
+    /// Returns the state of the slots that this node owns under the active or the pending map.
+    pub fn range_states(&self) -> &RangeStates {
+        self.slots.assigned()
+    }
+
+    /// Returns the replication state of the owned slots, followed by that of the handoff copies
+    /// (slots kept until their new owners have them).
+    pub fn held_states(&self) -> impl Iterator<Item = &RangeState> {
+        self.slots.iter()
+    }
+
+    /// Returns the stable watermark: all owners have the writes at or below it.
+    pub fn stable(&self) -> &Arc<Watermark> {
+        self.watermarks.stable()
+    }
+
+    /// True if every applied write is old enough for tombstone collection (at or below the GC
+    /// horizon). Until the next write, only the replica's progress timestamps will change.
+    pub fn is_fully_stable(&self) -> bool {
+        let mut held = self.held_states();
+        held.all(|range_state| range_state.unstable_writes().next().is_none())
+    }
+
+    /// Returns the number of entries in the largest vector clock.
+    pub fn clock_entries(&self) -> usize {
+        let sizes = self
+            .held_states()
+            .map(|range_state| range_state.coverage.clock.len());
+        sizes.max().unwrap_or_default()
+    }
+
+    /// Returns the causal buffer, where pushed writes wait for the writes that precede them.
+    pub fn buffer(&self) -> &CausalBuffer {
+        &self.buffer
+    }
+
+    /// True once the node may serve reads and writes. Each slot that the active shard map assigns
+    /// to it must be copied or provisional. A peer must also have confirmed the node's current
+    /// generation (run), unless the node found no peer.
+    pub fn is_bootstrapped(&self) -> bool {
+        self.bootstrap.is_complete(&self.peers, &self.slots)
+    }
+
+    /// True once the node has copied all slots that the active shard map assigns to it.
+    pub fn has_complete_copy(&self) -> bool {
+        !self.unbootstrapped_slots().intersects(&self.owned_slots())
+    }
+
+    /// Returns the slots of the active and the pending map that the node has not copied yet.
+    pub fn unbootstrapped_slots(&self) -> SlotSet {
+        self.slots.uncopied()
+    }
+
+    /// Returns the members that keep this replica from starting. They may have its data, but share
+    /// no protocol version or no secret with it, and no other peer can supply the data.
+    pub fn bootstrap_blockers(&self) -> &BTreeSet<Member> {
+        self.bootstrap.blockers()
+    }
+
+    /// Returns the time at which old data last returned to the cluster, if this replica has not
+    /// finished comparing its data with the other owners since. Otherwise returns `None`, so a peer
+    /// that copies this replica's data does not repeat the comparison.
+    pub fn pending_merge(&self) -> Option<Timestamp> {
+        self.merging.pending()
+    }
+
+    /// Returns the kinds of write in use.
+    pub fn level(&self) -> Level {
+        self.levels.current()
+    }
+
+    /// Returns the level that heartbeats carry, and by which the links refuse older nodes.
+    pub fn announced_level(&self) -> Level {
+        self.levels.announced()
+    }
+}
+
+/// The other members.
+impl Replica {
+    /// Returns this replica's copy of the membership state.
+    pub fn cluster(&self) -> &Arc<ClusterState> {
+        self.peers.cluster()
+    }
+
+    /// Returns the status of the link to `peer`. A link that has not reported yet is pending.
+    pub fn link(&self, peer: Member) -> LinkStatus {
+        self.peers.link(peer)
+    }
+
+    /// True if the sender of `report` holds slots that this node holds too. No other report can
+    /// lead to a request. Handoff copies count, because their release may need the peer's stable
+    /// clock.
+    pub fn shares_slots(&self, report: &ProgressReport) -> bool {
+        self.slots.overlaps(&report.range_states)
+    }
+
+    /// Returns the peers that have applied the same writes as this replica but hold other values.
+    pub fn differing_peers(&self) -> &BTreeSet<Member> {
+        self.digests.differing()
+    }
+
+    /// True if every peer that is up has sent a heartbeat and its reports satisfy `predicate`.
+    pub fn all_up(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
+        self.peers.all_up(predicate)
+    }
+
+    /// True if this node and all peers that are up have announced `level`.
+    pub fn is_level_everywhere(&self, level: Level) -> bool {
+        let has_announced = |peer: &PeerReports| peer.latest.level >= level;
+        self.announced_level() >= level && self.peers.all_up_and_linked(has_announced)
+    }
+
+    /// True if this node and all peers that are up have activated this map or a later one.
+    pub fn is_map_active_everywhere(&self, map: MapId) -> bool {
+        member_progress::is_map_active_everywhere(&self.peers, map)
+    }
+
+    /// True if every peer that is up has reported that it has all of this node's writes. For each
+    /// peer, only the slots that both nodes hold count.
+    pub fn is_replicated_everywhere(&self) -> bool {
+        member_progress::is_replicated_everywhere(&self.peers, &self.slots)
+    }
+
+    /// Returns the member that delays tombstone collection the most, among those that are down.
+    /// This is the member whose last reported progress (its closed timestamp) is the oldest.
+    pub fn held_back_by(&self) -> Option<Member> {
+        self.peers.held_back_by()
+    }
+
+    /// Returns the silent members for which this node's copy or the pending shard map waits.
+    pub fn awaited_members(&self) -> BTreeSet<Member> {
+        member_progress::awaited_members(&self.peers, &self.bootstrap)
+    }
+
+    /// Returns how far each member is in switching to the newest shard map, sorted by address. The
+    /// list includes the members that are away, and this node even if it was forgotten.
+    pub fn member_progress(&self) -> Vec<MemberProgress> {
+        member_progress::of_all(&self.peers, &self.slots, &self.bootstrap)
+    }
+}

@@ -1,0 +1,62 @@
+//! The outcome of a request for one key.
+
+use std::sync::Arc;
+
+use crate::core::write::Version;
+use crate::core::write::patch::PatchError;
+
+/// What an owner has found or done for a request that it has not refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyOutcome {
+    /// A GET found a value.
+    Found,
+    /// A GET or DELETE found no value.
+    Absent,
+    /// A PUT wrote a key that did not exist.
+    Created,
+    /// A PUT overwrote an existing key.
+    Replaced,
+    /// A DELETE removed an existing key.
+    Deleted,
+    /// A patch was written.
+    Patched {
+        /// True if the key did not exist before, and exists afterwards.
+        is_created: bool,
+    },
+    /// The key has changed since the client read it. Nothing was written.
+    Conflict,
+    /// The key does not take the patch. Nothing was written.
+    Rejected(PatchError),
+}
+
+impl KeyOutcome {
+    /// True if the request wrote or deleted the key.
+    pub fn is_write(self) -> bool {
+        match self {
+            Self::Created | Self::Replaced | Self::Deleted | Self::Patched { .. } => true,
+            Self::Found | Self::Absent | Self::Conflict | Self::Rejected(_) => false,
+        }
+    }
+
+    /// True if the key's state has kept the write from being made, which ends an ordered batch.
+    pub fn is_conflict(self) -> bool {
+        matches!(self, Self::Conflict | Self::Rejected(_))
+    }
+
+    /// True if a write that ran without its waived dependencies must run again with them. The 404
+    /// of a DELETE would hide that the key may return.
+    pub fn voids_waiver(self) -> bool {
+        self == Self::Absent
+    }
+}
+
+/// An outcome as the store reports it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyResult {
+    /// What the store has found or done.
+    pub outcome: KeyOutcome,
+    /// The state that the client has read or written, and now depends on. It may be a tombstone or
+    /// an expired value. After a patch it has the patch's write ID, and a value only for a counter.
+    /// `None` if the store has nothing under the key.
+    pub state: Option<Arc<Version>>,
+}

@@ -1,0 +1,59 @@
+//! The reasons for which a replica refuses a request.
+
+use crate::core::id::Address;
+use crate::core::write::Dependencies;
+
+/// The reason why a request was refused. In every case nothing was written.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ClientRefusal {
+    /// The client depends on writes that this replica has not applied.
+    #[error("causal dependencies are not met")]
+    UnmetDependencies {
+        /// The dependencies that are missing.
+        missing: Dependencies,
+        /// True if all of them are on their way over steady links.
+        on_their_way: bool,
+    },
+    /// The replica has not finished its initial copy of the data. Lists and feeds also get this
+    /// refusal while the store builds its first key index.
+    #[error("the replica is starting")]
+    Starting,
+    /// An operator has removed this replica from the view (the list of live nodes).
+    #[error("the node was removed from the view")]
+    Removed,
+    /// The replica is shutting down.
+    #[error("the node is shutting down")]
+    Stopping,
+    /// The server process was suspended for longer than the client was willing to wait. The client
+    /// may have given up and written a newer value, which this write must not overwrite.
+    #[error("the replica was paused")]
+    Paused,
+    /// The caller has to route the request again. Either this replica does not own the key, or the
+    /// shard map changed while the request waited for its dependencies.
+    #[error("the shard map changed")]
+    Moved,
+    /// A timestamp in the client's metadata is further ahead of the wall clock than `max-drift-ms`
+    /// allows.
+    #[error("the metadata is {ahead_ms} ms ahead of the wall clock")]
+    ClockSkew {
+        /// How far the client's timestamp is ahead of the wall clock, in milliseconds.
+        ahead_ms: u64,
+    },
+    /// The store has reached its byte limit, or its disk is full. This refusal applies only to
+    /// writes that add data.
+    #[error("the store is full")]
+    StoreFull,
+    /// The node's disk does not complete its work. This refusal applies only to writes.
+    #[error("the disk hangs")]
+    DiskHung,
+    /// An actor's mailbox is full, the replica has too many feeds, or too many requests are waiting
+    /// while the node checks its wall clock against its peers' clocks.
+    #[error("overloaded")]
+    Overloaded,
+    /// The values of the requested keys exceed this number of bytes.
+    #[error("the values exceed {0} bytes")]
+    ValuesTooLarge(usize),
+    /// A patch needs a higher level, and these members have no link in a version that has it.
+    #[error("some members must be up and upgraded")]
+    LevelBlocked(Vec<Address>),
+}

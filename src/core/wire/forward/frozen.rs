@@ -1,0 +1,431 @@
+//! The shapes in which protocols 7 and 8 carry a client's write and its outcome.
+//!
+//! Released nodes read these shapes, so they never change. The types that the rest of the node uses
+//! are converted here, while they are encoded or decoded, and nowhere else. A request for one key
+//! and a batch have different shapes for the same write, and for the same outcome.
+#![expect(
+    missing_docs,
+    reason = "each field is documented in the type to which it converts"
+)]
+
+use std::sync::Arc;
+
+use serde::ser::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::batch::{VersionTag, WriteReceipt};
+use super::kvs::{
+    InvalidRequest, KvsMethod, KvsOperation, KvsRequest, KvsResponse, StoredValue, WriteConcern,
+};
+use super::{LossReport, MetadataFields, Wait};
+use crate::core::id::writer::WriteId;
+use crate::core::id::{Key, ShardId};
+use crate::core::metadata::Metadata;
+use crate::core::request::{Change, ClientWrite, KeyOutcome};
+use crate::core::write::Value;
+use crate::core::write::patch::{Patch, PatchError};
+
+/// Encodes and decodes a type in the shape that `$freeze` returns. That function returns `None` for
+/// a value that lacks a fact which its outcome requires.
+macro_rules! encode_as {
+    ($live:ty, $frozen:ty, $freeze:path) => {
+        impl Serialize for $live {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                let frozen: Option<$frozen> = $freeze(self.clone()).into();
+                let frozen = frozen.ok_or_else(|| S::Error::custom("an outcome is incomplete"))?;
+                frozen.serialize(serializer)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $live {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                <$frozen>::deserialize(deserializer).map(Self::from)
+            }
+        }
+    };
+}
+
+encode_as!(KvsRequest, FrozenRequest, freeze_request);
+encode_as!(KvsResponse, FrozenResponse, freeze_response);
+encode_as!(ClientWrite, FrozenWrite, freeze_write);
+encode_as!(WriteReceipt, FrozenReceipt, freeze_receipt);
+
+/// The shape of a [`KvsRequest`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FrozenRequest {
+    pub operation: FrozenOperation,
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    pub expected_token: Option<u64>,
+    pub wait: Option<Wait>,
+    pub write_concern: WriteConcern,
+}
+
+/// The shape of a [`KvsOperation`], without its condition.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum FrozenOperation {
+    Get {
+        key: Key,
+    },
+    Put {
+        key: Key,
+        value: Value,
+        ttl_ms: Option<u64>,
+    },
+    Delete {
+        key: Key,
+    },
+    Invalid {
+        key: Option<Key>,
+        method: KvsMethod,
+        error: InvalidRequest,
+    },
+    Patch {
+        key: Key,
+        patch: Arc<Patch>,
+        ttl_ms: Option<u64>,
+    },
+}
+
+fn freeze_request(request: KvsRequest) -> FrozenRequest {
+    let (operation, expected_token) = match request.operation {
+        KvsOperation::Get { key } => (FrozenOperation::Get { key }, None),
+        KvsOperation::Write(ClientWrite {
+            key,
+            change,
+            ttl_ms,
+            if_unchanged,
+        }) => {
+            let operation = match change {
+                Change::Put(value) => FrozenOperation::Put { key, value, ttl_ms },
+                Change::Delete => FrozenOperation::Delete { key },
+                Change::Patch(patch) => FrozenOperation::Patch { key, patch, ttl_ms },
+            };
+            (operation, if_unchanged)
+        }
+        // No owner compares the token of a malformed request.
+        KvsOperation::Invalid {
+            key,
+            method,
+            is_conditional,
+            error,
+        } => (
+            FrozenOperation::Invalid { key, method, error },
+            is_conditional.then_some(0),
+        ),
+    };
+    FrozenRequest {
+        operation,
+        metadata: request.metadata,
+        expected_token,
+        wait: request.wait,
+        write_concern: request.write_concern,
+    }
+}
+
+impl From<FrozenRequest> for KvsRequest {
+    fn from(frozen: FrozenRequest) -> Self {
+        let if_unchanged = frozen.expected_token;
+        let write = |key, change, ttl_ms| {
+            KvsOperation::Write(ClientWrite {
+                key,
+                change,
+                ttl_ms,
+                if_unchanged,
+            })
+        };
+        let operation = match frozen.operation {
+            FrozenOperation::Get { key } => KvsOperation::Get { key },
+            FrozenOperation::Put { key, value, ttl_ms } => write(key, Change::Put(value), ttl_ms),
+            FrozenOperation::Delete { key } => write(key, Change::Delete, None),
+            FrozenOperation::Patch { key, patch, ttl_ms } => {
+                write(key, Change::Patch(patch), ttl_ms)
+            }
+            FrozenOperation::Invalid { key, method, error } => KvsOperation::Invalid {
+                key,
+                method,
+                is_conditional: if_unchanged.is_some(),
+                error,
+            },
+        };
+        Self {
+            operation,
+            metadata: frozen.metadata,
+            wait: frozen.wait,
+            write_concern: frozen.write_concern,
+        }
+    }
+}
+
+/// The shape of a [`KvsResponse`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FrozenResponse {
+    pub outcome: FrozenOutcome,
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    pub shard: Option<ShardId>,
+    pub replicas: Option<usize>,
+    pub lost: LossReport,
+}
+
+/// The shape of a [`KeyOutcome`] with its value.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum FrozenOutcome {
+    Created,
+    Replaced,
+    Deleted,
+    Found(StoredValue),
+    Absent,
+    Conflict(Option<StoredValue>),
+    Patched {
+        is_created: bool,
+        counter: Option<StoredValue>,
+    },
+    Rejected(PatchError),
+}
+
+fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
+    let outcome = match response.outcome {
+        KeyOutcome::Created => FrozenOutcome::Created,
+        KeyOutcome::Replaced => FrozenOutcome::Replaced,
+        KeyOutcome::Deleted => FrozenOutcome::Deleted,
+        KeyOutcome::Found => FrozenOutcome::Found(response.value?),
+        KeyOutcome::Absent => FrozenOutcome::Absent,
+        KeyOutcome::Conflict => FrozenOutcome::Conflict(response.value),
+        KeyOutcome::Patched { is_created } => FrozenOutcome::Patched {
+            is_created,
+            counter: response.value,
+        },
+        KeyOutcome::Rejected(error) => FrozenOutcome::Rejected(error),
+    };
+    Some(FrozenResponse {
+        outcome,
+        metadata: response.metadata,
+        shard: response.shard,
+        replicas: response.replicas,
+        lost: response.lost,
+    })
+}
+
+impl From<FrozenResponse> for KvsResponse {
+    fn from(frozen: FrozenResponse) -> Self {
+        let (outcome, value) = match frozen.outcome {
+            FrozenOutcome::Created => (KeyOutcome::Created, None),
+            FrozenOutcome::Replaced => (KeyOutcome::Replaced, None),
+            FrozenOutcome::Deleted => (KeyOutcome::Deleted, None),
+            FrozenOutcome::Found(value) => (KeyOutcome::Found, Some(value)),
+            FrozenOutcome::Absent => (KeyOutcome::Absent, None),
+            FrozenOutcome::Conflict(value) => (KeyOutcome::Conflict, value),
+            FrozenOutcome::Patched {
+                is_created,
+                counter,
+            } => (KeyOutcome::Patched { is_created }, counter),
+            FrozenOutcome::Rejected(error) => (KeyOutcome::Rejected(error), None),
+        };
+        Self {
+            outcome,
+            value,
+            metadata: frozen.metadata,
+            shard: frozen.shard,
+            replicas: frozen.replicas,
+            lost: frozen.lost,
+        }
+    }
+}
+
+/// The shape of a [`ClientWrite`] in a batch. With neither a value nor a patch, it is a DELETE.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FrozenWrite {
+    pub key: Key,
+    pub value: Option<Value>,
+    pub patch: Option<Arc<Patch>>,
+    pub ttl_ms: Option<u64>,
+    pub if_unchanged: Option<u64>,
+}
+
+fn freeze_write(write: ClientWrite) -> FrozenWrite {
+    let ClientWrite {
+        key,
+        change,
+        ttl_ms,
+        if_unchanged,
+    } = write;
+    let (value, patch) = match change {
+        Change::Put(value) => (Some(value), None),
+        Change::Delete => (None, None),
+        Change::Patch(patch) => (None, Some(patch)),
+    };
+    FrozenWrite {
+        key,
+        value,
+        patch,
+        ttl_ms,
+        if_unchanged,
+    }
+}
+
+impl From<FrozenWrite> for ClientWrite {
+    fn from(frozen: FrozenWrite) -> Self {
+        let change = match (frozen.patch, frozen.value) {
+            (Some(patch), _) => Change::Patch(patch),
+            (None, Some(value)) => Change::Put(value),
+            (None, None) => Change::Delete,
+        };
+        Self {
+            key: frozen.key,
+            change,
+            ttl_ms: frozen.ttl_ms,
+            if_unchanged: frozen.if_unchanged,
+        }
+    }
+}
+
+/// The shape of a [`WriteReceipt`].
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub enum FrozenReceipt {
+    Created(WriteId),
+    Replaced(WriteId),
+    Deleted(WriteId),
+    Absent,
+    Conflict(VersionTag),
+    Patched {
+        id: WriteId,
+        token: u64,
+        is_created: bool,
+        counter: Option<i128>,
+    },
+    Rejected(PatchError),
+}
+
+fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
+    Some(match receipt.outcome {
+        KeyOutcome::Created => FrozenReceipt::Created(receipt.id?),
+        KeyOutcome::Replaced => FrozenReceipt::Replaced(receipt.id?),
+        KeyOutcome::Deleted => FrozenReceipt::Deleted(receipt.id?),
+        KeyOutcome::Absent => FrozenReceipt::Absent,
+        KeyOutcome::Conflict => FrozenReceipt::Conflict(receipt.tag?),
+        KeyOutcome::Patched { is_created } => FrozenReceipt::Patched {
+            id: receipt.id?,
+            token: receipt.tag?.token,
+            is_created,
+            counter: receipt.counter,
+        },
+        KeyOutcome::Rejected(error) => FrozenReceipt::Rejected(error),
+        KeyOutcome::Found => return None,
+    })
+}
+
+impl From<FrozenReceipt> for WriteReceipt {
+    fn from(frozen: FrozenReceipt) -> Self {
+        match frozen {
+            FrozenReceipt::Created(id) => Self::new(KeyOutcome::Created, Some(id)),
+            FrozenReceipt::Replaced(id) => Self::new(KeyOutcome::Replaced, Some(id)),
+            FrozenReceipt::Deleted(id) => Self::new(KeyOutcome::Deleted, Some(id)),
+            FrozenReceipt::Absent => Self::new(KeyOutcome::Absent, None),
+            FrozenReceipt::Conflict(tag) => Self {
+                tag: Some(tag),
+                ..Self::new(KeyOutcome::Conflict, None)
+            },
+            FrozenReceipt::Patched {
+                id,
+                token,
+                is_created,
+                counter,
+            } => Self {
+                outcome: KeyOutcome::Patched { is_created },
+                id: Some(id),
+                tag: Some(VersionTag {
+                    timestamp: id.timestamp,
+                    token,
+                }),
+                counter,
+            },
+            FrozenReceipt::Rejected(error) => Self::new(KeyOutcome::Rejected(error), None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{increment, write_id};
+
+    /// Returns the name of the variant in the `Debug` form of an enum.
+    fn variant(value: &impl std::fmt::Debug) -> String {
+        let text = format!("{value:?}");
+        text.chars().take_while(char::is_ascii_alphabetic).collect()
+    }
+
+    fn value() -> Value {
+        Value::new("1").unwrap()
+    }
+
+    #[test]
+    fn a_write_keeps_its_kind_and_options_in_both_shapes() {
+        for (change, ttl_ms) in [
+            (Change::Put(value()), Some(5)),
+            (Change::Delete, None),
+            (Change::Patch(increment(1).into()), Some(5)),
+        ] {
+            let write = ClientWrite {
+                key: Key::placeholder(),
+                change,
+                ttl_ms,
+                if_unchanged: Some(7),
+            };
+            let request = KvsRequest::new(KvsOperation::Write(write.clone()), Metadata::default());
+            let frozen = freeze_request(request.clone());
+            assert_eq!(variant(&frozen.operation), variant(&write.change));
+            assert_eq!(KvsRequest::from(frozen), request);
+            assert_eq!(ClientWrite::from(freeze_write(write.clone())), write);
+        }
+    }
+
+    #[test]
+    fn an_outcome_keeps_its_name_in_both_shapes() {
+        for outcome in [
+            KeyOutcome::Absent,
+            KeyOutcome::Created,
+            KeyOutcome::Replaced,
+            KeyOutcome::Deleted,
+            KeyOutcome::Patched { is_created: true },
+            KeyOutcome::Conflict,
+            KeyOutcome::Rejected(PatchError::Overflow),
+        ] {
+            let response = KvsResponse {
+                outcome,
+                value: None,
+                metadata: Metadata::default(),
+                shard: None,
+                replicas: None,
+                lost: LossReport::default(),
+            };
+            let frozen = freeze_response(response.clone()).unwrap();
+            assert_eq!(variant(&frozen.outcome), variant(&outcome));
+            assert_eq!(KvsResponse::from(frozen), response);
+
+            let tag = Some(VersionTag::of(&Key::placeholder(), None));
+            let receipt = WriteReceipt {
+                tag,
+                ..WriteReceipt::new(outcome, Some(write_id(1, 5)))
+            };
+            let frozen = freeze_receipt(receipt).unwrap();
+            assert_eq!(variant(&frozen), variant(&outcome));
+            assert_eq!(WriteReceipt::from(frozen).outcome, outcome);
+        }
+    }
+
+    #[test]
+    fn a_malformed_request_stays_conditional() {
+        for is_conditional in [false, true] {
+            let operation = KvsOperation::Invalid {
+                key: None,
+                method: KvsMethod::Put,
+                is_conditional,
+                error: InvalidRequest::KeyTooLong,
+            };
+            let frozen = freeze_request(KvsRequest::new(operation, Metadata::default()));
+            assert_eq!(KvsRequest::from(frozen).is_conditional(), is_conditional);
+        }
+    }
+}
