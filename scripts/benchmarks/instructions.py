@@ -17,6 +17,7 @@ from .results import GET_64, PUT_64, Run, Section, record
 from .subjects import BUILDS
 
 KEYS, SECONDS = 1_000, 10
+INCREMENT_64 = "increment, 64 connections"
 
 
 def under_callgrind(program: Path) -> Cluster:
@@ -50,14 +51,15 @@ def count(cluster: Cluster, generator: Generator, load: Load) -> float:
 
 def against(plan: Plan, other: Path) -> Section:
     loads = {name: Load(SECONDS * plan.scale, is_read=name == GET_64, keys=KEYS) for name in (GET_64, PUT_64)}
+    loads[INCREMENT_64] = Load(SECONDS * plan.scale, keys=KEYS, prefix="sum-", writes="increment")
 
     def measure_pass() -> Run:
         run: Run = {}
         for name, program in zip(BUILDS, (other, plan.causet)):
             with under_callgrind(program) as cluster:
                 generator = Generator(plan.causet, cluster.url())
-                generator.fill(loads[PUT_64])
                 for column, load in loads.items():
+                    generator.fill(load)
                     record(run, name, column, count(cluster, generator, load))
         return run
 
