@@ -3,6 +3,9 @@
 // TOKEN the access token, if one is needed. NODE_EXTRA_CA_CERTS names the CA file for HTTPS.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import { pipeline } from "node:stream";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
@@ -25,6 +28,30 @@ async function forget(node) {
   assert.equal(response.status, 200, await response.text());
 }
 
+/**
+ * Returns another URL of `node`, which drops all connections until `open` is called. A watch would
+ * otherwise pass over a node that is slow, and not be there when that node fails.
+ */
+async function closedEntrance(t, node) {
+  const url = new URL(node);
+  const target = { host: url.hostname, port: Number(url.port) };
+  let isOpen = false;
+  const sockets = [];
+  const server = createServer((client) => {
+    if (!isOpen) return client.destroy();
+    const upstream = connect(target);
+    sockets.push(client, upstream);
+    pipeline(client, upstream, client, () => {});
+  });
+  await once(server.listen(0, target.host), "listening");
+  t.after(() => {
+    server.close();
+    sockets.forEach((socket) => socket.destroy());
+  });
+  url.port = server.address().port;
+  return { url: url.origin, open: () => (isOpen = true) };
+}
+
 test("no call fails, no read goes back, and a watch misses no final state", async (t) => {
   const session = new Session(nodes, options);
   const written = new Map(["m/a", "m/b", "m/c", "m/d"].map((key) => [key, 0]));
@@ -43,7 +70,10 @@ test("no call fails, no read goes back, and a watch misses no final state", asyn
   const onInterrupt = () => interruptions++;
   // Over HTTPS, the watch thus uses `node:https`, while the calls use `fetch`.
   const caFile = process.env.NODE_EXTRA_CA_CERTS;
-  const watch = new Session(nodes, { ...options, caFile }).watch({ prefix: "m/", onInterrupt });
+  const second = await closedEntrance(t, nodes[1]);
+  const third = await closedEntrance(t, nodes[2]);
+  const watching = new Session([nodes[0], second.url, third.url], { ...options, caFile });
+  const watch = watching.watch({ prefix: "m/", onInterrupt });
   const follow = async () => {
     for await (const { type, key, value } of watch) {
       if (type === "reset") copy.clear();
@@ -66,9 +96,11 @@ test("no call fails, no read goes back, and a watch misses no final state", asyn
 
   await progress();
   process.kill(killed, "SIGKILL");
+  second.open();
   await forget(nodes[0]);
   await progress();
   process.kill(frozen, "SIGSTOP");
+  third.open();
   await forget(nodes[1]);
   await progress();
   isWriting = false;

@@ -29,8 +29,9 @@ use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, slots, timeouts, until};
 
-/// The deadline of a case that does not expect to reach it.
-const DEADLINE_S: f64 = 60.0;
+/// The deadline of a case that does not expect to reach it. A call may need dozens of requests,
+/// while it shares its thread with other cases.
+const DEADLINE_S: f64 = 480.0;
 
 /// One case. `$` in a text becomes a prefix that keeps its keys apart from those of other cases.
 #[derive(Debug, Deserialize)]
