@@ -58,8 +58,9 @@ def against(plan: Plan, other: Path) -> Section:
         for name, program in zip(BUILDS, (other, plan.causet)):
             with under_callgrind(program) as cluster:
                 generator = Generator(plan.causet, cluster.url())
+                generator.fill(loads[PUT_64])
+                generator.fill(loads[INCREMENT_64])
                 for column, load in loads.items():
-                    generator.fill(load)
                     record(run, name, column, count(cluster, generator, load))
         return run
 
