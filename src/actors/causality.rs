@@ -232,18 +232,14 @@ impl Causality {
             gate: Gate::new(gate, now),
             catch_up: CatchUp::new(now),
             persistence: parts.sync.map(|sync| PersistSchedule::new(sync, now)),
-
             waiters: Waiters::default(),
             copy_waiters: Vec::new(),
             removed: false,
             stopping: false,
-
             tombstones_full: false,
             tombstones_blocked_since: None,
-
             shard_peers: Arc::default(),
             gc_horizon: Timestamp::ZERO,
-
             deadline_timer: None,
             parts,
         }

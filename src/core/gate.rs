@@ -145,7 +145,7 @@ impl<C: ReplyChannel> Gate<C> {
         self.writing.waiting()
     }
 
-    /// Tries each parked request again once the write that it waits for is no longer missing.
+    /// Tries each parked request again once its awaited dependency is met.
     ///
     /// Such a request may make a write that another request waits for. This loops instead of
     /// recursing, so that a long chain cannot overflow the stack.

@@ -108,12 +108,12 @@ pub struct ReplicaConfig {
     /// A peer counts as unreachable once it has sent no heartbeat for this long, or for as long as
     /// its link may be silent if that is longer.
     pub silence_ms: Millis,
-    /// How long after a peer's repair request the node keeps all slots that it no longer owns.
+    /// How long after a peer's repair request the node keeps all its handoff copies.
     pub handoff_hold_ms: Millis,
     /// Two nodes' wall clocks count as agreeing if they differ by at most this much.
     pub max_drift_ms: u64,
     /// The maximum number of vector clock entries in one response; at least 1. Peers fetch the
-    /// entries of writers that no longer write in pages of this size.
+    /// entries of ended writers in pages of this size.
     pub clock_page_entries: usize,
     /// The capacity of the causal buffer, where pushed writes wait for the writes that precede
     /// them.
@@ -138,8 +138,7 @@ pub struct Maintenance {
     pub collect_upto: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
     pub delete_retention: DeleteRetention,
-    /// Slots that this node no longer owns and that the store can drop, because their new owners
-    /// have them.
+    /// The handoff copies that the store can drop, because their new owners have them.
     pub released_slots: SlotSet,
     /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
@@ -250,7 +249,7 @@ impl Replica {
         }
     }
 
-    /// Records the status of the link to `peer`. `None` means that the link no longer exists.
+    /// Records the status of the link to `peer`. `None` means that the link has stopped.
     pub fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
         self.peers.set_link(peer, status);
         if status.is_none() {
@@ -377,7 +376,7 @@ impl Replica {
     /// that is now due. Call this once per heartbeat interval.
     ///
     /// It raises the closed timestamp, up to which this node makes no more writes. It also raises
-    /// the watermarks, up to which this node no longer waits for writes.
+    /// the watermarks, up to which this node waits for no write.
     pub fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.time.update_voters(self.peers.cluster(), now);
         self.watermarks

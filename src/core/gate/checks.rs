@@ -68,7 +68,7 @@ impl OpenChecks {
         }
     }
 
-    /// Ends the check that began with `stamp`, and returns what has happened to its key since.
+    /// Ends the check that began with `stamp`, and returns the largest change of its key since.
     pub(super) fn end(&mut self, key: &Key, stamp: CheckStamp) -> Interference {
         let Some(checked) = self.keys.get_mut(key) else {
             return Interference::Version;

@@ -14,7 +14,7 @@ use crate::core::watch::FeedProgress;
 use crate::core::write::patch::Patch;
 use crate::core::write::{PushedWrite, Write};
 
-/// Something that has happened at the node, and concerns its clients' requests.
+/// An input of the gate: a request, or a change at the node that concerns requests.
 #[derive(Debug)]
 pub enum GateEvent<C> {
     /// A client's request has arrived.
@@ -37,7 +37,7 @@ pub enum GateEvent<C> {
     StoreFull(bool),
 }
 
-/// Something that the caller must do. The store must get its share in the order of the effects.
+/// An action for the caller. The store must get its messages in the order of the effects.
 #[derive(Debug)]
 pub enum GateEffect<C> {
     /// Responds to the client.

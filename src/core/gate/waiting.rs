@@ -106,7 +106,7 @@ impl<C: ReplyChannel> WaitingRoom<C> {
         self.awaiting_time.push(request);
     }
 
-    /// Removes the parked requests whose awaited write is no longer missing.
+    /// Removes the parked requests whose awaited dependency is met.
     pub(super) fn take_released(&mut self, replica: &Replica, now: Millis) -> Vec<GateRequest<C>> {
         let released = self
             .parked

@@ -78,7 +78,7 @@ impl HeldSlots {
         self.last_repair_served_at = Some(now);
     }
 
-    /// Drops slots that this node no longer owns, and returns them. A slot is dropped once all its
+    /// Drops handoff copies, and returns their slots. A slot is dropped once all its
     /// new owners are reachable and have all its writes. Nothing is dropped while a peer's repair
     /// request may still be reading from the store.
     pub(super) fn release_handoff_copies(&mut self, peers: &Peers, now: Millis) -> SlotSet {

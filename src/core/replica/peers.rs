@@ -73,7 +73,7 @@ impl Peers {
         }
     }
 
-    /// Records the status of the link to `peer`. `None` means that the link no longer exists.
+    /// Records the status of the link to `peer`. `None` means that the link has stopped.
     pub(super) fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
         match status {
             Some(status) => self.links.insert(peer, status),

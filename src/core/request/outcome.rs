@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::core::write::Version;
 use crate::core::write::patch::PatchError;
 
-/// What an owner has found or done for a request that it has not refused.
+/// The result of a read or write of one key that an owner has executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyOutcome {
     /// A GET found a value.
@@ -53,7 +53,7 @@ impl KeyOutcome {
 /// An outcome as the store reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyResult {
-    /// What the store has found or done.
+    /// The result of the read, the check or the write.
     pub outcome: KeyOutcome,
     /// The state that the client has read or written, and now depends on. It may be a tombstone or
     /// an expired value. After a patch it has the patch's write ID, and a value only for a counter.

@@ -98,7 +98,7 @@ pub struct WriteRun {
 /// The outcome of one write of a batch, with the facts that its client is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriteReceipt {
-    /// What the owner has done.
+    /// The result of the write at its owner.
     pub outcome: KeyOutcome,
     /// The write that was made, if any.
     pub id: Option<WriteId>,

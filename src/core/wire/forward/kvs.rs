@@ -230,7 +230,7 @@ impl WriteConcern {
 /// The result of a [`KvsRequest`] that an owner has executed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KvsResponse {
-    /// What the owner has found or done.
+    /// The result of the read or write at the owner.
     pub outcome: KeyOutcome,
     /// The value that a GET has found, the current value after a conflict, or the counter after an
     /// increment.
