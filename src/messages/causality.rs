@@ -95,6 +95,8 @@ pub struct DigestReport {
     /// The time at which it became necessary for the owners to merge, that is, to compare all their
     /// data. `None` if no merge is pending.
     pub merge_mark: Option<Timestamp>,
+    /// The node makes no more writes at or below this timestamp.
+    pub closed_timestamp: Timestamp,
     /// The forgotten members that the cluster still tries to contact. They may have other writes.
     pub probed_members: Vec<Member>,
     /// The key counts, total size and hash of the data that this node owns.

@@ -262,6 +262,14 @@ fn the_deletes_of_a_returning_side_displace_none_of_the_majority() {
 }
 
 #[test]
+fn the_judge_waits_until_a_clock_that_stepped_back_has_passed_every_closed_timestamp() {
+    let batch = run_watched(7_300_058..7_300_059, |seed| {
+        Plan::from_seed(seed).with_accidents()
+    });
+    assert_occur(&batch, &["ClockJump", "PowerCut", "tombstones_collected"]);
+}
+
+#[test]
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();
     for plan in [

@@ -171,6 +171,7 @@ impl Handler<Mail<ReadDigest>> for Causality {
             owned_slots: self.replica.owned_slots(),
             handoff_slots: self.replica.handoff_slots(),
             merge_mark: self.replica.pending_merge(),
+            closed_timestamp: self.replica.closed_timestamp(),
             probed_members: self.replica.cluster().probed_members().collect(),
             summary: StoreSummary::default(),
         };

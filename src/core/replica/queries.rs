@@ -155,6 +155,11 @@ impl Replica {
         self.time.latest_plausible(seen, wall)
     }
 
+    /// Returns the timestamp up to which this replica makes no more writes.
+    pub fn closed_timestamp(&self) -> Timestamp {
+        self.watermarks.closed_timestamp()
+    }
+
     /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
     /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
     pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {

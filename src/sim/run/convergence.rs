@@ -196,7 +196,10 @@ impl Run {
     async fn garbage_after(&mut self, latest: Timestamp) -> Option<String> {
         // Values with a TTL have expired by this time.
         let latest = Timestamp::from_ms(latest.ms() + self.plan.ttl_max_ms());
-        let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
+        // A node that has seen a return keeps its deletes until the stable watermark has passed its
+        // closed timestamp (protocol §8). That is ahead of a clock which has stepped back.
+        let awaited = latest.max(self.highest_closed_timestamp().await);
+        let behind_ms = awaited.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
         let until = reached + self.watermark_timeout();
         loop {
@@ -217,6 +220,16 @@ impl Run {
             return timeout + SLOW_REPORTS_DELAY;
         }
         timeout
+    }
+
+    async fn highest_closed_timestamp(&self) -> Timestamp {
+        let mut highest = Timestamp::ZERO;
+        for node in 0..self.cluster.addresses.len() {
+            if let Some(digest) = self.cluster.digest(node).await {
+                highest = highest.max(digest.closed_timestamp);
+            }
+        }
+        highest
     }
 
     /// Returns the highest timestamp of the run so far. It looks at all responses, at the recent

@@ -55,6 +55,7 @@ impl Fixture {
             owned_slots,
             handoff_slots: SlotSet::empty(),
             merge_mark: None,
+            closed_timestamp: at(0),
             probed_members: Vec::new(),
             summary: StoreSummary::default(),
         };
