@@ -70,8 +70,8 @@ fn bytes_per_key(keys: u64, case: Case) -> usize {
     let mut replica = replica();
     let mut store = Store::default();
     let mut metadata = Metadata::default();
-    let (number, snapshot) = store.begin_index();
-    store.install_index(number, snapshot.build_index());
+    let snapshot = store.begin_index();
+    store.install_index(snapshot.build_index());
     drop(snapshot);
     for n in 0..keys {
         let key = Key::new(&format!("{n:020}")).expect("a valid key");
@@ -88,10 +88,7 @@ fn bytes_per_key(keys: u64, case: Case) -> usize {
         let stable = writers
             .map(|(writer, upto)| (writer.member, upto))
             .collect();
-        // One call prunes more than 10,000 versions.
-        for _ in 0..=keys / 10_000 {
-            store.prune_dependencies(metadata.timestamp, &stable);
-        }
+        store.prune_dependencies(metadata.timestamp, &stable);
     }
     let bytes = ALLOCATED.current_usage() - before;
     drop(store);

@@ -97,6 +97,9 @@ struct PlanKind {
     /// Leave out the watching clients
     #[arg(long)]
     no_watchers: bool,
+    /// Give background jobs their usual budgets, in which a run's jobs take one step each
+    #[arg(long)]
+    usual_budgets: bool,
 }
 
 impl PlanKind {
@@ -138,6 +141,11 @@ impl PlanKind {
         } else {
             plan.with_watchers()
         };
+        let plan = if self.usual_budgets {
+            plan
+        } else {
+            plan.with_tiny_budgets()
+        };
         if self.patches {
             return plan.with_patches().with_increment_bursts();
         }
@@ -156,8 +164,13 @@ impl PlanKind {
         } else {
             ""
         };
+        let budgets = if self.usual_budgets {
+            " --usual-budgets"
+        } else {
+            ""
+        };
         format!(
-            "{}{}{distance}{outages}{batches}{patches}{available}{watchers}",
+            "{}{}{distance}{outages}{batches}{patches}{available}{watchers}{budgets}",
             self.flag(),
             self.disk_flag()
         )

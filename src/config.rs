@@ -23,6 +23,7 @@ use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
+use crate::core::store::JobPace;
 
 /// The entry of `allowed-origins` that allows every origin.
 pub const ANY_ORIGIN: &str = "*";
@@ -345,6 +346,8 @@ pub struct Limits {
     /// The time that a request for a key may wait in the node's queues before it gets 503. 0 means
     /// no refusals.
     pub queue_max_ms: u64,
+    /// The size of the steps of background jobs. It has no flag; only the simulator changes it.
+    pub job_pace: JobPace,
 }
 
 impl Limits {
@@ -383,6 +386,7 @@ impl Default for Limits {
             max_drift_ms: 60_000,
             mailbox_max: 10_000,
             queue_max_ms: 0,
+            job_pace: JobPace::DEFAULT,
         }
     }
 }
@@ -795,7 +799,7 @@ mod tests {
             "storage",
             "security",
         ];
-        let without_flag = ["small-cluster-max"];
+        let without_flag = ["small-cluster-max", "job-pace", "budget", "pause-ms"];
         let fields = printed
             .lines()
             .filter_map(|line| line.trim().split_once(": "));

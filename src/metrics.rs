@@ -39,7 +39,7 @@ impl std::ops::Deref for Metrics {
 
 /// Declares the struct [`Families`], and creates and registers each of its fields.
 macro_rules! families {
-    ($($(#[doc = $help:literal])+ $field:ident: $kind:ident($name:literal $(, $labels:expr)?);)*) => {
+    ($($(#[doc = $help:literal])+ $field:ident: $kind:ident($name:literal $(, $option:expr)*);)*) => {
         /// The metric families. Each field's doc comment is also its `# HELP` text.
         #[derive(Debug)]
         pub struct Families {
@@ -65,7 +65,7 @@ macro_rules! families {
                     directory_reader: Detached::default(),
                     $($field: registered(
                         &registry,
-                        families!(@new $kind, $name, concat!($($help),+).trim() $(, $labels)?),
+                        families!(@new $kind, $name, concat!($($help),+).trim() $(, $option)*),
                     ),)*
                     registry,
                 }
@@ -73,7 +73,10 @@ macro_rules! families {
         }
     };
     (@new HistogramVec, $name:literal, $help:expr, $labels:expr) => {
-        HistogramVec::new(HistogramOpts::new($name, $help).buckets(latency_buckets()), $labels)
+        families!(@new HistogramVec, $name, $help, $labels, latency_buckets())
+    };
+    (@new HistogramVec, $name:literal, $help:expr, $labels:expr, $buckets:expr) => {
+        HistogramVec::new(HistogramOpts::new($name, $help).buckets($buckets), $labels)
     };
     (@new $kind:ident, $name:literal, $help:expr, $labels:expr) => {
         $kind::new(Opts::new($name, $help), $labels)
@@ -118,10 +121,16 @@ families! {
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
     /// Seconds that a request spends in the queues of the node, sampled once in 128 requests.
     queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
+    /// Seconds for which an actor held the actors' thread at a time, by actor.
+    actor_steps: HistogramVec("causet_actor_step_seconds", &["actor"], STEP_BUCKETS.into());
+    /// Background jobs of the store that have work left, such as the removal of expired values.
+    jobs_pending: IntGauge("causet_store_jobs");
     /// Seconds taken to persist a batch of changes, by whether it was synced to disk.
     saves: HistogramVec("causet_save_seconds", &["synced"]);
     /// Bytes of request bodies in memory, including parked requests, by client or peer.
     body_bytes: IntGaugeVec("causet_request_body_bytes", &["from"]);
+    /// Bytes of large responses and watch events that their receivers have not read yet.
+    response_bytes: IntGauge("causet_response_bytes");
     /// Attempts to forward a request to an owner of its shard, by outcome.
     forwards: IntCounterVec("causet_forwards_total", &["outcome"]);
     /// Attempts to forward a request that were sent on a link, and not as a call.
@@ -242,6 +251,10 @@ families! {
     store_full: IntGauge("causet_store_full");
     /// Cells of counters, objects and sets, including their tombstones.
     cells: IntGauge("causet_cells");
+    /// Times that an object or a set was merged from its cells for a reader.
+    value_merges: IntCounter("causet_value_merges_total");
+    /// Bytes of merged objects and sets that are kept for further readers.
+    merge_cache_bytes: IntGauge("causet_merge_cache_bytes");
     /// Patches that wait for an earlier patch of their key.
     patches_waiting: IntGauge("causet_patches_waiting");
     /// The kinds of write in use: 1 for PUT and DELETE, 2 for PATCH as well.
@@ -295,6 +308,12 @@ families! {
     /// Peer messages that could not be decoded or failed validation, by kind.
     peer_messages_malformed: IntCounterVec("causet_peer_messages_malformed_total", &["kind"]);
 }
+
+/// The bucket bounds for the actors' steps. A step should end within 10 ms, and the alert is for
+/// those above 100 ms.
+const STEP_BUCKETS: [f64; 12] = [
+    0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 2.5,
+];
 
 /// Returns the bucket bounds for latency histograms. They double at each step, from 50 µs to 26 s.
 fn latency_buckets() -> Vec<f64> {

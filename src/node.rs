@@ -11,13 +11,14 @@ mod listener;
 mod open_files;
 mod own_address;
 mod serve;
+mod turns;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Actor, AsyncContext, Context};
+use actix::{AsyncContext, Context};
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
@@ -157,7 +158,7 @@ impl Node {
         });
         let transport = handle.seal(environment.transport);
 
-        store.run(Store::new(StoreParts {
+        let actor = Store::new(StoreParts {
             versions: initial.versions,
             disk: initial.disk.clone(),
             persisted: graph.to_causality(),
@@ -168,14 +169,17 @@ impl Node {
                 bytes: limits.store_max_bytes,
                 tombstones: limits.tombstones_max,
             },
+            pace: limits.job_pace,
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),
             write_checked: graph.to_causality(),
             store_full: graph.to_causality(),
+            usage_changed: graph.to_causality(),
             tombstones_full: graph.to_causality(),
             digest_computed: graph.to_causality(),
             metrics: metrics.clone(),
-        }));
+        });
+        turns::start("store", store, actor, &metrics);
         let links = PeerLinkParts {
             config: peer_link_config(&settings.replication),
             edges: graph.peer_link_edges(),
@@ -186,14 +190,15 @@ impl Node {
             metrics: metrics.clone(),
             uptime,
         };
-        broadcaster.run(Broadcaster::new(BroadcasterParts {
+        let actor = Broadcaster::new(BroadcasterParts {
             start_link: link_starter(links, graph.mailboxes.links.clone()),
             cadence: cadence_rules(&settings.replication),
             uptime,
             repair_fetched: graph.to_causality(),
             metrics: metrics.clone(),
-        }));
-        view.run(View::new(ViewParts {
+        });
+        turns::start("broadcaster", broadcaster, actor, &metrics);
+        let actor = View::new(ViewParts {
             membership: Membership::new(
                 membership_config(settings),
                 NodeIdentity {
@@ -215,8 +220,9 @@ impl Node {
             view_changed: graph.to_causality(),
             peer_reported: graph.to_causality(),
             metrics: metrics.clone(),
-        }));
-        causality.run(Causality::new(CausalityParts {
+        });
+        turns::start("view", view, actor, &metrics);
+        let actor = Causality::new(CausalityParts {
             own,
             generation: initial.generation,
             cluster: Arc::new(initial.cluster),
@@ -224,10 +230,11 @@ impl Node {
             sync: initial.disk.is_some().then(|| settings.storage.sync()),
             config: causality_config(settings),
             edges: graph.causality_edges(),
-            metrics,
+            metrics: metrics.clone(),
             uptime,
             wall: environment.wall_clock,
-        }));
+        });
+        turns::start("causality", causality, actor, &metrics);
         Self {
             links: LinkAcceptor::new(handle.clone(), graph.to_broadcaster()),
             say_goodbye: graph.to_broadcaster(),
@@ -318,7 +325,8 @@ fn request_executor(handle: Rc<NodeHandle>) -> RequestExecutor {
 /// Returns a function that starts a `PeerLink` actor. `Broadcaster` calls it for each new peer.
 fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> LinkStarter {
     Rc::new(move |peer, announcement| {
-        let link = PeerLink::new(peer, announcement, parts.clone()).start();
+        let link = PeerLink::new(peer, announcement, parts.clone());
+        let link = turns::start("peer_link", Context::new(), link, &parts.metrics);
         LinkEdges {
             heartbeat_tick: Edge::new(&link, &depth),
             push_write: Edge::new(&link, &depth),

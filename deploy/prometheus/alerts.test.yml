@@ -354,3 +354,14 @@ tests:
       - expr: *firing
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CausetStoreNearlyFull",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_actor_step_seconds_count{job="causet-well",instance="a",actor="store"}', values: 0+1000x30}
+      - {series: 'causet_actor_step_seconds_bucket{job="causet-well",instance="a",actor="store",le="0.1"}', values: 0+1000x25 25997+1000x4}
+      - {series: 'causet_actor_step_seconds_count{job="causet-ill",instance="a",actor="store"}', values: 0+1000x30}
+      - {series: 'causet_actor_step_seconds_bucket{job="causet-ill",instance="a",actor="store",le="0.1"}', values: 0+998x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetSlowSteps",job="causet-ill"}', value: 1}]

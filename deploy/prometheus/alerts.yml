@@ -77,6 +77,16 @@ groups:
             {{ $labels.instance }} has refused clients because it is full or overloaded. Raise the
             limit that it has reached, or add nodes.
 
+      - alert: CausetSlowSteps
+        expr: >-
+          sum without (actor) (increase(causet_actor_step_seconds_count[10m]))
+          - sum without (actor, le) (increase(causet_actor_step_seconds_bucket{le="0.1"}[10m])) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} keeps holding up all requests for over 100 ms. Its log names the
+            slow step. If it names none, give the node more CPU time.
+
       - alert: CausetWritesLost
         expr: increase(causet_answers_with_lost_writes_total[10m]) > 0
         labels: {severity: warning}

@@ -74,6 +74,10 @@ pub struct CausalityConfig {
     pub wait_default_ms: Option<u64>,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
+    /// Clients' writes are refused while values of more bytes than this wait for the disk.
+    pub disk_backlog_bytes: usize,
+    /// A page of a full repair is shortened if it might remove more entries than this.
+    pub page_removals_max: u64,
     /// The level to which the node raises the cluster as soon as all members allow it.
     pub level: Level,
 }
@@ -166,7 +170,6 @@ pub struct CausalityParts {
 
 /// The actor that orders all writes and admits or refuses clients' requests.
 #[derive(Debug)]
-
 pub struct Causality {
     replica: Replica,
     gate: Gate<ClientChannel>,
@@ -182,6 +185,8 @@ pub struct Causality {
     /// The time at which the store became stuck at its tombstone limit, with a down member blocking
     /// garbage collection. `None` if the store is not stuck.
     tombstones_blocked_since: Option<Millis>,
+    /// The number of keys, tombstones and cells that `Store` has last reported.
+    store_entries: u64,
     /// The peers to which this node pushes its writes.
     shard_peers: Arc<BTreeSet<Address>>,
     /// The latest garbage-collection limit sent to `Store`. `Store` may remove the tombstones whose
@@ -231,13 +236,16 @@ impl Causality {
             replica,
             gate: Gate::new(gate, now),
             catch_up: CatchUp::new(now),
-            persistence: parts.sync.map(|sync| PersistSchedule::new(sync, now)),
+            persistence: parts.sync.map(|sync| {
+                PersistSchedule::new(sync, now).with_backlog_max(parts.config.disk_backlog_bytes)
+            }),
             waiters: Waiters::default(),
             copy_waiters: Vec::new(),
             removed: false,
             stopping: false,
             tombstones_full: false,
             tombstones_blocked_since: None,
+            store_entries: 0,
             shard_peers: Arc::default(),
             gc_horizon: Timestamp::ZERO,
             deadline_timer: None,

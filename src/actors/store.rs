@@ -6,9 +6,10 @@
 //!
 //! If the node has a data directory, `Store` also persists the changes, and holds back the
 //! responses to writes until they are on disk; see the `persistence` module. The `watching` module
-//! tells the feeds of watches about the changes.
+//! tells the feeds of watches about the changes. Work that grows with the store runs as `jobs`.
 
 mod clients;
+mod jobs;
 mod persistence;
 mod watching;
 
@@ -17,30 +18,27 @@ use std::rc::Rc;
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::sync::oneshot;
 
+use self::jobs::{Job, Jobs};
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
-use crate::core::gate::ClientOutcome;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::store::{
-    Collection, DeleteRetention, PageLimits, Store as VersionStore, StoreLimits,
-};
+use crate::core::gate::{ClientOutcome, RoomReporter};
+use crate::core::store::{JobPace, PageLimits, Store as VersionStore, StoreLimits};
 use crate::core::watch::{FeedLimits, Feeds};
-use crate::core::wire::{Digest, RepairResponse};
+use crate::core::wire::RepairResponse;
 use crate::disk::Disk;
 use crate::messages::causality::{
-    DigestComputed, Persisted, StoreLimitCrossed, TombstoneLimitCrossed,
+    DigestComputed, Persisted, StoreLimitCrossed, StoreUsageChanged, TombstoneLimitCrossed,
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
-    ApplyPage, ApplyWrites, CollectGarbage, ComputeDigest, ReadPage, ReadPart, ReadSnapshot,
-    ReadSummary, ReleaseSlots, WriteChecked,
+    ApplyPage, ApplyWrites, ReadPage, ReadPart, ReadSnapshot, ReleaseSlots, WriteChecked,
 };
 use crate::metrics::{Metrics, as_gauge};
 
-/// With more keys than this, the store indexes or frees them on a separate thread, so that the work
-/// does not block the actors.
-const INLINE_KEYS_MAX: u64 = 1_000;
+/// With more keys, tombstones and cells than this, the store indexes or frees them on a separate
+/// thread, so that the work does not block the actors.
+const INLINE_ENTRIES_MAX: u64 = 1_000;
 
 /// The initial state and limits of a [`Store`], and its channels to the `Causality` actor.
 #[derive(Debug)]
@@ -53,6 +51,8 @@ pub struct StoreParts {
     pub page_limits: PageLimits,
     /// The limits on bytes and tombstones.
     pub limits: StoreLimits,
+    /// The size of the steps of background jobs.
+    pub pace: JobPace,
     /// The limits of the feeds for watches.
     pub feed_limits: FeedLimits,
     /// The IDs of feeds and their readers count up from this. It must be far from the IDs of the
@@ -62,11 +62,13 @@ pub struct StoreParts {
     pub write_checked: Edge<WriteChecked>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
+    /// To `Causality`: the room that is left for writes.
+    pub usage_changed: Edge<StoreUsageChanged>,
     /// To `Causality`: the tombstones have used up their budget, or are within it again.
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
     /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
-    /// To `Causality`: the hash of the stored values that [`ComputeDigest`] requested.
+    /// To `Causality`: the hash of the stored values that it has requested.
     pub digest_computed: Edge<DigestComputed>,
     /// The node's metrics.
     pub metrics: Metrics,
@@ -80,6 +82,10 @@ pub struct Store {
     full: bool,
     /// True if `Causality` was last told that the tombstone limit is reached.
     tombstones_full: bool,
+    room: RoomReporter,
+    /// The number of entries that `Causality` was last told of.
+    reported_entries: u64,
+    jobs: Jobs,
     awaiting_persist: AwaitingPersist,
     watching: Watching,
     parts: StoreParts,
@@ -88,9 +94,16 @@ pub struct Store {
 impl Store {
     /// Creates the actor with the versions in `parts`.
     pub fn new(mut parts: StoreParts) -> Self {
-        let versions = std::mem::take(&mut parts.versions);
+        let mut versions = std::mem::take(&mut parts.versions);
+        let cache_bytes = versions.fit_merge_cache(parts.limits.bytes);
+        parts
+            .metrics
+            .set_limit("merge-cache-max-bytes", cache_bytes);
         Self {
             versions,
+            room: RoomReporter::default(),
+            reported_entries: 0,
+            jobs: Jobs::default(),
             awaiting_persist: AwaitingPersist::default(),
             watching: Watching::new(Feeds::new(parts.feed_limits, parts.first_feed_id)),
             full: false,
@@ -101,61 +114,44 @@ impl Store {
 
     /// Builds the sorted key index that serves list requests. Uses a separate thread if there are
     /// many keys.
-    fn rebuild_index(&mut self, ctx: &mut Context<Self>) {
-        let (build, snapshot) = self.versions.begin_index();
-        if snapshot.keys() <= INLINE_KEYS_MAX {
-            self.versions.install_index(build, snapshot.build_index());
-            return;
+    fn build_index(&mut self, ctx: &mut Context<Self>) {
+        let snapshot = self.versions.begin_index();
+        if self.versions.summary().entries() <= INLINE_ENTRIES_MAX {
+            return self.versions.install_index(snapshot.build_index());
         }
         let (sender, receiver) = oneshot::channel();
-        std::thread::spawn(move || sender.send(snapshot.build_index()));
+        std::thread::spawn(move || {
+            let index = snapshot.build_index();
+            drop(snapshot);
+            sender.send(index)
+        });
         let install = receiver
             .into_actor(self)
-            .map(move |index, store: &mut Self, _| {
+            .map(move |index, store: &mut Self, ctx| {
                 if let Ok(index) = index {
-                    let obsolete = store.versions.install_index(build, index);
-                    std::thread::spawn(move || drop(obsolete));
+                    store.begin_step();
+                    store.versions.install_index(index);
+                    store.jobs.add(Job::MaintainIndex);
+                    store.end_message(ctx);
                 }
             });
         ctx.spawn(install);
     }
 
-    fn collect_garbage(&mut self, due: &CollectGarbage) {
-        let versions = &mut self.versions;
-        let retention = due.delete_retention;
-        let handoff_keys = versions
-            .snapshot_of(&due.handoff_copies, Timestamp::ZERO)
-            .keys();
-        self.parts.metrics.handoff_keys.set(as_gauge(handoff_keys));
-        versions.set_owned_slots(&due.owned_slots);
-        versions.expire(due.expire_upto);
-        let collection = versions.collect_garbage(due.gc_horizon, retention, self.parts.limits);
-        versions.prune_dependencies(due.gc_horizon, &due.stable_watermark);
-        versions.retain_collected(&due.recent_writers);
-        self.report_collection(collection, retention);
-        // This also reports a disk that has filled up while a batch waits for room.
-        self.report_sizes();
-    }
-
-    fn report_collection(&self, collection: Collection, retention: DeleteRetention) {
-        let metrics = &self.parts.metrics;
-        metrics
-            .tombstones_collected
-            .inc_by(collection.tombstones as u64);
-        if retention == DeleteRetention::Unneeded {
-            metrics.deletes_dropped.set(0);
-        } else if collection.has_dropped_deletes && metrics.deletes_dropped.get() == 0 {
-            metrics.deletes_dropped.set(1);
-            log::warn!(
-                "dropping the oldest deletes for lack of room; keys that were written at a member \
-                 that is away may return with it"
-            );
-        }
+    fn report_usage(&mut self) {
+        self.reported_entries = self.versions.owned_summary().entries();
+        self.parts.usage_changed.tell(StoreUsageChanged {
+            room: (self.room).report(self.versions.free_bytes(self.parts.limits)),
+            entries: self.reported_entries,
+        });
     }
 
     /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
-    /// or tombstone limit, or has just fallen below one.
+    /// or tombstone limit, or has just fallen below one, and if its room has changed notably.
     fn report_sizes(&mut self) {
+        if (self.room).is_due(self.versions.free_bytes(self.parts.limits)) {
+            self.report_usage();
+        }
         let metrics = &self.parts.metrics;
         let versions = &self.versions;
         let store_full = versions.is_full(self.parts.limits);
@@ -186,51 +182,55 @@ impl Actor for Store {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        self.report_sizes();
-        self.rebuild_index(ctx);
+        self.build_index(ctx);
+        self.step(ctx);
     }
 }
 
 impl Handler<Mail<ApplyWrites>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ApplyWrites>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ApplyWrites>, ctx: &mut Context<Self>) {
         let writes = self.open_mutation(mail).writes;
         self.versions.apply_all(writes);
         self.serve_feeds();
         self.report_sizes();
+        self.end_message(ctx);
     }
 }
 
 impl Handler<Mail<ApplyPage>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ApplyPage>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ApplyPage>, ctx: &mut Context<Self>) {
         let page = self.open_mutation(mail).page;
         self.watching.feeds.note_merge(page.merge_mark);
+        self.jobs.note_page(&page);
         self.versions.apply_page(page);
         self.serve_feeds();
         self.report_sizes();
+        self.end_message(ctx);
     }
 }
 
 impl Handler<Mail<ReadPart>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ReadPart>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ReadPart>, ctx: &mut Context<Self>) {
         let ReadPart { read, reply } = mail.open();
         let outcome = match read.run(&mut self.versions, reply.now(), &reply.admitted.stable) {
             Ok(part) => ClientOutcome::Part(Box::new(part)),
             Err(error) => ClientOutcome::Refused(error.into()),
         };
         reply.send(outcome);
+        self.end_message(ctx);
     }
 }
 
 impl Handler<Mail<ReadPage>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ReadPage>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ReadPage>, ctx: &mut Context<Self>) {
         let ReadPage {
             ranges,
             merge_mark,
@@ -241,6 +241,7 @@ impl Handler<Mail<ReadPage>> for Store {
         let mut page = self.versions.read_page(ranges, limits);
         page.merge_mark = merge_mark;
         let _ = reply.send(RepairResponse::Page(page));
+        self.end_message(ctx);
     }
 }
 
@@ -254,54 +255,21 @@ impl Handler<Mail<ReadSnapshot>> for Store {
     }
 }
 
-impl Handler<Mail<ReadSummary>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReadSummary>, _: &mut Context<Self>) {
-        let ReadSummary {
-            mut report,
-            now,
-            reply,
-        } = mail.open();
-        report.summary = self.versions.summary_of(&report.owned_slots);
-        let hidden = self.versions.hidden_count(&report.owned_slots, now);
-        report.summary.keys -= hidden;
-        report.summary.tombstones += hidden;
-        let _ = reply.send(report);
-    }
-}
-
-impl Handler<Mail<CollectGarbage>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<CollectGarbage>, _: &mut Context<Self>) {
-        self.collect_garbage(&mail.open());
-    }
-}
-
 impl Handler<Mail<ReleaseSlots>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReleaseSlots>, ctx: &mut Context<Self>) {
         let released = self.versions.release(&mail.open().slots);
-        let keys = released.keys();
-        log::info!("dropped {keys} keys that were handed off to their new owners");
-        if keys > INLINE_KEYS_MAX {
+        let summary = released.summary();
+        log::info!(
+            "dropped {} keys that were handed off to their new owners",
+            summary.keys
+        );
+        if summary.entries() > INLINE_ENTRIES_MAX {
             std::thread::spawn(move || drop(released));
         }
-        self.report_sizes();
-        self.rebuild_index(ctx);
-    }
-}
-
-impl Handler<Mail<ComputeDigest>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ComputeDigest>, _: &mut Context<Self>) {
-        let ComputeDigest { scope, slots } = mail.open();
-        let hash = self.versions.digest(&slots, scope.expiring_before);
-        let digest = Digest { scope, hash };
-        self.parts.digest_computed.tell(DigestComputed(digest));
+        self.jobs.add(Job::MaintainIndex);
+        self.step(ctx);
     }
 }
 

@@ -15,6 +15,10 @@ pub const BATCH_MAX: usize = 1_000;
 /// The most writes of an ordered batch. Each may take a call of its own.
 pub const ORDERED_BATCH_MAX: usize = 100;
 
+/// The most cells that a batch has on their way to the store. There a cell takes five times the
+/// memory of its parsed form.
+pub const GROUP_CELLS_MAX: usize = 2_000;
+
 /// Returns the runs that may start now, as indexes into `writes`. `pending` lists the writes that
 /// are left, in order. An ordered batch has one run: the first writes that share a shard.
 pub fn next_runs(
@@ -52,11 +56,31 @@ pub fn waves(writes: &[ClientWrite], is_ordered: bool) -> Vec<Vec<usize>> {
     waves
 }
 
+/// Divides a wave into the groups that go to the store at once. Each has at most
+/// [`GROUP_CELLS_MAX`] cells, or else one patch.
+pub fn groups<'a>(
+    writes: &'a [ClientWrite],
+    mut wave: &'a [usize],
+) -> impl Iterator<Item = &'a [usize]> {
+    std::iter::from_fn(move || {
+        let mut cells = 0;
+        let fitting = wave.iter().take_while(|index| {
+            cells += writes[**index]
+                .change
+                .as_patch()
+                .map_or(0, |it| it.cell_count());
+            cells <= GROUP_CELLS_MAX
+        });
+        wave.split_off(..fitting.count().max(1))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::core::id::Key;
     use crate::core::testing::member;
+    use crate::core::write::patch::Patch;
 
     fn deletes<'a>(keys: impl IntoIterator<Item = &'a Key>) -> Vec<ClientWrite> {
         keys.into_iter().cloned().map(ClientWrite::delete).collect()
@@ -83,5 +107,16 @@ mod tests {
         let writes = deletes(&["a", "b", "a", "a", "b"].map(|it| Key::new(it).unwrap()));
         assert_eq!(waves(&writes, false), [vec![0, 1], vec![2, 4], vec![3]]);
         assert_eq!(waves(&writes[..2], true), [[0], [1]]);
+    }
+
+    #[test]
+    fn a_group_has_few_cells_or_one_patch() {
+        let add = |count| {
+            let members = vec![("m".into(), true); count];
+            ClientWrite::patch(crate::core::id::Key::placeholder(), Patch::Members(members))
+        };
+        let writes = [GROUP_CELLS_MAX - 1, 1, 1, GROUP_CELLS_MAX + 1, 1].map(add);
+        let groups: Vec<_> = groups(&writes, &[0, 1, 2, 3, 4]).collect();
+        assert_eq!(groups, [&[0, 1][..], &[2], &[3], &[4]]);
     }
 }

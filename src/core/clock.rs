@@ -144,6 +144,11 @@ impl<K: Copy + Ord> TimestampMap<K> {
         self.0.retain(|(key, timestamp)| keep(key, *timestamp));
     }
 
+    /// Frees the memory that no entry uses.
+    pub fn shrink_to_fit(&mut self) {
+        self.0.shrink_to_fit();
+    }
+
     /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, Timestamp)> + '_ {
         self.0.iter().copied()

@@ -4,8 +4,8 @@
 //!
 //! 1. The node must be serving, have room, and know the time.
 //! 2. The replica must have the request's dependencies. Otherwise the request waits (`waiting`).
-//! 3. A read goes to the store. A write claims its room, is checked by the store if it depends on
-//!    its key's state, and gets its ID (`writing`).
+//! 3. A read goes to the store. A write is checked by the store if it depends on its key's state,
+//!    reserves its `room`, and gets its ID (`writing`).
 //!
 //! Invariants:
 //! - The store gets a write before any request that depends on it, if the caller performs the
@@ -21,6 +21,7 @@ mod node_state;
 pub mod parking;
 mod pauses;
 mod request;
+mod room;
 mod turns;
 mod waiting;
 mod writing;
@@ -33,6 +34,7 @@ use self::pauses::PauseDetector;
 pub use self::request::{
     ClientOutcome, ClientResponse, FeedStart, GateRequest, Operation, ReplyChannel, ReplyTo,
 };
+pub use self::room::{RoomReport, RoomReporter};
 use self::waiting::WaitingRoom;
 use self::writing::{WriteContext, Writing};
 use crate::core::Millis;
@@ -116,6 +118,7 @@ impl<C: ReplyChannel> Gate<C> {
                 }
             }
             GateEvent::StoreFull(is_full) => self.is_store_full = is_full,
+            GateEvent::StoreRoom(report) => self.writing.update_room(report),
         }
         self.release_parked(node);
     }
@@ -214,7 +217,8 @@ impl<C: ReplyChannel> Gate<C> {
             Some(refusal)
         } else if is_write && node.disk.as_ref().is_some_and(|disk| disk.is_hung()) {
             Some(ClientRefusal::DiskHung)
-        } else if node.room == 0 {
+        } else if node.room == 0 || is_write && node.disk.as_ref().is_some_and(|it| it.is_behind())
+        {
             Some(ClientRefusal::Overloaded)
         } else if is_write && request.wait.is_some_and(has_expired) {
             Some(ClientRefusal::Paused)

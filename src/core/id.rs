@@ -10,6 +10,7 @@
 mod address;
 mod host;
 mod key;
+pub(crate) mod text;
 pub mod timestamp;
 pub mod writer;
 mod zone;

@@ -360,8 +360,8 @@ mod tests {
     impl Owner {
         fn new(shard: u32) -> Self {
             let mut store = Store::default();
-            let (build, snapshot) = store.begin_index();
-            store.install_index(build, snapshot.build_index());
+            let snapshot = store.begin_index();
+            store.install_index(snapshot.build_index());
             Self {
                 writer: Writer {
                     range: range(shard),

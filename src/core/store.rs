@@ -9,6 +9,9 @@
 //! Keys are grouped by slot. A slot can therefore be released as a unit, and a repair skips the
 //! slots that have no recent writes. Slots are copied on write, which makes snapshots cheap.
 //!
+//! Work that grows with the store, such as expiry, stops at the budget of its [`WorkMeter`]. The
+//! caller begins a step on the meter, and calls again while the budget was spent.
+//!
 //! The store does not check causal dependencies and performs no I/O. The replica decides which
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 
@@ -16,24 +19,31 @@ mod cells;
 mod changes;
 mod chunked;
 mod clients;
+mod digest;
 mod expiry;
 mod journal;
 mod ledger;
 mod limits;
 mod list;
+mod merge_cache;
+mod meter;
 mod page;
 mod part;
 mod patched;
+mod patched_keys;
 mod pruning;
 mod recent_deletes;
+mod schedule;
 mod snapshot;
 mod sorted_keys;
 mod stored_deps;
 mod summary;
 mod table;
 mod tombstones;
+mod weights;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
 use std::hint::black_box;
 use std::sync::Arc;
 
@@ -43,25 +53,31 @@ use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
 pub use self::clients::WritePlan;
+pub use self::expiry::KeyCensus;
 pub use self::journal::{Journal, JournalPosition, Resume};
 use self::ledger::Ledger;
 pub use self::limits::StoreLimits;
 use self::list::KeyIndex;
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
+use self::merge_cache::MergeCache;
+pub use self::meter::{JobPace, WorkMeter};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
 pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
+use self::patched_keys::PatchedKeys;
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
-pub use self::snapshot::StoreSnapshot;
+use self::schedule::Cleanup;
+pub use self::snapshot::{SnapshotSurvey, StoreSnapshot};
 pub use self::sorted_keys::SortedKeys;
 pub use self::summary::StoreSummary;
-use self::table::{KeyHash, Record, SharedParts, VersionTable};
+use self::table::{KeyHash, Row, SharedParts, VersionTable};
 pub use self::tombstones::{Collection, DeleteRetention};
+pub use self::weights::{put_weight_max, version_weight};
 use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
-use crate::core::sharding::placement::SLOTS;
+use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::{Content, Version, Write};
 
@@ -87,14 +103,11 @@ pub enum ApplyOutcome {
 #[derive(Debug, Clone, Default)]
 struct SlotData {
     versions: VersionTable,
-    /// The cells of the keys that have any.
-    cells: BTreeMap<Key, Arc<KeyCells>>,
+    cells: PatchedKeys,
     /// False if pruning has nothing left to drop from the clocks of `cells`.
     has_unpruned_cells: bool,
     /// An upper bound of the timestamps of the slot's versions and cells.
     newest: Timestamp,
-    /// The number of tombstones plus the number of values that have an expiry deadline.
-    transient: usize,
     summary: StoreSummary,
 }
 
@@ -103,9 +116,16 @@ impl SlotData {
         self.versions.is_empty() && self.cells.is_empty()
     }
 
-    /// Returns one write for each key with cells, which recreates them.
+    /// True if the key has a version or cells.
+    fn contains(&self, key: &Key) -> bool {
+        self.versions.contains(key) || self.cells.get(key).is_some()
+    }
+
+    /// Returns the writes that recreate all cells.
     fn cell_writes(&self) -> impl Iterator<Item = Write> {
-        (self.cells.iter()).filter_map(|(key, cells)| cells.to_write(key))
+        self.cells
+            .iter()
+            .flat_map(|(key, cells)| cells.to_writes(key))
     }
 }
 
@@ -115,9 +135,13 @@ impl SlotData {
 pub struct ReleasedSlots(Vec<Arc<SlotData>>);
 
 impl ReleasedSlots {
-    /// Returns the number of keys that had a value when their slots were removed.
-    pub fn keys(&self) -> u64 {
-        self.0.iter().map(|data| data.summary.keys).sum()
+    /// Returns the summary of the slots at the time of their removal.
+    pub fn summary(&self) -> StoreSummary {
+        let mut summary = StoreSummary::default();
+        for data in &self.0 {
+            summary.add(data.summary);
+        }
+        summary
     }
 }
 
@@ -134,12 +158,15 @@ pub struct Store {
     collected: Clock,
     recent_deletes: RecentDeletes,
     journal: Journal,
-    /// The keys that have changed since the caller last took them; `None` unless it tracks them.
-    changed_keys: Option<Vec<Key>>,
-    /// The sorted key index for lists and watches. `None` until the store first starts to build it.
+    /// The changed keys that the caller has not taken yet; `None` unless it tracks them.
+    changed_keys: Option<VecDeque<Key>>,
+    /// The sorted key index for lists and watches. `None` until the store starts to build it.
     index: Option<KeyIndex>,
     /// The changes that are not persisted yet; `None` unless persistence is enabled.
     change_log: Option<ChangeLog>,
+    merge_cache: RefCell<MergeCache>,
+    merges: Cell<u64>,
+    meter: WorkMeter,
 }
 
 impl Default for Store {
@@ -155,6 +182,9 @@ impl Default for Store {
             changed_keys: None,
             index: None,
             change_log: None,
+            merge_cache: RefCell::default(),
+            merges: Cell::new(0),
+            meter: WorkMeter::default(),
         }
     }
 }
@@ -188,13 +218,13 @@ impl Store {
         for hash in hashes {
             self.table(*hash).preload(*hash);
         }
-        let mut records = [None; PRELOAD_COUNT];
-        for (record, hash) in records.iter_mut().zip(hashes) {
-            *record = self.table(*hash).guess(*hash);
+        let mut rows = [None; PRELOAD_COUNT];
+        for (row, hash) in rows.iter_mut().zip(hashes) {
+            *row = self.table(*hash).candidates(*hash).next();
         }
-        for record in records.into_iter().flatten() {
-            black_box(record.key.as_bytes().first().copied());
-            if let Some(value) = record.value() {
+        for row in rows.into_iter().flatten() {
+            black_box(row.key().as_bytes().first().copied());
+            if let Some(value) = row.value() {
                 value.preload();
             }
         }
@@ -206,7 +236,7 @@ impl Store {
         }
         let cells = self.slots[usize::from(hash.slot())].cells.get(&write.key);
         self.journal.record(&write, cells.is_some());
-        let Some(until) = cells.map(|cells| cells.live_until()) else {
+        let Some(until) = cells.map(KeyCells::live_until) else {
             return self.apply_version(hash, write);
         };
         let key = write.key.clone();
@@ -220,34 +250,37 @@ impl Store {
     }
 
     fn apply_version(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
+        self.meter.count_keys(1);
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
         let found = data.versions.find(hash, &write.key);
-        if found.is_some_and(|(_, old)| old.id() >= write.id()) {
+        if found.is_some_and(|old| old.id() >= write.id()) {
             return ApplyOutcome::Superseded;
         }
         if let Some(change_log) = &mut self.change_log {
+            self.meter.count_bytes(write.version.content.bytes());
             change_log.record_put(&write);
         }
         if let Some(keys) = &mut self.changed_keys {
-            keys.push(write.key.clone());
+            keys.push_back(write.key.clone());
         }
-        let key = write.key;
-        let version = Arc::unwrap_or_clone(write.version);
-        let position = found.map(|(position, _)| position);
+        let position = found.map(|old| old.position);
         let mut previous_until = Timestamp::ZERO;
-        if let Some((position, old)) = found {
+        if let Some(old) = found {
             if let Some(value) = old.value() {
                 value.preload();
                 previous_until = old.deadline().unwrap_or(Timestamp::MAX);
             }
-            let old = data.versions.version(hash, position, &self.shared);
-            self.ledger.untrack(hash.slot(), data, &key, &old);
-        } else if let Some(index) = &mut self.index {
-            index.add(key.clone());
+            let position = old.position;
+            self.ledger.untrack(hash, data, position);
         }
+        let new_key = position.is_none().then(|| write.key.clone());
+        let version = Arc::unwrap_or_clone(write.version);
         data.newest = data.newest.max(version.id.timestamp);
-        self.ledger.track(hash.slot(), data, &key, &version);
-        (data.versions).set(hash, position, key, version, &mut self.shared);
+        let position = (data.versions).set(hash, position, write.key, version, &mut self.shared);
+        self.ledger.track(hash, data, position);
+        if let Some(key) = new_key {
+            self.update_index(&key);
+        }
         ApplyOutcome::Stored { previous_until }
     }
 
@@ -259,29 +292,51 @@ impl Store {
 
     /// Like [`Store::get`], but without an allocation.
     pub fn version(&self, key: &Key) -> Option<Version> {
+        self.meter.count_keys(1);
         let hash = KeyHash::of(key);
         let table = self.table(hash);
-        let (position, _) = table.find(hash, key)?;
-        Some(table.version(hash, position, &self.shared))
+        Some(table.version(hash, table.find(hash, key)?, &self.shared))
     }
 
-    fn record(&self, key: &Key) -> Option<&Record> {
-        let hash = KeyHash::of(key);
-        self.table(hash).find(hash, key).map(|(_, record)| record)
+    /// Returns the version of one of this store's rows.
+    fn version_of(&self, row: Row<'_>) -> Version {
+        self.meter.count_keys(1);
+        let hash = KeyHash::of(row.key());
+        self.table(hash).version(hash, row, &self.shared)
     }
 
-    /// Returns the version that one of this store's records stands for.
-    fn version_of(&self, record: &Record) -> Version {
-        self.version(&record.key)
-            .expect("the record is in the store")
-    }
-
-    /// Returns the write that one of this store's records stands for.
-    fn write_of(&self, record: &Record) -> Write {
+    /// Returns the write that one of this store's rows stands for.
+    fn write_of(&self, row: Row<'_>) -> Write {
         Write {
-            key: record.key.clone(),
-            version: Arc::new(self.version_of(record)),
+            key: row.key().clone(),
+            version: Arc::new(self.version_of(row)),
         }
+    }
+
+    /// Returns a slot whose times the caller is about to scan, and counts that work.
+    fn scan(&self, slot: Slot) -> &SlotData {
+        let data = &self.slots[usize::from(slot)];
+        self.meter
+            .count_scan(8 + data.versions.len() + 2 * data.cells.len());
+        data
+    }
+
+    /// Returns the slot with the earliest `cleanup`, if that may be due at or before `upto`.
+    fn first_due(&self, cleanup: Cleanup, upto: Timestamp) -> Option<Slot> {
+        let first = self.ledger.queues[cleanup].due(upto).next();
+        first.map(|(_, slot)| slot)
+    }
+
+    /// Queues a slot for its next `cleanup`.
+    fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
+        let data = self.scan(slot);
+        let time = (data.versions.next_due(cleanup)).min(data.cells.next_due(cleanup));
+        self.ledger.queues[cleanup].set(slot, time);
+    }
+
+    /// Returns the meter that counts the store's work.
+    pub fn meter(&self) -> &WorkMeter {
+        &self.meter
     }
 
     fn table(&self, hash: KeyHash) -> &VersionTable {
@@ -303,21 +358,35 @@ impl Store {
         &mut self.journal
     }
 
-    /// Starts or stops recording the keys that a write or a repair changes, and discards any
-    /// record. The expiry of a value, the collection of a tombstone and the release of a slot do
-    /// not count.
+    /// Starts or stops recording the keys that a write or a repair changes. The expiry of a value,
+    /// the collection of a tombstone and the release of a slot do not count.
     pub fn track_changed_keys(&mut self, is_enabled: bool) {
-        self.changed_keys = is_enabled.then(Vec::new);
+        self.changed_keys = is_enabled.then(|| self.changed_keys.take().unwrap_or_default());
     }
 
-    /// Returns the keys that have changed since the last call, in order.
-    pub fn drain_changed_keys(&mut self) -> impl Iterator<Item = Key> {
-        self.changed_keys.iter_mut().flat_map(|keys| keys.drain(..))
+    /// Returns the number of recorded changes that the caller has not taken yet.
+    pub fn changed_key_count(&self) -> usize {
+        self.changed_keys.as_ref().map_or(0, VecDeque::len)
+    }
+
+    /// Takes the key of the oldest recorded change.
+    pub fn next_changed_key(&mut self) -> Option<Key> {
+        let keys = self.changed_keys.as_mut()?;
+        if keys.is_empty() {
+            // A burst must not leave a large queue behind.
+            keys.shrink_to(16);
+        }
+        keys.pop_front()
+    }
+
+    /// Drops the recorded changes.
+    pub fn discard_changed_keys(&mut self) {
+        self.changed_keys.iter_mut().for_each(VecDeque::clear);
     }
 
     fn note_changed(&mut self, key: &Key) {
         if let Some(keys) = &mut self.changed_keys {
-            keys.push(key.clone());
+            keys.push_back(key.clone());
         }
     }
 
@@ -340,21 +409,14 @@ impl Store {
         if let Some(change_log) = &mut self.change_log {
             change_log.record_clear(slots);
         }
+        if let Some(index) = &mut self.index {
+            index.note_release();
+        }
+        let empty = Arc::<SlotData>::default();
         let mut released = Vec::new();
         for slot in slots.iter() {
-            let data = self.slots[usize::from(slot)].clone();
-            self.ledger.subtract(slot, data.summary);
-            if data.summary.tombstones > 0 {
-                let records = data.versions.records();
-                for record in records.filter(|record| record.value().is_none()) {
-                    let tombstone = self.version_of(record);
-                    self.ledger.untrack_tombstone(&record.key, &tombstone);
-                }
-                for cells in data.cells.values() {
-                    self.ledger.untrack_cell_tombstones(cells);
-                }
-            }
-            self.slots[usize::from(slot)] = Arc::default();
+            let data = std::mem::replace(&mut self.slots[usize::from(slot)], empty.clone());
+            self.ledger.release(slot, data.summary);
             released.push(data);
         }
         ReleasedSlots(released)
@@ -367,6 +429,9 @@ impl Store {
 
     /// Returns the summary of the keys in `slots`.
     pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
+        if slots.is_empty() {
+            return StoreSummary::default();
+        }
         let mut summary = self.ledger.summary;
         let exempt = &self.ledger.exempt;
         // Most callers ask for the owned slots, which leaves nothing for the loops.
@@ -384,8 +449,8 @@ impl Store {
     pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
         let occupied = self.slots.iter().filter(|data| !data.is_empty());
         occupied.flat_map(|data| {
-            let records = data.versions.sorted_records().into_iter();
-            (records.map(|record| self.write_of(record))).chain(data.cell_writes())
+            let rows = data.versions.sorted_rows().into_iter();
+            rows.map(|row| self.write_of(row)).chain(data.cell_writes())
         })
     }
 
@@ -396,14 +461,14 @@ impl Store {
         }
         let hash = KeyHash::of(key);
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-        if let Some((position, _)) = data.versions.find(hash, key) {
-            let version = data.versions.version(hash, position, &self.shared);
+        self.meter.count_keys(1);
+        if let Some(position) = data.versions.find(hash, key).map(|row| row.position) {
+            self.ledger.untrack(hash, data, position);
             data.versions.remove(hash, position);
-            self.ledger.untrack(hash.slot(), data, key, &version);
-            if data.cells.contains_key(key) {
+            if data.cells.get(key).is_some() {
                 self.rebase_cells(key);
-            } else if let Some(index) = &mut self.index {
-                index.remove(key);
+            } else {
+                self.update_index(key);
             }
         }
     }
@@ -417,6 +482,7 @@ mod tests {
     mod limits;
     mod list;
     mod pruning;
+    mod steps;
     mod table;
 
     use super::*;
@@ -450,6 +516,26 @@ mod tests {
     fn expiring(key: u64, ms: u64, deadline_ms: u64) -> Write {
         let content = Content::Expiring(Value::new("1").unwrap(), Timestamp::from_ms(deadline_ms));
         write(key, 1, ms, content)
+    }
+
+    /// Returns the bytes that a store counts for a PUT or a DELETE.
+    fn weight(write: &Write) -> usize {
+        version_weight(&write.key, &write.version)
+    }
+
+    fn exported_keys(snapshot: &StoreSnapshot) -> u64 {
+        snapshot.survey(2).map(|part| part.keys).sum()
+    }
+
+    /// Returns the number of keys that a reader at `now` finds.
+    fn live_keys(store: &Store, now: Timestamp) -> u64 {
+        let mut census = store.begin_census(&SlotSet::all(), now);
+        census.advance(store).unwrap().keys
+    }
+
+    fn build_index(store: &mut Store) {
+        let keys = store.begin_index().build_index();
+        store.install_index(keys);
     }
 
     fn current_id(store: &Store, key: u64) -> Option<WriteId> {
@@ -504,7 +590,7 @@ mod tests {
             (current_id(&store, 1), current_id(&store, 2)),
             (None, Some(write_id(1, 9)))
         );
-        assert_eq!(store.release(&SlotSet::all()).keys(), 1);
+        assert_eq!(store.release(&SlotSet::all()).summary().keys, 1);
         assert_eq!(store.summary(), StoreSummary::default());
         assert_eq!(store.collect_tombstones(Timestamp::MAX), 0);
     }
@@ -607,13 +693,31 @@ mod tests {
     }
 
     #[test]
+    fn a_full_page_is_shortened_only_if_the_requester_has_far_more_than_it_lists() {
+        let store = store_with((1..=50).map(|key| put(key, 1, key)));
+        let mut page = pages(&store, &clock(&[]), 1 << 20).remove(0);
+        let unchanged = page.clone();
+        page.shorten(1_000_000, SLOTS.into(), 10);
+        assert_eq!(page, unchanged, "only a full repair removes anything");
+        page.parts[0].full = true;
+        page.shorten(60, SLOTS.into(), 10);
+        assert_eq!(page.writes.len(), 50);
+        page.shorten(240, SLOTS.into(), 10);
+        let quarter = SlotSet::between(0, SLOTS / 4 - 1);
+        let mut expected = unchanged.writes;
+        expected.retain(|write| quarter.contains(slot_of(&write.key)));
+        assert_eq!(page.parts[0].range_state.slots, quarter);
+        assert_eq!(page.writes, expected);
+    }
+
+    #[test]
     fn a_list_returns_the_same_keys_for_any_stable_watermark() {
         let mut store = Store::default();
-        let (number, keys) = store.begin_index();
+        let keys = store.begin_index();
         for write in [put(1, 1, 5), put(2, 1, 6), delete(2, 2, 7), put(3, 2, 8)] {
             store.apply(write);
         }
-        store.install_index(number, keys.build_index());
+        store.install_index(keys.build_index());
         store.apply(expiring(4, 9, 20));
         store.apply(expiring(5, 9, 40));
         let query = ListQuery {
@@ -659,7 +763,7 @@ mod tests {
             store.apply(write);
         }
         let snapshot = store.snapshot_of(&SlotSet::all(), Timestamp::from_ms(20));
-        assert_eq!((store.summary().keys, snapshot.keys()), (3, 2));
+        assert_eq!((store.summary().keys, exported_keys(&snapshot)), (3, 2));
         let lines: String = snapshot.lines(1).collect();
         assert!(lines.contains("k3") && !lines.contains("k2"), "{lines}");
     }

@@ -18,6 +18,7 @@
 //! `replication::replica::watching`.
 
 mod cursor;
+mod expiries;
 mod feed;
 mod feeds;
 mod merge;
@@ -54,6 +55,7 @@ mod tests {
     const LIMITS: FeedLimits = FeedLimits {
         feeds: 20,
         due_keys: 5,
+        due_keys_in_all: 1_000_000,
     };
 
     fn at(ms: u64) -> Timestamp {
@@ -124,8 +126,8 @@ mod tests {
     impl Owner {
         fn new() -> Self {
             let mut store = Store::default();
-            let (build, snapshot) = store.begin_index();
-            store.install_index(build, snapshot.build_index());
+            let snapshot = store.begin_index();
+            store.install_index(snapshot.build_index());
             store.track_changed_keys(true);
             let progress = FeedProgress {
                 writer: Some(writer(1)),
@@ -155,9 +157,7 @@ mod tests {
         }
 
         fn note_changes(&mut self) {
-            for key in self.store.drain_changed_keys() {
-                self.feeds.note_change(&key);
-            }
+            self.feeds.catch_up(&mut self.store);
         }
 
         /// Writes the value `ms` at `ms`.

@@ -113,6 +113,11 @@ pub struct Dependencies {
 }
 
 impl Dependencies {
+    /// True if the set has no write.
+    pub fn is_empty(&self) -> bool {
+        self.base == Timestamp::ZERO && self.clock.is_empty()
+    }
+
     /// Adds all dependencies of `other`.
     pub fn merge(&mut self, other: &Self) {
         self.base = self.base.max(other.base);
@@ -249,6 +254,8 @@ pub struct Write {
 impl Write {
     /// The part of [`Write::weight`] for each entry in the clock of the dependencies.
     pub const DEPENDENCY_WEIGHT: usize = 56;
+    /// The memory that a cell of a write takes beyond its size in a message.
+    pub const CELL_WEIGHT: usize = 160;
 
     /// Returns the write ID.
     pub fn id(&self) -> WriteId {
@@ -266,18 +273,18 @@ impl Write {
         matches!(self.version.content, Content::Patch(_))
     }
 
-    /// Estimates the size of the write in memory and on the wire, in bytes: the key, the value, 56
-    /// bytes for each dependency, and a fixed overhead.
+    /// Estimates the size of the write in a queue and on the wire, in bytes: the key, the value or
+    /// the cells, 56 bytes for each dependency, and a fixed overhead.
     pub fn weight(&self) -> usize {
-        weight(&self.key, &self.version)
+        const FIXED: usize = 192;
+        let Version { deps, content, .. } = &*self.version;
+        let cells = content.cell_changes().map_or(0, |changes| changes.len());
+        FIXED
+            + self.key.as_bytes().len()
+            + content.bytes()
+            + cells * Self::CELL_WEIGHT
+            + deps.clock.len() * Self::DEPENDENCY_WEIGHT
     }
-}
-
-/// Returns the [`Write::weight`] of a key and its version.
-pub fn weight(key: &Key, version: &Version) -> usize {
-    const FIXED: usize = 192;
-    let value = version.content.bytes();
-    FIXED + key.as_bytes().len() + value + Write::DEPENDENCY_WEIGHT * version.deps.clock.len()
 }
 
 /// Shortens a fingerprint to 53 bits, which a JSON double holds exactly. The result is never 0.

@@ -41,7 +41,7 @@ pub(super) async fn read(
     headers: &HeaderMap,
     payload: Payload,
     limits: BodyLimits,
-    reservation: &mut Reservation<'_>,
+    reservation: &Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
     let limit_bytes = limits.bytes;
     let declared = declared_length(headers);
@@ -61,7 +61,7 @@ async fn collect(
     mut payload: Payload,
     limits: BodyLimits,
     declared: Option<usize>,
-    reservation: &mut Reservation<'_>,
+    reservation: &Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
     let limit_bytes = limits.bytes;
     let mut first_wait = None;

@@ -1,7 +1,8 @@
-//! Limits the total size of all request bodies in memory. The bodies of requests that wait for
-//! dependencies count too. Without this limit, every connection could hold a body of the maximum
-//! size at once.
+//! Limits the total size of all request bodies in memory, and of the patches that were parsed from
+//! them. The bodies of requests that wait for dependencies count too. Without this limit, every
+//! connection could hold a body of the maximum size at once.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -26,7 +27,7 @@ impl BodyBudget {
     pub(super) fn reservation(&self) -> Reservation<'_> {
         Reservation {
             budget: self,
-            bytes: 0,
+            bytes: Cell::new(0),
         }
     }
 
@@ -40,25 +41,32 @@ impl BodyBudget {
 #[derive(Debug)]
 pub(super) struct Reservation<'a> {
     budget: &'a BodyBudget,
-    bytes: usize,
+    bytes: Cell<usize>,
 }
 
 impl Reservation<'_> {
     /// Reserves `bytes` more. If that would exceed the budget, fails and reserves nothing.
-    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), ApiError> {
+    pub(super) fn grow(&self, bytes: usize) -> Result<(), ApiError> {
         let before = self.budget.used.fetch_add(bytes, Ordering::Relaxed);
         if before + bytes > self.budget.limit {
             self.budget.used.fetch_sub(bytes, Ordering::Relaxed);
             return Err(ApiError::BodyBudgetExceeded);
         }
-        self.bytes += bytes;
+        self.bytes.set(self.bytes.get() + bytes);
         Ok(())
+    }
+
+    /// Returns the most that the request could reserve further if it were the only one.
+    pub(super) fn growth_max(&self) -> usize {
+        self.budget.limit.saturating_sub(self.bytes.get())
     }
 }
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.budget
+            .used
+            .fetch_sub(self.bytes.get(), Ordering::Relaxed);
     }
 }
 
@@ -69,8 +77,8 @@ mod tests {
     #[test]
     fn a_dropped_reservation_frees_its_bytes_for_other_requests() {
         let budget = BodyBudget::with_limit(10);
-        let mut first = budget.reservation();
-        let mut second = budget.reservation();
+        let first = budget.reservation();
+        let second = budget.reservation();
         first.grow(6).unwrap();
         assert_eq!(second.grow(5), Err(ApiError::BodyBudgetExceeded));
         second.grow(4).unwrap();

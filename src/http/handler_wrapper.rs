@@ -126,9 +126,9 @@ impl HandlerWrapper {
             return Err(ApiError::BodyWithoutLength);
         }
         // The reservation lasts until the handler returns, so it covers parked requests.
-        let mut reservation = self.budget(&worker.shared).reservation();
+        let reservation = self.budget(&worker.shared).reservation();
         let limits = self.body_limits(&worker.shared);
-        let body = body::read(http.headers(), payload, limits, &mut reservation).await?;
+        let body = body::read(http.headers(), payload, limits, &reservation).await?;
         if self.body == BodyKind::Client && !body.is_empty() {
             body::check_encoding(http.headers())?;
         }
@@ -146,6 +146,7 @@ impl HandlerWrapper {
             http,
             caller,
             body,
+            reservation,
             router,
             shared,
         })

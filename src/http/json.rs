@@ -110,6 +110,47 @@ impl<'de> Visitor<'de> for ItemsVisitor {
     }
 }
 
+/// Splits a JSON object into its fields, in order and with any repeated names. Fails at the first
+/// field beyond `max`.
+pub(super) fn pairs(
+    object: &RawValue,
+    max: usize,
+) -> Result<Vec<(Cow<'_, str>, &RawValue)>, String> {
+    let mut json = serde_json::Deserializer::from_str(object.get());
+    let mut pairs = Vec::new();
+    match json.deserialize_map(PairsVisitor {
+        pairs: &mut pairs,
+        max,
+    }) {
+        Ok(()) => Ok(pairs),
+        Err(_) if pairs.len() > max => Err(format!("there are more than {max} entries")),
+        Err(_) => Err("expected an object with names of valid Unicode".to_owned()),
+    }
+}
+
+struct PairsVisitor<'a, 'de> {
+    pairs: &'a mut Vec<(Cow<'de, str>, &'de RawValue)>,
+    max: usize,
+}
+
+impl<'de> Visitor<'de> for PairsVisitor<'_, 'de> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some((MemberName(name), value)) = map.next_entry()? {
+            self.pairs.push((name, value));
+            if self.pairs.len() > self.max {
+                return Err(A::Error::invalid_length(self.pairs.len(), &self));
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Returns the text of a JSON string, or `None` for any other value.
 pub(super) fn string(json: &RawValue) -> Option<Cow<'_, str>> {
     serde_json::from_str(json.get())

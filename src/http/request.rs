@@ -4,14 +4,17 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use actix_web::HttpRequest;
+use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderMap, HeaderName};
+use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::access::Caller;
+use super::budget::Reservation;
+use super::error::ApiError;
 use super::json;
-use super::response::CAUSAL_METADATA;
+use super::response::{self, CAUSAL_METADATA, JsonParts};
 use super::state::SharedState;
 use crate::core::metadata::Metadata;
 use crate::core::wire::forward::InvalidRequest;
@@ -29,6 +32,8 @@ pub(super) struct Request<'a> {
     pub(super) http: &'a HttpRequest,
     pub(super) caller: Caller,
     pub(super) body: Bytes,
+    /// Counts the body and its parsed form, until the handler returns.
+    pub(super) reservation: Reservation<'a>,
     pub(super) router: &'a Router,
     pub(super) shared: &'a SharedState,
 }
@@ -59,6 +64,27 @@ impl Request<'_> {
     /// True if the request has a `Causal-Metadata` header. The response then gets one too.
     pub(super) fn has_metadata_header(&self) -> bool {
         self.http.headers().contains_key(CAUSAL_METADATA)
+    }
+
+    /// Gives `response` a `Causal-Metadata` header with this text, if the request has one.
+    pub(super) fn echo_metadata(&self, mut response: HttpResponse, metadata: &str) -> HttpResponse {
+        if self.has_metadata_header() {
+            response::set_metadata_header(&mut response, metadata);
+        }
+        response
+    }
+
+    /// Returns the response with `body`, which has `metadata`. A large one needs room in the budget
+    /// for responses, so it must not report a write.
+    pub(super) fn respond(
+        &self,
+        status: StatusCode,
+        body: JsonParts,
+        metadata: &str,
+    ) -> Result<HttpResponse, ApiError> {
+        let response = body.into_response(status, &self.shared.responses);
+        let response = response.inspect_err(|_| self.handle().count_overload())?;
+        Ok(self.echo_metadata(response, metadata))
     }
 
     /// Returns the client's causal metadata, merged from the body and all `Causal-Metadata`

@@ -1,7 +1,11 @@
 //! Builds JSON responses.
 
+mod budget;
 mod chunks;
 pub(super) mod events;
+mod parts;
+
+use std::borrow::BorrowMut;
 
 use actix_web::HttpResponse;
 use actix_web::body::MessageBody;
@@ -9,7 +13,9 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Serialize;
 
+pub(super) use self::budget::ResponseBudget;
 pub(super) use self::chunks::{CHUNK_BYTES, SharedBody};
+pub(super) use self::parts::JsonParts;
 use crate::core::clock::Clock;
 use crate::core::clock::losses::lost_to_json;
 use crate::core::metadata::{Metadata, clock_to_json};
@@ -91,38 +97,33 @@ pub(super) fn push_causality(
     }
 }
 
-/// Completes the JSON object that `body` begins, and returns it with status 200.
-pub(super) fn with_causality(
-    mut body: String,
+/// Completes the JSON object that `body` begins. Returns the text of the metadata.
+pub(super) fn end_with_causality(
+    body: &mut String,
     metadata: &Metadata,
     missing: &Clock,
     lost: &LossReport,
-    with_header: bool,
-) -> HttpResponse {
+) -> String {
     let metadata = metadata.to_json();
-    push_causality(&mut body, &metadata, missing, lost);
+    push_causality(body, &metadata, missing, lost);
     body.push('}');
-    let mut response = json_text(StatusCode::OK, body);
-    if with_header {
-        set_metadata_header(&mut response, &metadata);
-    }
-    response
+    metadata
 }
 
 /// Appends a JSON array. `push` appends one item.
-pub(super) fn push_array<T>(
-    body: &mut String,
+pub(super) fn push_array<B: BorrowMut<String>, T>(
+    body: &mut B,
     items: impl IntoIterator<Item = T>,
-    mut push: impl FnMut(&mut String, T),
+    mut push: impl FnMut(&mut B, T),
 ) {
-    body.push('[');
+    B::borrow_mut(body).push('[');
     for (index, item) in items.into_iter().enumerate() {
         if index > 0 {
-            body.push(',');
+            B::borrow_mut(body).push(',');
         }
         push(body, item);
     }
-    body.push(']');
+    B::borrow_mut(body).push(']');
 }
 
 /// Sets the `Causal-Metadata` header to the JSON text `metadata`, unless it is too long.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use super::budget::BodyBudget;
+use super::response::ResponseBudget;
 use super::shedding::{LoadDecision, Shedder};
 use crate::config::Limits;
 use crate::core::request::ClientRefusal;
@@ -33,6 +34,9 @@ pub struct SharedState {
     // Clients and peers have separate budgets, so that neither can starve the other.
     pub(super) client_bodies: BodyBudget,
     pub(super) peer_bodies: BodyBudget,
+    pub(super) responses: ResponseBudget,
+    /// A watcher may pause for any time, so its events must not take the room of responses.
+    pub(super) events: ResponseBudget,
     /// `None` if requests arrive without a server.
     pub(super) connections: Option<Arc<dyn ConnectionGauges>>,
     pub(super) status_poll: SharedPoll,
@@ -53,6 +57,8 @@ impl SharedState {
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
+            responses: ResponseBudget::with_limit(limits.bodies_max_bytes),
+            events: ResponseBudget::with_limit(limits.bodies_max_bytes),
             connections: None,
             status_poll: SharedPoll::default(),
             misspelled_metadata_log: LogLimiter::new(uptime),

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 pub use self::clients::{ClientChannel, ClientReply, ClientRequest};
 use super::mailbox::Reply;
 use crate::core::clock::range_state::RangeState;
+use crate::core::gate::RoomReport;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::id::{Address, Key};
@@ -159,6 +160,15 @@ pub struct ReadWaiver {
 pub struct StoreLimitCrossed {
     /// True while the byte limit is reached or the disk is full. PUTs are then refused.
     pub full: bool,
+}
+
+/// `Store` → `Causality`: the store's room or size has changed notably.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoreUsageChanged {
+    /// The room that is left, and the reservations that have ended.
+    pub room: RoomReport,
+    /// The number of keys, tombstones and cells in the owned slots.
+    pub entries: u64,
 }
 
 /// `Causality` → `Causality`: starts saving a checkpoint to disk. `Causality` first handles the

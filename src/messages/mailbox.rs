@@ -20,6 +20,8 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message, Recipient};
 use tokio::sync::oneshot;
 
+use super::turn;
+
 /// The sending end of a reply channel. Dropping it without a reply gives the requester an error.
 pub type Reply<T> = oneshot::Sender<T>;
 
@@ -70,12 +72,14 @@ pub struct Mail<M> {
 impl<M> Mail<M> {
     /// Returns the message, which no longer counts as waiting.
     pub fn open(self) -> M {
+        turn::begin_step(std::any::type_name::<M>());
         self.message
     }
 
     /// Returns the message and a guard. The message counts as waiting until the guard is dropped,
     /// so work that an actor defers still takes up room in its mailbox.
     pub fn open_with_guard(self) -> (M, DepthGuard) {
+        turn::begin_step(std::any::type_name::<M>());
         (self.message, self.guard)
     }
 }

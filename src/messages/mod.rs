@@ -14,4 +14,5 @@ pub mod mailbox;
 pub mod peers;
 pub mod shared_value;
 pub mod store;
+pub mod turn;
 pub mod view;

@@ -59,6 +59,8 @@ pub struct ApplyLocalWrite {
     pub write: Write,
     /// True if the check of a patch has found that it creates its key.
     pub creates_key: bool,
+    /// The room that `Causality` has reserved for the write.
+    pub reserved_bytes: u64,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
@@ -171,6 +173,7 @@ pub struct ReadSummary {
 }
 
 /// Replaces expired values by tombstones, and removes the tombstones that no member needs any more.
+/// `Store` does that in steps, between which it handles other messages.
 #[derive(Debug)]
 pub struct CollectGarbage {
     /// Values that expire at or before this time become tombstones.
@@ -200,7 +203,8 @@ pub struct ReleaseSlots {
 }
 
 /// Computes a hash of the stored values and sends it to `Causality` as
-/// [`DigestComputed`](super::causality::DigestComputed).
+/// [`DigestComputed`](super::causality::DigestComputed). If a new cutoff takes more than one step,
+/// `Store` sends nothing, because writes may come in between. `Causality` asks again at each tick.
 #[derive(Debug)]
 pub struct ComputeDigest {
     /// Identifies the state to hash. It holds a hash of the replica's current vector clocks, and a

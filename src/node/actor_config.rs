@@ -69,6 +69,12 @@ const MARGIN_MS: u64 = 2_000;
 /// (contract §3), in milliseconds.
 const PENDING_MAX_MS: u64 = 3_000;
 
+/// Values of this many bytes may always wait for the disk, however small the limit on bodies is.
+const DISK_BACKLOG_MIN_BYTES: usize = 16 << 20;
+
+/// With a smaller budget, a repair would take a round trip for every few keys.
+const PAGE_REMOVALS_MIN: u64 = 32;
+
 pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
     let replication = &settings.replication;
     let limits = &settings.limits;
@@ -90,6 +96,8 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
         wait_max_ms: limits.wait_max_ms,
         wait_default_ms: limits.wait_default_ms,
         heartbeat_ms: replication.heartbeat_ms,
+        disk_backlog_bytes: limits.bodies_max_bytes.max(DISK_BACKLOG_MIN_BYTES),
+        page_removals_max: limits.job_pace.budget.max(PAGE_REMOVALS_MIN),
         level: Level::from_number(settings.level).unwrap_or_default(),
     }
 }
@@ -98,10 +106,18 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
 /// it may serve itself.
 const FEEDS_PER_WATCHER: usize = 8;
 
+/// A due key takes about 90 bytes, so those of all feeds take up to a quarter of the store limit.
+const STORE_BYTES_PER_DUE_KEY: u64 = 360;
+const DUE_KEYS_IN_ALL_MIN: usize = 100_000;
+
 pub(super) fn feed_limits(limits: &Limits) -> FeedLimits {
     FeedLimits {
         feeds: FEEDS_PER_WATCHER * limits.watchers_max,
         due_keys: limits.watch_due_max,
+        due_keys_in_all: usize::try_from(limits.store_max_bytes / STORE_BYTES_PER_DUE_KEY)
+            .map_or(usize::MAX, |keys| {
+                keys.max(DUE_KEYS_IN_ALL_MIN).max(limits.watch_due_max)
+            }),
     }
 }
 

@@ -9,6 +9,12 @@ use socket2::{Domain, Socket, Type};
 /// The number of connections that may wait to be accepted.
 const ACCEPT_BACKLOG: i32 = 2_048;
 
+/// The kernel takes no further bytes for a connection while it has this many that it cannot send
+/// yet. It would otherwise buffer megabytes for each client that does not read, and they count
+/// against a container's memory.
+#[cfg(target_os = "linux")]
+const UNSENT_MAX_BYTES: u32 = 128 << 10;
+
 /// Listens on `port` of the interface `ip`. If `ip` is `None`, listens on all interfaces, with
 /// IPv4 and, if this machine has it, IPv6.
 ///
@@ -58,7 +64,10 @@ fn bound_socket(address: SocketAddr, is_dual_stack: bool) -> io::Result<Socket> 
 
 fn listen(socket: Socket, stall_timeout: Duration) -> io::Result<TcpListener> {
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(stall_timeout))?;
+    {
+        socket.set_tcp_user_timeout(Some(stall_timeout))?;
+        socket.set_tcp_notsent_lowat(UNSENT_MAX_BYTES)?;
+    }
     #[cfg(not(target_os = "linux"))]
     let _ = stall_timeout;
     socket.listen(ACCEPT_BACKLOG)?;

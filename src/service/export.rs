@@ -12,9 +12,12 @@ use crate::core::id::writer::Writer;
 use crate::core::replica::MemberProgress;
 use crate::core::replica::survey::{AppliedWrites, Members, NodeReport, Survey};
 use crate::core::request::ClientRefusal;
-use crate::core::store::StoreSnapshot;
+use crate::core::store::{SnapshotSurvey, StoreSnapshot};
 use crate::core::wire;
 use crate::transport::{Call, CallError, PeerTransport};
+
+/// An export lets other tasks run after it has examined this many keys and cells.
+const SURVEYED_AT_ONCE: u64 = 10_000;
 
 /// The keys that this node owns, at one moment.
 #[derive(Debug)]
@@ -23,6 +26,8 @@ pub struct ShardExport {
     pub report: NodeReport,
     /// The keys and their values.
     pub snapshot: StoreSnapshot,
+    /// The number of those keys.
+    pub keys: u64,
     /// False if a key has a cause in this shard that the node lacks.
     pub is_consistent: bool,
 }
@@ -45,9 +50,17 @@ pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> 
     if digest.owned_slots != report.owned_slots {
         return Err(ServiceError::Refused(ClientRefusal::Moved));
     }
-    let has_causes = |own: Writer| coverage.includes_in(&snapshot.dependencies(), own.range);
+    let mut survey = SnapshotSurvey::default();
+    for (index, part) in snapshot.survey(SURVEYED_AT_ONCE).enumerate() {
+        survey.merge(&part);
+        if index > 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    let has_causes = |own: Writer| coverage.includes_in(&survey.dependencies, own.range);
     Ok(ShardExport {
         is_consistent: digest.writer.is_none_or(has_causes),
+        keys: survey.keys,
         report,
         snapshot,
     })

@@ -37,6 +37,20 @@ pub async fn handle_call(
     call: Call,
     packet: &[u8],
 ) -> Result<Vec<Bytes>, PeerError> {
+    handle_call_within(handle, call, packet, |_| true).await
+}
+
+/// Like [`handle_call`]. If a forwarded request has only read values and `has_room` is false for
+/// its response, the request is refused as overloaded instead.
+///
+/// # Errors
+/// As for [`handle_call`].
+pub async fn handle_call_within(
+    handle: &NodeHandle,
+    call: Call,
+    packet: &[u8],
+    has_room: impl FnOnce(&Bytes) -> bool,
+) -> Result<Vec<Bytes>, PeerError> {
     let payload = handle.identity().open_call(packet).inspect_err(|error| {
         if matches!(error, PeerError::Malformed(_)) {
             handle.count_malformed(call);
@@ -58,7 +72,16 @@ pub async fn handle_call(
         }
         Call::Forward => {
             let request = decode(handle, call, payload)?;
-            wire::encode_in(version, &handle_forward(handle, request).await)
+            let response = handle_forward(handle, request).await;
+            let encoded = Bytes::from(wire::encode_in(version, &response));
+            if !has_only_read(&response) || has_room(&encoded) {
+                return Ok(vec![encoded]);
+            }
+            handle.count_overload();
+            wire::encode_in(
+                version,
+                &ForwardResponse::refusing(ClientRefusal::Overloaded),
+            )
         }
         Call::Feeds => {
             let poll = decode(handle, call, payload)?;
@@ -74,6 +97,14 @@ pub async fn handle_call(
         }
     };
     Ok(vec![response.into()])
+}
+
+fn has_only_read(response: &ForwardResponse) -> bool {
+    match response {
+        ForwardResponse::Kvs(response) => !response.outcome.is_write(),
+        ForwardResponse::Part(_) | ForwardResponse::Listed(_) => true,
+        _ => false,
+    }
 }
 
 fn decode<M: DeserializeOwned>(

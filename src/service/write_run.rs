@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::batch::waves;
+use crate::core::batch::{groups, waves};
 use crate::core::gate::{ClientOutcome, ClientResponse};
 use crate::core::metadata::Metadata;
 use crate::core::wire::forward::{LossReport, RunResponse, WriteReceipt, WriteRun};
@@ -78,8 +78,20 @@ impl Execution<'_> {
         Ok(self.refusal.is_none() && !(self.run.is_ordered && wave.iter().any(has_conflict)))
     }
 
-    /// Sends these writes all at once, and records their responses.
+    /// Sends these writes, and records their responses.
     async fn submit(&mut self, indexes: &[usize], metadata: Metadata) -> Result<(), ServiceError> {
+        let run = self.run;
+        for group in groups(&run.writes, indexes) {
+            self.submit_at_once(group, &metadata).await?;
+        }
+        Ok(())
+    }
+
+    async fn submit_at_once(
+        &mut self,
+        indexes: &[usize],
+        metadata: &Metadata,
+    ) -> Result<(), ServiceError> {
         let start = |index: &usize| {
             let write = self.run.writes[*index].clone();
             (self.handle).start_write(write, metadata.clone(), self.run.wait)
@@ -89,7 +101,7 @@ impl Execution<'_> {
             let result = match channels {
                 Ok((response, persisted)) => {
                     let response = response.await.map_err(|_| ServiceError::ActorStopped)?;
-                    self.record(*index, &response, &metadata, persisted)
+                    self.record(*index, &response, metadata, persisted)
                 }
                 Err(error) => Err(error),
             };

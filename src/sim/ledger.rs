@@ -14,6 +14,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::store::version_weight;
 use crate::core::write::cell::CellContent;
 use crate::core::write::patch::Patch;
 use crate::core::write::{Content, Value, Write};
@@ -59,7 +60,10 @@ impl RecordedWrite {
                 Content::Patch(changes) => changes.iter().find_map(|it| it.cell()?.deadline),
                 _ => None,
             },
-            bytes: (write.weight() + patch.map_or(0, |it| stored_overhead(it))) as u64,
+            bytes: match patch {
+                Some(patch) => write.weight() + stored_overhead(patch),
+                None => version_weight(&write.key, &write.version),
+            } as u64,
             value_bytes: value.map_or(0, Value::size) as u64,
         }
     }

@@ -33,6 +33,7 @@ use crate::config::{Settings, SyncMode};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::ShardMap;
+use crate::core::store::JobPace;
 
 /// Everything that happens in one simulation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -78,6 +79,8 @@ pub struct ClusterConfig {
     pub skews_ms: Vec<i64>,
     /// True if queues, buffers and batches are made so small that they overflow.
     pub small_limits: bool,
+    /// True if background jobs take a step for every few keys, and pause between the steps.
+    pub tiny_budgets: bool,
     /// How long a member may be down before the others stop waiting for it, in milliseconds. `None`
     /// keeps the default, which is longer than any run.
     pub forget_after_ms: Option<u64>,
@@ -180,6 +183,7 @@ impl ClusterConfig {
             starts_ms,
             skews_ms,
             small_limits: false,
+            tiny_budgets: false,
             forget_after_ms: None,
             tombstones_max: None,
             watch_due_max: None,
@@ -231,6 +235,12 @@ impl ClusterConfig {
             settings.replication.buffer_max_writes = 2;
             settings.limits.parked_max = 2;
             settings.limits.mailbox_max = 12;
+        }
+        if self.tiny_budgets {
+            settings.limits.job_pace = JobPace {
+                budget: 4,
+                pause_ms: 1,
+            };
         }
         if self.disks == Some(Durability::Always) {
             settings.storage.sync = SyncMode::Always;
@@ -428,6 +438,14 @@ impl Plan {
     #[must_use]
     pub fn with_watchers(self) -> Self {
         watchers::with_watchers(self)
+    }
+
+    /// Makes the nodes interrupt their background jobs after every few keys, so that other events
+    /// come between the steps.
+    #[must_use]
+    pub fn with_tiny_budgets(mut self) -> Self {
+        self.cluster.tiny_budgets = true;
+        self
     }
 
     /// Adds clients that patch, read and reset keys of their own, and a watcher of those keys if

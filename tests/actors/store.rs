@@ -2,6 +2,7 @@
 //! `Causality`.
 
 mod garbage;
+mod jobs;
 mod patches;
 mod persistence;
 mod reads;
@@ -22,15 +23,16 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, KeyOrder, ListQuery, OpenTotals, PageLimits, Selection, Store as VersionStore,
-    StoreLimits,
+    DeleteRetention, JobPace, KeyOrder, ListQuery, OpenTotals, PageLimits, Selection,
+    Store as VersionStore, StoreLimits, version_weight,
 };
 use causet::core::watch::FeedLimits;
 use causet::core::wire::forward::PartQuery;
 use causet::core::write::{Dependencies, Write};
 use causet::disk::Disk;
 use causet::messages::causality::{
-    ClientReply, DigestComputed, Persisted, StoreLimitCrossed, TombstoneLimitCrossed,
+    ClientReply, DigestComputed, Persisted, StoreLimitCrossed, StoreUsageChanged,
+    TombstoneLimitCrossed,
 };
 use causet::messages::store::{
     ApplyLocalWrite, ApplyWrites, CheckWrite, CollectGarbage, ReadKey, ReadPart, WriteChecked,
@@ -48,6 +50,7 @@ struct Setup {
     page_bytes: usize,
     bytes_max: u64,
     tombstones_max: u64,
+    pace: JobPace,
 }
 
 impl Default for Setup {
@@ -58,6 +61,7 @@ impl Default for Setup {
             page_bytes: 1 << 20,
             bytes_max: 1 << 30,
             tombstones_max: 1_000,
+            pace: JobPace::DEFAULT,
         }
     }
 }
@@ -65,9 +69,9 @@ impl Default for Setup {
 /// A running `Store`, with the messages that it has sent to `Causality`.
 struct Fixture {
     actor: Mailbox<Store>,
-
     checked: Received<WriteChecked>,
     store_limit: Received<StoreLimitCrossed>,
+    usage: Received<StoreUsageChanged>,
     tombstone_limit: Received<TombstoneLimitCrossed>,
     persisted: Received<Persisted>,
     digests: Received<DigestComputed>,
@@ -83,6 +87,7 @@ impl Fixture {
     fn start(setup: Setup) -> Self {
         let (write_checked, checked) = probe();
         let (store_full, store_limit) = probe();
+        let (usage_changed, usage) = probe();
         let (tombstones_full, tombstone_limit) = probe();
         let (persisted_edge, persisted) = probe();
         let (digest_computed, digests) = probe();
@@ -100,9 +105,11 @@ impl Fixture {
             feed_limits: FeedLimits {
                 feeds: 4,
                 due_keys: 8,
+                due_keys_in_all: 12,
             },
+            pace: setup.pace,
             first_feed_id: 0,
-
+            usage_changed,
             write_checked,
             store_full,
             tombstones_full,
@@ -114,6 +121,7 @@ impl Fixture {
             actor: Mailbox::of(Store::new(parts).start()),
             checked,
             store_limit,
+            usage,
             tombstone_limit,
             persisted,
             digests,
@@ -136,6 +144,7 @@ impl Fixture {
             ApplyLocalWrite {
                 write,
                 creates_key: false,
+                reserved_bytes: 2 * put_bytes(),
                 reply,
             }
         })
@@ -251,7 +260,7 @@ impl Outcome {
 
 /// Returns the size that the store counts for a PUT of a one-letter key.
 fn put_bytes() -> u64 {
-    put("k", 1).weight() as u64
+    version_weight(&key("k"), &put("k", 1).version) as u64
 }
 
 /// Returns the slots of these keys.

@@ -119,6 +119,20 @@ fn pinned_seeds_with_accidents_pass() {
 }
 
 #[test]
+fn pinned_seeds_with_tiny_budgets_pass() {
+    let mut batch = run_watched(1..4, |seed| {
+        Plan::with_lifecycle_faults(seed)
+            .on_disks()
+            .with_tiny_budgets()
+    });
+    batch.merge(run_all(4..7, |seed| {
+        let plan = Plan::with_reshards(seed).with_outages().with_watchers();
+        plan.with_tiny_budgets().with_patches()
+    }));
+    assert_occur(&batch, &["tombstones_collected", "reshards completed"]);
+}
+
+#[test]
 fn pinned_seeds_with_distant_regions_pass() {
     let mut batch = run_watched(1..7, |seed| Plan::from_seed(seed).at_distance());
     batch.merge(run_watched(1..4, |seed| {
@@ -267,6 +281,14 @@ fn the_judge_waits_until_a_clock_that_stepped_back_has_passed_every_closed_times
         Plan::from_seed(seed).with_accidents()
     });
     assert_occur(&batch, &["ClockJump", "PowerCut", "tombstones_collected"]);
+}
+
+#[test]
+fn returning_disks_start_a_merge_even_if_the_nodes_that_ran_without_them_end_at_once() {
+    let batch = run_watched(7_400_168..7_400_169, |seed| {
+        Plan::from_seed(seed).with_accidents()
+    });
+    assert_occur(&batch, &["writes that returned", "merges"]);
 }
 
 #[test]

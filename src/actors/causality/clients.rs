@@ -9,6 +9,7 @@ use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, NodeState,
 use crate::core::request::ClientRefusal;
 use crate::messages::causality::{
     ClientChannel, ClientRequest, NodeStatus, ReadStatus, ReadWaiver, StoreLimitCrossed,
+    StoreUsageChanged,
 };
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
@@ -121,6 +122,7 @@ impl Causality {
         edges.apply_local_write.tell(ApplyLocalWrite {
             write: commit.pushed.write.clone(),
             creates_key: commit.creates_key,
+            reserved_bytes: commit.reserved_bytes,
             reply: commit.reply,
         });
         edges.push_write.tell(PushWrite {
@@ -178,6 +180,16 @@ impl Handler<Mail<StoreLimitCrossed>> for Causality {
             "below its limit again"
         };
         log::warn!("the store is {state}");
+    }
+}
+
+impl Handler<Mail<StoreUsageChanged>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<StoreUsageChanged>, _: &mut Context<Self>) {
+        let StoreUsageChanged { room, entries } = mail.open();
+        self.store_entries = entries;
+        self.pass_to_gate(GateEvent::StoreRoom(room));
     }
 }
 

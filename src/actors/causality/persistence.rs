@@ -87,6 +87,11 @@ impl Causality {
         schedule.claim_room_beside_deletes(values.map(Content::bytes), deletes)
     }
 
+    /// True while the next page of a repair must wait for the disk.
+    pub(super) fn is_repair_held(&self) -> bool {
+        (self.persistence.as_ref()).is_some_and(PersistSchedule::holds_repairs)
+    }
+
     pub(super) fn is_disk_hung(&self) -> bool {
         self.persistence
             .as_ref()
@@ -128,6 +133,7 @@ impl Causality {
             return;
         };
         let was_hung = schedule.is_hung();
+        let held_repairs = schedule.holds_repairs();
         schedule.set_room(persisted.room);
         let (is_durable, is_dirty) = schedule.finish();
         self.report_disk_state(was_hung);
@@ -137,6 +143,9 @@ impl Causality {
         self.announce_persisted_level(persisted.level);
         if is_dirty || persisted.is_compacting {
             self.schedule_persist();
+        }
+        if held_repairs {
+            self.start_repair();
         }
     }
 

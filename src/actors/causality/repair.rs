@@ -21,7 +21,7 @@ use crate::messages::store::{ReadPage, ReadSnapshot, ReadSummary};
 impl Causality {
     /// Sends the repair requests that are due, as far as those in flight leave room.
     pub(super) fn start_repair(&mut self) {
-        if self.removed || self.stopping {
+        if self.removed || self.stopping || self.is_repair_held() {
             return;
         }
         while let Some((member, request)) = self.replica.next_repair(self.now()) {
@@ -81,10 +81,20 @@ impl Causality {
             Ok(Some(RepairResponse::Page(page))) if !self.claim_room_for_peer(&page.writes) => {
                 (None, "this node's disk has no room for it".to_owned())
             }
-            Ok(Some(response)) => (
-                Some(response),
-                "its response was a refusal or outdated".to_owned(),
-            ),
+            Ok(Some(mut response)) => {
+                if let RepairResponse::Page(page) = &mut response {
+                    let slots = self.replica.owned_slots().len();
+                    page.shorten(
+                        self.store_entries,
+                        slots,
+                        self.parts.config.page_removals_max,
+                    );
+                }
+                (
+                    Some(response),
+                    "its response was a refusal or outdated".to_owned(),
+                )
+            }
             Ok(None) => {
                 self.replica.receive_repair(number, None, now);
                 return;
@@ -114,6 +124,9 @@ impl Causality {
         let metrics = &self.parts.metrics;
         metrics.relayed_keys.inc_by(relayed.count() as u64);
         metrics.repaired_keys.inc_by(page.writes.len() as u64);
+        if let Some(schedule) = &mut self.persistence {
+            schedule.record_page(page.writes.iter().map(Write::weight).sum());
+        }
         self.pass_to_gate(GateEvent::Repaired(page, released));
         self.update_buffer_gauges();
         self.schedule_persist();
@@ -148,7 +161,8 @@ impl Handler<Mail<ExportSnapshot>> for Causality {
     fn handle(&mut self, mail: Mail<ExportSnapshot>, _: &mut Context<Self>) {
         let ExportSnapshot { reply } = mail.open();
         // During a repair, one slot may hold a write whose causes in another have not arrived.
-        if self.status() == ServingStatus::Serving && !self.replica.is_repairing() {
+        let is_repairing = self.replica.is_repairing() || self.is_repair_held();
+        if self.status() == ServingStatus::Serving && !is_repairing {
             let slots = self.replica.owned_slots();
             let now = self.expiry_time();
             self.parts.edges.read_snapshot.tell(ReadSnapshot {

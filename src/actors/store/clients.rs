@@ -9,32 +9,36 @@ use crate::messages::store::{ApplyLocalWrite, CheckWrite, ReadKey, WriteChecked}
 impl Handler<Mail<ApplyLocalWrite>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ApplyLocalWrite>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ApplyLocalWrite>, ctx: &mut Context<Self>) {
         let ApplyLocalWrite {
             write,
             creates_key,
+            reserved_bytes,
             reply,
         } = self.open_mutation(mail);
         let result = self.versions.apply_local(write, creates_key, reply.now());
+        self.room.release(reserved_bytes);
         self.report_sizes();
         self.respond_when_persisted(reply, result.into());
         self.serve_feeds();
+        self.end_message(ctx);
     }
 }
 
 impl Handler<Mail<ReadKey>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ReadKey>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ReadKey>, ctx: &mut Context<Self>) {
         let ReadKey { key, now, reply } = mail.open();
         reply.send(self.versions.read_key(&key, now).into());
+        self.end_message(ctx);
     }
 }
 
 impl Handler<Mail<CheckWrite>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<CheckWrite>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<CheckWrite>, ctx: &mut Context<Self>) {
         let CheckWrite(check) = mail.open();
         let pending = &check.pending;
         let verdict = self
@@ -43,5 +47,6 @@ impl Handler<Mail<CheckWrite>> for Store {
         self.parts
             .write_checked
             .tell(WriteChecked { check, verdict });
+        self.end_message(ctx);
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Store;
+use super::jobs::Job;
 use crate::core::gate::ClientOutcome;
 use crate::core::request::ClientRefusal;
 use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
@@ -36,16 +37,23 @@ impl Watching {
 }
 
 impl Store {
-    /// Passes the changed keys to the feeds, and answers the polls that have updates. Call it after
-    /// every change.
+    /// Makes one step of [`update_feeds`](Self::update_feeds), and leaves the rest to a job. Call it
+    /// after every change.
     pub(super) fn serve_feeds(&mut self) {
         if !self.watching.is_active {
             return;
         }
-        let Watching { feeds, polls, .. } = &mut self.watching;
-        for key in self.versions.drain_changed_keys() {
-            feeds.note_change(&key);
+        self.begin_step();
+        self.update_feeds();
+        if self.versions.meter().is_spent() {
+            self.jobs.add(Job::UpdateFeeds);
         }
+    }
+
+    /// Passes changed and expired keys to the feeds, and answers the polls that have updates.
+    pub(super) fn update_feeds(&mut self) {
+        let Watching { feeds, polls, .. } = &mut self.watching;
+        feeds.catch_up(&mut self.versions);
         let due = polls.keys().filter(|reader| feeds.is_answer_due(**reader));
         for reader in due.copied().collect::<Vec<_>>() {
             self.answer_poll(reader);
@@ -81,11 +89,13 @@ impl Store {
         metrics.feeds.set(as_gauge(feeds.count()));
         metrics.feed_backlog.set(as_gauge(feeds.longest_backlog()));
         self.watching.is_active = false;
-        self.versions.track_changed_keys(false);
         self.start_pulse(ctx);
+        self.versions.track_changed_keys(self.watching.is_active);
+        self.end_message(ctx);
     }
 
     fn open_feed(&mut self, open: OpenFeed) {
+        self.begin_step();
         let feeds = &mut self.watching.feeds;
         feeds.advance(open.progress, &self.versions);
         let outcome = match feeds.open(open.query, &open.cursor, &self.versions) {
@@ -121,6 +131,7 @@ impl Handler<Mail<OpenFeed>> for Store {
         self.open_feed(mail.open());
         self.start_pulse(ctx);
         self.serve_feeds();
+        self.end_message(ctx);
     }
 }
 
@@ -131,6 +142,7 @@ impl Handler<Mail<PollFeeds>> for Store {
         self.hold_poll(mail.open());
         self.start_pulse(ctx);
         self.serve_feeds();
+        self.end_message(ctx);
     }
 }
 
@@ -139,6 +151,7 @@ impl Handler<Mail<AdvanceFeeds>> for Store {
 
     fn handle(&mut self, mail: Mail<AdvanceFeeds>, _: &mut Context<Self>) {
         let AdvanceFeeds { progress, uptime } = mail.open();
+        self.begin_step();
         self.watching.feeds.advance(progress, &self.versions);
         self.serve_feeds();
         let deletes = self.versions.recent_deletes_mut();

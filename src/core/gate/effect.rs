@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::checks::CheckStamp;
 use super::request::{ClientOutcome, FeedStart, GateRequest, ReplyTo};
+use super::room::RoomReport;
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyResult};
@@ -33,8 +34,10 @@ pub enum GateEvent<C> {
     MapChanged,
     /// The node has been removed, or is stopping.
     Closed,
-    /// The store has become full (true), or has room again.
+    /// The store or its disk has become full (true), or both have room again.
     StoreFull(bool),
+    /// The store has reported how much room it has.
+    StoreRoom(RoomReport),
 }
 
 /// An action for the caller. The store must get its messages in the order of the effects.
@@ -102,6 +105,8 @@ pub struct Commit<C> {
     pub pushed: PushedWrite,
     /// True if the check of a patch has found that it creates its key.
     pub creates_key: bool,
+    /// The room that the store must release once it has applied the write.
+    pub reserved_bytes: u64,
     /// Receives the response.
     pub reply: ReplyTo<C>,
     /// The metadata of the request.

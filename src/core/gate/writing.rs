@@ -12,13 +12,15 @@ use super::checks::{Interference, OpenChecks};
 use super::effect::{Commit, Effects, GateEffect, PendingWrite, WriteCheck};
 use super::node_state::NodeState;
 use super::request::ReplyChannel;
+use super::room::{Room, RoomReport};
 use super::turns::Turns;
 use crate::core::clock::wall_time::WallTime;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
+use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
-use crate::core::store::{RepairPage, WritePlan};
+use crate::core::store::{RepairPage, WritePlan, put_weight_max};
 use crate::core::wire::Level;
 use crate::core::write::{Content, PushedWrite, Write};
 
@@ -30,6 +32,7 @@ const WAITING_MAX: usize = 16_384;
 pub(super) struct Writing<C> {
     checks: OpenChecks,
     turns: Turns<Box<PendingWrite<C>>>,
+    room: Room,
     max_drift_ms: u64,
 }
 
@@ -45,6 +48,7 @@ impl<C: ReplyChannel> Writing<C> {
         Self {
             checks: OpenChecks::default(),
             turns: Turns::default(),
+            room: Room::new(),
             max_drift_ms,
         }
     }
@@ -123,6 +127,10 @@ impl<C: ReplyChannel> Writing<C> {
     pub(super) fn apply_page(&mut self, page: RepairPage, effects: &mut Effects<C>) {
         self.checks.record_page();
         effects.push(GateEffect::ApplyPage(page));
+    }
+
+    pub(super) fn update_room(&mut self, report: RoomReport) {
+        self.room.update(report);
     }
 
     /// Returns the number of patches whose turn has not begun.
@@ -209,6 +217,10 @@ impl<C: ReplyChannel> Writing<C> {
                 .effects
                 .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
+        let reserved_bytes = room_for(&write, &metadata, plan);
+        if let Some(refusal) = self.room.refusal(reserved_bytes) {
+            return context.effects.refuse(reply, refusal);
+        }
         let deadline = write.ttl_ms.map(|ttl_ms| {
             let now = replica.time_for(&metadata, wall);
             Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
@@ -235,11 +247,26 @@ impl<C: ReplyChannel> Writing<C> {
                 previous_timestamp,
             },
             creates_key: std::mem::take(&mut plan.creates_key),
+            reserved_bytes,
             reply,
             sent: metadata,
             patch,
         }));
+        self.room.reserve(reserved_bytes);
     }
+}
+
+/// Returns the most that a write adds to the store. Removing what exists needs no room.
+fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan) -> u64 {
+    let entries = metadata.deps.clock.len();
+    let bytes = match &write.change {
+        Change::Put(value) => put_weight_max(&write.key, value, entries),
+        Change::Patch(_) if plan.added_bytes > 0 => {
+            plan.added_bytes + entries * Write::DEPENDENCY_WEIGHT
+        }
+        Change::Patch(_) | Change::Delete => 0,
+    };
+    bytes as u64
 }
 
 /// True if a write waits for the earlier patches of its key. Any other is checked at once.

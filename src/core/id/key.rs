@@ -4,37 +4,14 @@ use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::text::CompactText;
+
 /// A client's key: 1 to [`Key::MAX_CHARS`] Unicode scalar values. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Key(Text);
-
-/// The longest key that needs no allocation, in bytes. With it, a [`Key`] takes 24 bytes.
-const INLINE_BYTES: usize = 22;
-
-/// The UTF-8 text of a key. The length decides the variant, so equal keys have equal fields.
-#[derive(Clone, PartialEq, Eq)]
-enum Text {
-    /// The length, and the bytes padded with zeros.
-    Inline(u8, [u8; INLINE_BYTES]),
-    Shared(Arc<str>),
-}
-
-impl From<&str> for Text {
-    fn from(text: &str) -> Self {
-        match u8::try_from(text.len()) {
-            Ok(length) if text.len() <= INLINE_BYTES => {
-                let mut bytes = [0; INLINE_BYTES];
-                bytes[..text.len()].copy_from_slice(text.as_bytes());
-                Self::Inline(length, bytes)
-            }
-            _ => Self::Shared(text.into()),
-        }
-    }
-}
+pub struct Key(CompactText);
 
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -81,21 +58,14 @@ impl Key {
     }
 
     /// Returns the key as a string.
-    #[expect(clippy::missing_panics_doc, reason = "the bytes come from a string")]
     pub fn as_str(&self) -> &str {
-        match &self.0 {
-            Text::Inline(..) => str::from_utf8(self.as_bytes()).expect("a key is UTF-8"),
-            Text::Shared(text) => text,
-        }
+        self.0.as_str()
     }
 
     /// Returns the key's UTF-8 encoding. This is faster than [`Key::as_str`].
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        match &self.0 {
-            Text::Inline(length, bytes) => &bytes[..usize::from(*length)],
-            Text::Shared(text) => text.as_bytes(),
-        }
+        self.0.as_bytes()
     }
 }
 

@@ -31,6 +31,9 @@ pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 /// checkpoint.
 const VALUE_OVERHEAD_BYTES: u64 = 256;
 
+/// A repair requests no further page while this many bytes of its pages wait for the disk.
+const REPAIR_BACKLOG_MAX: usize = 2 << 20;
+
 /// The origin of a value. Each origin has its own limit on a filling disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValueSource {
@@ -99,6 +102,12 @@ pub struct PersistSchedule {
     promised_in_progress: u64,
     /// The room promised to the values that wait for the next checkpoint.
     promised: u64,
+    /// Clients' writes are refused while more room than this is promised.
+    promised_max: u64,
+    /// The bytes of repair pages in the checkpoint that is being written.
+    repaired_in_progress: usize,
+    /// The bytes of repair pages that wait for the next checkpoint.
+    repaired: usize,
 }
 
 impl PersistSchedule {
@@ -116,7 +125,37 @@ impl PersistSchedule {
             room: DiskRoom::UNLIMITED,
             promised_in_progress: 0,
             promised: 0,
+            promised_max: u64::MAX,
+            repaired_in_progress: 0,
+            repaired: 0,
         }
+    }
+
+    /// Makes the disk count as [behind](Self::is_behind) while more than `bytes` of values wait
+    /// for it.
+    #[must_use]
+    pub fn with_backlog_max(self, bytes: usize) -> Self {
+        Self {
+            promised_max: log_bytes(bytes),
+            ..self
+        }
+    }
+
+    /// True while too many values wait for the disk. Their requests do not bound them, because a
+    /// client may leave before its response.
+    pub fn is_behind(&self) -> bool {
+        self.promised_in_progress + self.promised > self.promised_max
+    }
+
+    /// Records that the store has got a repair page of this size.
+    pub fn record_page(&mut self, bytes: usize) {
+        self.repaired += bytes;
+    }
+
+    /// True while a repair must wait for the disk. Otherwise a copy that is faster than the disk
+    /// would pile up in memory.
+    pub fn holds_repairs(&self) -> bool {
+        self.repaired_in_progress + self.repaired >= REPAIR_BACKLOG_MAX
     }
 
     /// Promises room on the disk to values of these sizes in bytes. Returns false, and promises
@@ -194,6 +233,7 @@ impl PersistSchedule {
         self.started_at = now;
         self.in_progress = Some(sync);
         self.promised_in_progress = std::mem::take(&mut self.promised);
+        self.repaired_in_progress = std::mem::take(&mut self.repaired);
         Some(sync)
     }
 
@@ -218,6 +258,7 @@ impl PersistSchedule {
         let synced = self.in_progress.take().unwrap_or_default();
         self.is_unsynced = !synced;
         self.waited_ms = 0;
+        self.repaired_in_progress = 0;
         if synced {
             self.synced_at = self.started_at;
         }

@@ -4,59 +4,29 @@
 //! that erases older cells, gives the key its type, and decides which tombstones must stay.
 
 mod base;
+mod list;
 mod plan;
 mod read;
+mod stored;
 
-use std::borrow::Borrow;
-use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::base::Base;
+use self::list::CellList;
 pub use self::plan::{OpenTotals, PatchQuery};
 pub use self::read::Detail;
-use super::StoreSummary;
+pub(super) use self::stored::{NameRef, StoredCell};
+use super::schedule::{ByCleanup, Cleanup};
+use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{Cell, CellChange, CellContent, CellName, ValueType};
+use crate::core::write::cell::{Cell, CellChange, CellName, ValueType};
 use crate::core::write::{Content, Dependencies, Version, Write};
 
-/// The memory of a key's cells, apart from the key's text, the cells and the clocks.
-const KEY_WEIGHT: usize = 576;
-/// The memory that a cell takes beyond its size in a message.
-const CELL_WEIGHT: usize = 128;
-
-/// A cell, ordered by its name.
-#[derive(Debug, Clone)]
-struct Named(Arc<Cell>);
-
-impl Borrow<CellName> for Named {
-    fn borrow(&self) -> &CellName {
-        &self.0.name
-    }
-}
-
-impl Ord for Named {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.0.name.cmp(&other.0.name)
-    }
-}
-
-impl PartialOrd for Named {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Named {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.name == other.0.name
-    }
-}
-
-impl Eq for Named {}
+/// The most cells in one of the writes that recreate a key.
+const CELLS_PER_WRITE_MAX: usize = 1_000;
 
 /// Sums over some cells.
 #[derive(Debug, Clone, Copy, Default)]
@@ -86,25 +56,57 @@ struct Group {
     amount: i128,
 }
 
-/// A tombstone that has become collectable, or has ceased to be.
-#[derive(Debug, Clone)]
-pub(super) struct QueueChange {
-    pub(super) tombstone: Arc<Cell>,
-    pub(super) is_added: bool,
+/// Sums over the tombstones that hide nothing, and can therefore be collected.
+#[derive(Debug, Clone, Copy)]
+struct Garbage {
+    count: usize,
+    /// The number of those that a removal has left.
+    removals: usize,
+    weight: usize,
+    /// For each kind of tombstone, a time at or before that of the first collection.
+    due: ByCleanup<Timestamp>,
+}
+
+impl Default for Garbage {
+    fn default() -> Self {
+        Self {
+            count: 0,
+            removals: 0,
+            weight: 0,
+            due: ByCleanup::NEVER,
+        }
+    }
+}
+
+impl Garbage {
+    fn count(&mut self, tombstone: &StoredCell, cleanup: Cleanup, is_added: bool) {
+        let is_removal = cleanup == Cleanup::CollectDeleted;
+        adjust(&mut self.count, 1, is_added);
+        adjust(&mut self.removals, is_removal.into(), is_added);
+        adjust(&mut self.weight, tombstone.weight(), is_added);
+        if is_added {
+            self.due[cleanup] = self.due[cleanup].min(tombstone.due_at());
+        }
+    }
+}
+
+fn adjust(sum: &mut usize, part: usize, is_added: bool) {
+    *sum = if is_added { *sum + part } else { *sum - part };
 }
 
 /// The cells of one key.
 #[derive(Debug, Clone, Default)]
 pub(super) struct KeyCells {
     base: Base,
-    cells: BTreeSet<Named>,
+    cells: CellList,
     groups: Vec<Group>,
     /// The fields or members of the version that a cell overrides.
     hidden: Tally,
-    /// The number of tombstones that hide nothing, and their weight.
-    tombstones: (usize, usize),
+    garbage: Garbage,
     /// The size of all cells in a message.
     bytes: usize,
+    /// The memory of all cells.
+    weight: usize,
     /// The patches that were applied. They and `deps` outlast overwritten cells, because a total
     /// has the causes of all its increments.
     writes: Dependencies,
@@ -112,8 +114,6 @@ pub(super) struct KeyCells {
     newest: Option<WriteId>,
     /// The latest deadline of a cell that became a tombstone.
     expired_upto: Timestamp,
-    /// The changes that the store has yet to make to its queues of tombstones.
-    queue_changes: Vec<QueueChange>,
 }
 
 impl KeyCells {
@@ -131,12 +131,12 @@ impl KeyCells {
     }
 
     /// Returns the cells in the order of their names.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Cell>> {
-        self.cells.iter().map(|named| &named.0)
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &StoredCell> {
+        self.cells.iter()
     }
 
-    pub(super) fn get(&self, name: &CellName) -> Option<&Arc<Cell>> {
-        self.cells.get(name).map(|named| &named.0)
+    pub(super) fn get(&self, name: &CellName) -> Option<&StoredCell> {
+        self.cells.get(name.into())
     }
 
     /// Returns the largest write ID of any patch that was applied.
@@ -149,7 +149,7 @@ impl KeyCells {
         let mut has_changed = false;
         for change in changes {
             if let Some(cell) = change.cell().filter(|it| self.accepts(change, it)) {
-                self.insert(cell.clone());
+                self.insert(cell.clone().into());
                 self.writes.clock.raise(cell.id.writer, cell.id.timestamp);
                 self.newest = self.newest.max(Some(cell.id));
                 has_changed = true;
@@ -157,86 +157,88 @@ impl KeyCells {
         }
         if has_changed {
             self.deps.merge(deps);
+            self.writes.clock.shrink_to_fit();
         }
         has_changed
     }
 
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
         let is_later = match self.get(&cell.name) {
-            Some(old) => old.id < cell.id,
+            Some(old) => old.id() < cell.id,
             None => !matches!(change, CellChange::Continue(_)),
         };
-        is_later && !self.base.erases(cell)
+        is_later && !self.base.erases(cell.first_id())
     }
 
     /// Stores a cell in place of any with its name.
-    pub(super) fn insert(&mut self, cell: Arc<Cell>) {
+    pub(super) fn insert(&mut self, cell: StoredCell) {
         self.count(&cell, true);
-        if let Some(Named(old)) = self.cells.replace(Named(cell)) {
+        if let Some(old) = self.cells.insert(cell) {
             self.count(&old, false);
         }
     }
 
     pub(super) fn remove(&mut self, name: &CellName) {
-        if let Some(Named(old)) = self.cells.take(name) {
+        if let Some(old) = self.cells.remove(name.into()) {
             self.count(&old, false);
         }
     }
 
     /// Adopts the key's new version, and erases the cells that are older than it.
     pub(super) fn set_version(&mut self, version: Option<&Version>) {
-        let cells = std::mem::take(&mut self.cells);
-        for Named(cell) in &cells {
-            self.count(cell, false);
-        }
         self.base = Base::of(version);
-        for Named(cell) in cells {
-            if !self.base.erases(&cell) {
+        for cell in self.take_cells().into_cells() {
+            if !self.base.erases(cell.first_id()) {
                 self.insert(cell);
             }
         }
     }
 
-    /// Replaces the cells with this deadline by tombstones, and returns their number.
-    pub(super) fn expire(&mut self, deadline: Timestamp) -> usize {
-        let due = self.iter().filter(|cell| cell.live_until() == deadline);
-        let expired = |cell: &Arc<Cell>| Cell {
-            content: CellContent::Expired,
-            ..Cell::clone(cell)
-        };
-        let tombstones: Vec<Cell> = due.map(expired).collect();
-        let count = tombstones.len();
-        for tombstone in tombstones {
-            self.insert(Arc::new(tombstone));
+    /// Replaces the cells whose deadline is at most `upto` by tombstones.
+    pub(super) fn expire(&mut self, upto: Timestamp) {
+        let is_due =
+            |until: Timestamp| Timestamp::ZERO < until && until <= upto && until < Timestamp::MAX;
+        if self.groups.iter().any(|group| is_due(group.until)) {
+            for cell in self.take_cells().into_cells() {
+                let has_expired = is_due(cell.live_until());
+                self.insert(if has_expired {
+                    cell.into_expired()
+                } else {
+                    cell
+                });
+            }
         }
-        count
+    }
+
+    /// Removes all cells, and clears their sums.
+    fn take_cells(&mut self) -> CellList {
+        self.groups = Vec::new();
+        self.hidden = Tally::default();
+        self.garbage = Garbage::default();
+        self.bytes = 0;
+        self.weight = 0;
+        std::mem::take(&mut self.cells)
     }
 
     /// Adds a cell to all sums, or takes it out of them.
-    fn count(&mut self, cell: &Arc<Cell>, is_added: bool) {
-        let adjust = |sum: usize, part| if is_added { sum + part } else { sum - part };
-        self.bytes = adjust(self.bytes, cell.bytes());
-        let hidden = self.base.hash_of_part(&cell.name);
+    fn count(&mut self, cell: &StoredCell, is_added: bool) {
+        adjust(&mut self.bytes, cell.bytes(), is_added);
+        adjust(&mut self.weight, cell.weight(), is_added);
+        let hidden = self.base.hash_of_part(cell.name());
         if let Some(hash) = hidden {
             self.hidden.count(hash, is_added);
         }
-        if !cell.is_tombstone() {
+        let Some(cleanup) = cell.cleanup() else {
             return self.count_in_group(cell, is_added);
-        }
-        self.expired_upto = self.expired_upto.max(cell.deadline.unwrap_or_default());
+        };
+        self.expired_upto = self.expired_upto.max(cell.deadline().unwrap_or_default());
         if hidden.is_none() {
-            let (count, weight) = self.tombstones;
-            self.tombstones = (adjust(count, 1), adjust(weight, weight_of(cell)));
-            let tombstone = cell.clone();
-            self.queue_changes.push(QueueChange {
-                tombstone,
-                is_added,
-            });
+            self.garbage.count(cell, cleanup, is_added);
         }
     }
 
-    fn count_in_group(&mut self, cell: &Cell, is_added: bool) {
-        let value_type = cell.name.value_type();
+    fn count_in_group(&mut self, cell: &StoredCell, is_added: bool) {
+        let value_type = cell.name().value_type();
         let until = cell.live_until();
         let mut groups = self.groups.iter();
         let found = groups.position(|it| (it.value_type, it.until) == (value_type, until));
@@ -259,15 +261,29 @@ impl KeyCells {
         }
     }
 
-    /// Returns the changes to the queues of tombstones since the last call, in order.
-    pub(super) fn take_queue_changes(&mut self) -> Vec<QueueChange> {
-        std::mem::take(&mut self.queue_changes)
+    /// Returns the tombstones that hide no part of the version.
+    pub(super) fn collectable(&self) -> impl Iterator<Item = &StoredCell> {
+        let tombstones = self.cells.tombstones();
+        tombstones.filter(|cell| self.base.hash_of_part(cell.name()).is_none())
     }
 
-    /// Returns the tombstones that are in the store's queues.
-    pub(super) fn queued_tombstones(&self) -> impl Iterator<Item = &Arc<Cell>> {
-        let tombstones = self.iter().filter(|cell| cell.is_tombstone());
-        tombstones.filter(|cell| self.base.hash_of_part(&cell.name).is_none())
+    /// Returns the first deadline, and for each kind of tombstone a time at or before that of the
+    /// first collection.
+    pub(super) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
+        let mut times = self.garbage.due;
+        times[Cleanup::Expire] = self.ends().min().unwrap_or(Timestamp::MAX);
+        times
+    }
+
+    /// Makes the times of the next collections exact, after tombstones have gone.
+    pub(super) fn refresh_collection_times(&mut self) {
+        let mut due = ByCleanup::NEVER;
+        for tombstone in self.collectable() {
+            if let Some(cleanup) = tombstone.cleanup() {
+                due[cleanup] = due[cleanup].min(tombstone.due_at());
+            }
+        }
+        self.garbage.due = due;
     }
 
     /// Returns the deadlines of the version and of the cells with a value. They may repeat.
@@ -286,39 +302,36 @@ impl KeyCells {
         self.ends().max().unwrap_or_default()
     }
 
-    /// Returns the cells' part of the digest that ends at `until`.
-    pub(super) fn hash_until(&self, until: Timestamp) -> u64 {
-        self.hash_where(|end| end == until)
-    }
-
     /// Sums the hashes of the cells and of the hidden names whose end satisfies `condition`.
-    fn hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
+    pub(super) fn hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
         let groups = self.groups.iter().map(|it| (it.until, it.tally.hash));
         let parts = groups.chain([(self.base.until, self.hidden.hash)]);
         let hashes = parts.filter_map(|(end, hash)| condition(end).then_some(hash));
         hashes.fold(0, u64::wrapping_add)
     }
 
-    /// Returns what the cells add to the summary of the key's version.
-    pub(super) fn summary(&self, key: &Key) -> StoreSummary {
-        if self.cells.is_empty() {
+    /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
+    pub(super) fn summary(&self, key: &Key, cutoff: Timestamp) -> StoreSummary {
+        if self.len() == 0 {
             return StoreSummary::default();
         }
         let entries = self.writes.clock.len() + self.deps.clock.len();
-        let fixed = KEY_WEIGHT + key.as_bytes().len() + entries * Write::DEPENDENCY_WEIGHT;
+        let bytes = weights::PATCHED_KEY
+            + weights::text(key.as_bytes().len())
+            + entries * weights::CLOCK_ENTRY
+            + self.base.weight()
+            + self.cells.shared_weight()
+            + self.weight;
         StoreSummary {
             keys: u64::from(self.base.value.is_none() && !self.groups.is_empty()),
-            tombstones: self.tombstones.0 as u64,
+            tombstones: self.garbage.count as u64,
+            deletes: self.garbage.removals as u64,
             cells: self.len() as u64,
-            bytes: (fixed + self.base.weight() + self.bytes + self.len() * CELL_WEIGHT) as u64,
-            hash: self.hash_until(Timestamp::MAX),
-            expiring_hash: self.hash_where(|end| end < Timestamp::MAX),
+            bytes: bytes as u64,
+            tombstone_bytes: self.garbage.weight as u64,
+            hash: self.hash_where(|end| end == Timestamp::MAX),
+            expiring_hash: self.hash_where(|end| (cutoff..Timestamp::MAX).contains(&end)),
         }
-    }
-
-    /// Returns the weight of the tombstones that hide nothing.
-    pub(super) fn tombstone_bytes(&self) -> u64 {
-        self.tombstones.1 as u64
     }
 
     /// Returns the patches' dependencies, apart from those that every owner has.
@@ -338,6 +351,7 @@ impl KeyCells {
             (set.clock).retain(|writer, upto| upto > gc_horizon.min(stable.get(&writer.member)));
             if set.clock.len() < entries {
                 set.base = set.base.max(stable.highest());
+                set.clock.shrink_to_fit();
             }
         }
     }
@@ -355,12 +369,12 @@ impl KeyCells {
         })
     }
 
-    /// Returns the write that recreates all cells.
-    pub(super) fn to_write(&self, key: &Key) -> Option<Write> {
-        self.write_of(key, self.iter().cloned().map(CellChange::Set).collect())
+    /// Returns the writes that recreate all cells. Each is small, because a member takes far more
+    /// memory in a write than in the store.
+    pub(super) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
+        let mut changes = self.iter().map(|cell| CellChange::Set(cell.to_cell()));
+        std::iter::from_fn(move || {
+            self.write_of(key, changes.by_ref().take(CELLS_PER_WRITE_MAX).collect())
+        })
     }
-}
-
-fn weight_of(cell: &Cell) -> usize {
-    cell.bytes() + CELL_WEIGHT
 }

@@ -137,18 +137,7 @@ impl Store {
             return StoreChanges::default();
         };
         let slots = log.compaction.take_slots(self);
-        if !slots.is_empty() {
-            log.record_clear(&slots);
-            for data in slots.iter().map(|slot| &self.slots[usize::from(slot)]) {
-                for record in data.versions.records() {
-                    let version = self.version_of(record);
-                    log.changes.append(&ChangeRef::Put(&record.key, &version));
-                }
-                for write in data.cell_writes() {
-                    (log.changes).append(&ChangeRef::Put(&write.key, &write.version));
-                }
-            }
-        }
+        self.rewrite(&slots, &mut log);
         // The next batch probably has a similar size.
         let next = StoreChanges {
             bytes: Vec::with_capacity(log.changes.bytes.len()),
@@ -159,6 +148,45 @@ impl Store {
         changes.log_bytes_max = self.log_bytes_max();
         self.change_log = Some(log);
         changes
+    }
+
+    /// Adds full copies of slots to the next batch, as far as the step's budget allows, if
+    /// compaction has earned more than [`Store::take_changes`] would rewrite.
+    pub fn compact_log(&mut self) {
+        let Some(mut log) = self.change_log.take() else {
+            return;
+        };
+        while !self.meter.is_spent()
+            && let Some(slots) = log
+                .compaction
+                .take_backlog(self, &log.changes.complete_slots)
+        {
+            self.rewrite(&slots, &mut log);
+        }
+        self.change_log = Some(log);
+    }
+
+    /// True if [`Store::compact_log`] may have work to do.
+    pub fn has_compaction_backlog(&self) -> bool {
+        (self.change_log.as_ref()).is_some_and(|log| log.compaction.has_backlog())
+    }
+
+    fn rewrite(&self, slots: &SlotSet, log: &mut ChangeLog) {
+        if slots.is_empty() {
+            return;
+        }
+        log.record_clear(slots);
+        let start = log.changes.bytes.len();
+        for data in slots.iter().map(|slot| &self.slots[usize::from(slot)]) {
+            for row in data.versions.rows() {
+                let version = self.version_of(row);
+                log.changes.append(&ChangeRef::Put(row.key(), &version));
+            }
+            for write in data.cell_writes() {
+                (log.changes).append(&ChangeRef::Put(&write.key, &write.version));
+            }
+        }
+        self.meter.count_bytes(log.changes.bytes.len() - start);
     }
 
     /// Applies encoded changes from the log, skipping the keys in slots for which `includes` is
@@ -206,7 +234,7 @@ impl Store {
             }
         }
         self.shared.raise_base(other.shared.base());
-        self.ledger.absorb(other.ledger);
+        self.ledger.absorb(&other.ledger);
     }
 }
 

@@ -5,8 +5,8 @@
 
 use std::hint::black_box;
 
-/// This many records take just under 1 KiB, a size class of the allocator.
-const CHUNK_LENGTH: usize = 18;
+/// This many records take just under 512 bytes, a size class of the allocator.
+const CHUNK_LENGTH: usize = 9;
 
 /// A vector whose growth moves no items, except within the first chunk.
 #[derive(Debug, Clone)]

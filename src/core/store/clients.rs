@@ -19,6 +19,8 @@ pub struct WritePlan {
     /// True if the patch creates its key. The check decides that, as it decides whether the `ttl`
     /// applies: another replica's patch may arrive before the write.
     pub creates_key: bool,
+    /// The most bytes that the patch adds to the store. Zero if it only removes what exists.
+    pub added_bytes: usize,
 }
 
 impl Store {
@@ -63,8 +65,11 @@ impl Store {
                     totals,
                 };
                 let rejection = |error| failure(KeyOutcome::Rejected(error), Detail::Outline);
+                self.meter.count_keys(patch.cell_count());
+                let cells = self.cells_or_none(key);
                 Ok(WritePlan {
-                    patch: self.plan_patch(key, query).map_err(rejection)?,
+                    patch: cells.plan(query).map_err(rejection)?,
+                    added_bytes: cells.room_for(patch),
                     creates_key: !self.has_value(key, now) && !patch.only_removes(),
                 })
             }

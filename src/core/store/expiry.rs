@@ -7,101 +7,133 @@
 
 use std::sync::Arc;
 
-use super::Store;
-use super::table::{KeyHash, Record};
+use super::cells::KeyCells;
+use super::schedule::Cleanup;
+use super::table::{KeyHash, Row};
+use super::{SlotData, Store, StoreSummary};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::sharding::placement::slot_of;
+use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::{Content, fingerprint};
 
-/// The maximum number of expired values that one call removes. The limit keeps the call from
-/// blocking other actors on the same thread for long.
-const EXPIRE_BATCH_MAX: usize = 10_000;
+/// A summary in which hidden values count as tombstones, while a job is making it.
+///
+/// The hashes are those of the moment at which the count began. Each slot's keys are counted at one
+/// moment, so concurrent changes leave the result between the counts before and after them.
+#[derive(Debug)]
+pub struct KeyCensus {
+    /// Lacks the keys and tombstones of the `remaining` slots.
+    summary: StoreSummary,
+    remaining: Vec<Slot>,
+    now: Timestamp,
+}
 
-impl Store {
-    /// Replaces the values and cells whose deadline is at most `upto` with tombstones, earliest
-    /// first. One call ends with the key in which it has handled 10,000 of them.
-    pub fn expire(&mut self, upto: Timestamp) {
-        let mut handled = 0;
-        while handled < EXPIRE_BATCH_MAX
-            && (self.ledger.expiring.first()).is_some_and(|(deadline, _)| *deadline <= upto)
-            && let Some((deadline, key)) = self.ledger.expiring.pop_first()
+impl KeyCensus {
+    /// Counts further slots, as far as the step's budget allows. Returns the summary once it is
+    /// complete.
+    pub fn advance(&mut self, store: &Store) -> Option<StoreSummary> {
+        while !store.meter.is_spent()
+            && let Some(slot) = self.remaining.pop()
         {
-            let has_expired = self.expire_version(&key, deadline);
-            if self.key_cells(&key).is_some() {
-                if has_expired {
-                    self.rebase_cells(&key);
-                }
-                handled += self.change_cells(&key, |cells| cells.expire(deadline));
+            let data = store.scan(slot);
+            let hidden = data.hidden_count(self.now);
+            // Only in a slot with cells does the count read each hidden key.
+            if !data.cells.is_empty() {
+                store.meter.count_keys(hidden);
             }
-            handled += 1;
+            self.summary.keys += data.summary.keys - hidden as u64;
+            self.summary.tombstones += data.summary.tombstones + hidden as u64;
         }
-    }
-
-    /// Returns false if the key's version has no value with this deadline.
-    fn expire_version(&mut self, key: &Key, deadline: Timestamp) -> bool {
-        let hash = KeyHash::of(key);
-        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-        let found = data.versions.find(hash, key);
-        let Some((position, _)) = found.filter(|(_, it)| expires_at(it, deadline)) else {
-            return false;
-        };
-        let mut version = data.versions.version(hash, position, &self.shared);
-        self.ledger.untrack(hash.slot(), data, key, &version);
-        version.content = Content::Expired(deadline);
-        self.ledger.track(hash.slot(), data, key, &version);
-        (data.versions).set(hash, Some(position), key.clone(), version, &mut self.shared);
-        true
-    }
-
-    /// Iterates over the keys with a deadline after `after` and at most `upto`. It may repeat keys,
-    /// and include keys of slots that the store has removed.
-    pub fn expiring_between(
-        &self,
-        after: Timestamp,
-        upto: Timestamp,
-    ) -> impl Iterator<Item = &Key> {
-        let later = self.ledger.expiring.range((after.next(), Key::least())..);
-        let due = later.take_while(move |(deadline, _)| *deadline <= upto);
-        due.map(|(_, key)| key)
-    }
-
-    /// Returns the number of keys in `slots` that have expired by `now` but are not removed yet.
-    pub fn hidden_count(&self, slots: &SlotSet, now: Timestamp) -> u64 {
-        let is_last = |(deadline, key): &&(Timestamp, Key)| match self.key_cells(key) {
-            Some(cells) => cells.live_until() == *deadline,
-            None => self.record(key).is_some_and(|it| expires_at(it, *deadline)),
-        };
-        let due = self.deadlines_before(now.next(), slots);
-        due.filter(is_last).count() as u64
-    }
-
-    /// Returns a hash of the values and cells in `slots`. Omits those whose deadline is before
-    /// `expiring_before`.
-    pub fn digest(&self, slots: &SlotSet, expiring_before: Timestamp) -> u64 {
-        let summary = self.summary_of(slots);
-        let all = summary.hash.wrapping_add(summary.expiring_hash);
-        let hash = |(deadline, key): &(Timestamp, Key)| {
-            let record = self.record(key).filter(|it| expires_at(it, *deadline));
-            let version = record.map_or(0, |it| fingerprint(key, Some(it.id())));
-            version.wrapping_add(self.key_cells(key).map_or(0, |it| it.hash_until(*deadline)))
-        };
-        let omitted = self.deadlines_before(expiring_before, slots);
-        omitted.map(hash).fold(all, u64::wrapping_sub)
-    }
-
-    fn deadlines_before(
-        &self,
-        time: Timestamp,
-        slots: &SlotSet,
-    ) -> impl Iterator<Item = &(Timestamp, Key)> {
-        let due = (self.ledger.expiring.iter()).take_while(move |(deadline, _)| *deadline < time);
-        due.filter(|(_, key)| slots.contains(slot_of(key)))
+        self.remaining.is_empty().then_some(self.summary)
     }
 }
 
-/// True if the record has a value with this deadline.
-fn expires_at(record: &Record, deadline: Timestamp) -> bool {
-    record.value().is_some() && record.deadline() == Some(deadline)
+impl SlotData {
+    /// Returns the number of keys that have expired by `now` but are not removed yet.
+    pub(super) fn hidden_count(&self, now: Timestamp) -> usize {
+        let rows = self.versions.due(Cleanup::Expire, now);
+        let plain = rows.filter(|row| self.cells.get(row.key()).is_none());
+        let keys = self.cells.due(Cleanup::Expire, now);
+        plain.count() + keys.filter(|(_, cells)| cells.live_until() <= now).count()
+    }
+}
+
+impl Store {
+    /// Replaces the values and cells whose deadline is at most `upto` with tombstones, as far as
+    /// the step's budget allows.
+    pub fn expire(&mut self, upto: Timestamp) {
+        while !self.meter.is_spent()
+            && let Some(slot) = self.first_due(Cleanup::Expire, upto)
+        {
+            for key in self.keys_expiring_in(slot, None, upto) {
+                self.expire_key(&key, upto);
+                if self.meter.is_spent() {
+                    break;
+                }
+            }
+            self.reschedule(slot, Cleanup::Expire);
+        }
+    }
+
+    /// All parts of the key expire in one step, so that no repair copies a part of its value.
+    fn expire_key(&mut self, key: &Key, upto: Timestamp) {
+        self.meter.count_keys(1);
+        let hash = KeyHash::of(key);
+        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
+        let cell_count = data.cells.get(key).map(KeyCells::len);
+        let due = (data.versions.find(hash, key))
+            .filter(|row| row.cleanup() == Some(Cleanup::Expire) && row.due_at() <= upto);
+        if let Some(position) = due.map(|row| row.position) {
+            self.ledger.untrack(hash, data, position);
+            data.versions.expire(position);
+            self.ledger.track(hash, data, position);
+            if cell_count.is_some() {
+                self.rebase_cells(key);
+            }
+        }
+        if let Some(count) = cell_count {
+            self.meter.count_keys(count);
+            self.change_cells(key, |cells| cells.expire(upto));
+        }
+    }
+
+    /// Returns the slots that may have a value or a cell with a deadline of at most `upto`.
+    pub fn slots_expiring_by(&self, upto: Timestamp) -> impl Iterator<Item = Slot> {
+        let due = self.ledger.queues[Cleanup::Expire].due(upto);
+        due.map(|(_, slot)| slot)
+    }
+
+    /// Returns the keys of `slot` with a deadline that is after `after`, and at most `upto`.
+    pub fn keys_expiring_in(
+        &self,
+        slot: Slot,
+        after: Option<Timestamp>,
+        upto: Timestamp,
+    ) -> Vec<Key> {
+        let is_due = |deadline| after < Some(deadline) && deadline <= upto;
+        let data = self.scan(slot);
+        let rows = data.versions.due(Cleanup::Expire, upto);
+        let plain = rows.filter(|row| is_due(row.due_at()) && data.cells.get(row.key()).is_none());
+        let keys = data.cells.due(Cleanup::Expire, upto);
+        let patched = keys.filter(|(_, cells)| cells.deadlines().any(is_due));
+        let keys = plain.map(Row::key).chain(patched.map(|(key, _)| key));
+        keys.cloned().collect()
+    }
+
+    /// Begins to count the keys of `slots` as a reader at `now` sees them.
+    pub fn begin_census(&self, slots: &SlotSet, now: Timestamp) -> KeyCensus {
+        let mut summary = self.summary_of(slots);
+        let due = self.slots_expiring_by(now);
+        let remaining: Vec<Slot> = due.filter(|slot| slots.contains(*slot)).collect();
+        for slot in &remaining {
+            let uncounted = self.slots[usize::from(*slot)].summary;
+            summary.keys -= uncounted.keys;
+            summary.tombstones -= uncounted.tombstones;
+        }
+        KeyCensus {
+            summary,
+            remaining,
+            now,
+        }
+    }
 }

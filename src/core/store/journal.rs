@@ -58,7 +58,10 @@ struct Applied {
 impl Applied {
     fn weight(&self) -> usize {
         let cells = self.replaced.iter().flatten().flatten();
-        self.write.weight() + cells.map(|cell| cell.bytes()).sum::<usize>()
+        self.write.weight()
+            + cells
+                .map(|cell| cell.bytes() + Write::CELL_WEIGHT)
+                .sum::<usize>()
     }
 }
 
@@ -207,11 +210,12 @@ impl Store {
         reader: PartReader<'_>,
     ) -> Option<Version> {
         let mut cells = self.cells_or_none(&newest.key).into_owned();
+        self.meter.count_scan(cells.len());
         for patch in patches.iter().rev() {
             let changes = patch.write.version.content.cell_changes()?.iter();
             for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
                 match replaced {
-                    Some(cell) => cells.insert(cell.clone()),
+                    Some(cell) => cells.insert(cell.clone().into()),
                     None => cells.remove(change.identity().0),
                 }
             }

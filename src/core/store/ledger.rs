@@ -1,87 +1,78 @@
 //! The summaries and queues that the store updates whenever a version or a cell changes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::cells::KeyCells;
+use super::digest::DigestCutoff;
+use super::schedule::{ByCleanup, Cleanup, SlotQueue};
+use super::table::{KeyHash, Position};
 use super::{SlotData, StoreSummary};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::cell::{Cell, CellContent, CellName};
-use crate::core::write::{Content, Version, weight};
-
-/// The keys of tombstones in the order of garbage collection: by the tombstone's timestamp, or by
-/// its expiry deadline if that is later.
-pub(super) type TombstoneQueue = BTreeMap<GcOrder, Key>;
-
-/// The place of a tombstone in its queue. The cells of one patch differ only in their names.
-pub(super) type GcOrder = (Timestamp, WriteId, Option<Box<CellName>>);
+use crate::core::write::fingerprint;
 
 /// The summary and the queues of the whole store.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     pub(super) summary: StoreSummary,
-    /// The part of the summary's bytes that tombstones take.
-    pub(super) tombstone_bytes: u64,
     /// The slots that do not count against the store limit.
     pub(super) exempt: SlotSet,
     pub(super) exempt_summary: StoreSummary,
-    /// The tombstones that DELETEs and the removals of fields and members have left.
-    pub(super) deleted: TombstoneQueue,
-    /// The tombstones that expired values have left.
-    pub(super) expired: TombstoneQueue,
-    /// The deadlines of values and cells, each with its key. May contain stale entries
-    /// for slots that were removed from the store.
-    pub(super) expiring: BTreeSet<(Timestamp, Key)>,
+    pub(super) queues: ByCleanup<SlotQueue>,
+    pub(super) cutoff: DigestCutoff,
 }
 
 impl Ledger {
-    /// Adds a new current version to the summaries and to the expiry and tombstone queues. `slot`
-    /// is the key's slot. The key's previous version must have been untracked.
-    pub(super) fn track(&mut self, slot: Slot, data: &mut SlotData, key: &Key, version: &Version) {
-        let sizes = StoreSummary::of(key, version);
-        self.add(slot, sizes);
-        data.summary.add(sizes);
-        data.transient += usize::from(version.absent_from().is_some());
-        match version.content {
-            Content::Value(_) | Content::Patch(_) | Content::Merged(_) => {}
-            Content::Expiring(_, deadline) => {
-                self.expiring.insert((deadline, key.clone()));
-            }
-            Content::Tombstone | Content::Expired(_) => {
-                self.tombstone_bytes += sizes.bytes;
-                self.queue_of(version)
-                    .insert(gc_order(version), key.clone());
-            }
+    /// Adds a new current version to the summaries and queues. `hash` is that of its key, whose
+    /// previous version must have been untracked.
+    pub(super) fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+        let row = data.versions.row(position);
+        if let Some(cleanup) = row.cleanup() {
+            self.queues[cleanup].lower(hash.slot(), row.due_at());
         }
+        let sizes = self.summary_of_version(hash, data, position);
+        self.add(hash.slot(), &mut data.summary, sizes);
     }
 
-    /// Removes a version that is no longer current from the summaries and queues. This reverses
-    /// [`track`](Self::track).
-    pub(super) fn untrack(
-        &mut self,
-        slot: Slot,
-        data: &mut SlotData,
-        key: &Key,
-        version: &Version,
-    ) {
-        let sizes = StoreSummary::of(key, version);
-        self.subtract(slot, sizes);
-        data.summary.subtract(sizes);
-        data.transient -= usize::from(version.absent_from().is_some());
-        match version.content {
-            Content::Value(_) | Content::Patch(_) | Content::Merged(_) => {}
-            Content::Expiring(_, deadline) => {
-                self.expiring.remove(&(deadline, key.clone()));
-            }
-            Content::Tombstone | Content::Expired(_) => self.untrack_tombstone(key, version),
-        }
+    /// Takes a version out of the summaries, before it is replaced or removed.
+    pub(super) fn untrack(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+        let sizes = self.summary_of_version(hash, data, position);
+        self.subtract(hash.slot(), &mut data.summary, sizes);
     }
 
-    /// Takes a key's cells out of the summaries, and all its deadlines out of their queue, before
-    /// the cells change. `summary` is that of the key's slot.
+    fn summary_of_version(
+        &self,
+        hash: KeyHash,
+        data: &SlotData,
+        position: Position,
+    ) -> StoreSummary {
+        let row = data.versions.row(position);
+        let checksum = || fingerprint(row.key(), Some(row.id()));
+        let mut sizes = StoreSummary {
+            bytes: data.versions.weight(hash, row) as u64,
+            ..StoreSummary::default()
+        };
+        match row.cleanup() {
+            None => {
+                sizes.keys = 1;
+                sizes.hash = checksum();
+            }
+            Some(Cleanup::Expire) => {
+                sizes.keys = 1;
+                if row.due_at() >= self.cutoff.of(hash.slot()) {
+                    sizes.expiring_hash = checksum();
+                }
+            }
+            Some(cleanup) => {
+                sizes.tombstones = 1;
+                sizes.deletes = u64::from(cleanup == Cleanup::CollectDeleted);
+                sizes.tombstone_bytes = sizes.bytes;
+            }
+        }
+        sizes
+    }
+
+    /// Takes a key's cells out of the summaries, before they change. `summary` is that of `slot`.
     pub(super) fn untrack_cells(
         &mut self,
         slot: Slot,
@@ -89,98 +80,61 @@ impl Ledger {
         key: &Key,
         cells: &KeyCells,
     ) {
-        let sizes = cells.summary(key);
-        self.subtract(slot, sizes);
-        summary.subtract(sizes);
-        self.tombstone_bytes -= cells.tombstone_bytes();
-        for deadline in cells.deadlines() {
-            self.expiring.remove(&(deadline, key.clone()));
-        }
+        self.subtract(slot, summary, cells.summary(key, self.cutoff.of(slot)));
     }
 
-    /// Reverses [`untrack_cells`](Self::untrack_cells), and updates the queues of tombstones.
+    /// Reverses [`untrack_cells`](Self::untrack_cells).
     pub(super) fn track_cells(
         &mut self,
         slot: Slot,
         summary: &mut StoreSummary,
         key: &Key,
-        cells: &mut KeyCells,
+        cells: &KeyCells,
     ) {
-        let sizes = cells.summary(key);
-        self.add(slot, sizes);
+        self.add(slot, summary, cells.summary(key, self.cutoff.of(slot)));
+    }
+
+    /// Makes `slot` due at these times, unless it is due earlier.
+    pub(super) fn schedule(&mut self, slot: Slot, times: ByCleanup<Timestamp>) {
+        for cleanup in Cleanup::ALL {
+            self.queues[cleanup].lower(slot, times[cleanup]);
+        }
+    }
+
+    /// Adds `sizes` to the totals of the store, and to `summary`, which is that of `slot`.
+    pub(super) fn add(&mut self, slot: Slot, summary: &mut StoreSummary, sizes: StoreSummary) {
         summary.add(sizes);
-        self.tombstone_bytes += cells.tombstone_bytes();
-        (self.expiring).extend(cells.deadlines().map(|deadline| (deadline, key.clone())));
-        for change in cells.take_queue_changes() {
-            let (queue, order) = self.place_of(&change.tombstone);
-            if change.is_added {
-                queue.insert(order, key.clone());
-            } else {
-                queue.remove(&order);
-            }
-        }
-    }
-
-    /// Like [`untrack_tombstone`](Self::untrack_tombstone), for all tombstones among a key's cells.
-    pub(super) fn untrack_cell_tombstones(&mut self, cells: &KeyCells) {
-        self.tombstone_bytes -= cells.tombstone_bytes();
-        for tombstone in cells.queued_tombstones() {
-            let (queue, order) = self.place_of(tombstone);
-            queue.remove(&order);
-        }
-    }
-
-    fn place_of(&mut self, tombstone: &Cell) -> (&mut TombstoneQueue, GcOrder) {
-        let id = tombstone.id;
-        let name = Box::new(tombstone.name.clone());
-        let absent_from = tombstone.deadline.unwrap_or_default().max(id.timestamp);
-        let queue = match tombstone.content {
-            CellContent::Expired => &mut self.expired,
-            _ => &mut self.deleted,
-        };
-        (queue, (absent_from, id, Some(name)))
-    }
-
-    fn add(&mut self, slot: Slot, sizes: StoreSummary) {
         self.summary.add(sizes);
         if self.exempt.contains(slot) {
             self.exempt_summary.add(sizes);
         }
     }
 
-    /// Subtracts `sizes`, which have left `slot`, from the totals of the store.
-    pub(super) fn subtract(&mut self, slot: Slot, sizes: StoreSummary) {
+    /// Reverses [`add`](Self::add).
+    pub(super) fn subtract(&mut self, slot: Slot, summary: &mut StoreSummary, sizes: StoreSummary) {
+        summary.subtract(sizes);
         self.summary.subtract(sizes);
         if self.exempt.contains(slot) {
             self.exempt_summary.subtract(sizes);
         }
     }
 
-    /// Removes a tombstone from its queue and from `tombstone_bytes`, but not from any summary.
-    pub(super) fn untrack_tombstone(&mut self, key: &Key, version: &Version) {
-        self.tombstone_bytes -= weight(key, version) as u64;
-        self.queue_of(version).remove(&gc_order(version));
-    }
-
-    /// Adds the ledger of a store with other keys. Neither may have exempt slots.
-    pub(super) fn absorb(&mut self, other: Self) {
-        debug_assert!(self.exempt.is_empty() && other.exempt.is_empty());
-        self.summary.add(other.summary);
-        self.tombstone_bytes += other.tombstone_bytes;
-        self.deleted.extend(other.deleted);
-        self.expired.extend(other.expired);
-        self.expiring.extend(other.expiring);
-    }
-
-    fn queue_of(&mut self, tombstone: &Version) -> &mut TombstoneQueue {
-        match tombstone.content {
-            Content::Expired(_) => &mut self.expired,
-            _ => &mut self.deleted,
+    /// Takes a whole slot out of the totals and the queues.
+    pub(super) fn release(&mut self, slot: Slot, mut summary: StoreSummary) {
+        let sizes = summary;
+        self.subtract(slot, &mut summary, sizes);
+        for cleanup in Cleanup::ALL {
+            self.queues[cleanup].set(slot, Timestamp::MAX);
         }
     }
-}
 
-fn gc_order(tombstone: &Version) -> GcOrder {
-    let absent_from = tombstone.absent_from().unwrap_or_default();
-    (absent_from.max(tombstone.id.timestamp), tombstone.id, None)
+    /// Adds the ledger of a store with other keys. Neither may have exempt slots or a digest.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        debug_assert!(self.exempt.is_empty() && other.exempt.is_empty());
+        debug_assert_eq!(self.cutoff, other.cutoff);
+        self.summary.add(other.summary);
+        for cleanup in Cleanup::ALL {
+            self.queues[cleanup].absorb(&other.queues[cleanup]);
+        }
+    }
 }

@@ -6,7 +6,7 @@
 //! The budget lies below the limit, so that the cluster can forget a member that is down, and
 //! collect tombstones, before they leave no room for values.
 
-use super::Store;
+use super::{Store, StoreSummary};
 use crate::core::sharding::slots::SlotSet;
 
 /// The settings that bound a store.
@@ -33,9 +33,21 @@ impl Store {
         self.ledger.summary.bytes - self.ledger.exempt_summary.bytes
     }
 
+    /// Returns the summary of the slots that count against the limit.
+    pub fn owned_summary(&self) -> StoreSummary {
+        let mut summary = self.ledger.summary;
+        summary.subtract(self.ledger.exempt_summary);
+        summary
+    }
+
     /// Returns the bytes of all tombstones.
     pub fn tombstone_bytes(&self) -> u64 {
-        self.ledger.tombstone_bytes
+        self.ledger.summary.tombstone_bytes
+    }
+
+    /// Returns the bytes that are left below the limit.
+    pub fn free_bytes(&self, limits: StoreLimits) -> u64 {
+        limits.bytes.saturating_sub(self.owned_bytes())
     }
 
     /// True if the store has no room for another value.

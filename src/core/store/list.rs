@@ -2,15 +2,17 @@
 //!
 //! The store groups keys by slot, so listing needs a separate sorted index. Building the index is
 //! slow for a large store, so the caller builds it from a snapshot on another thread. The store
-//! records the keys that change meanwhile. It applies those changes when the caller installs the
-//! finished index.
+//! records the keys that change meanwhile, and a job applies those changes to the finished index.
 
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
+use super::sorted_keys::KeySource;
+use super::table::Row;
 use super::{SortedKeys, Store, StoreSnapshot};
 use crate::core::id::Key;
+use crate::core::sharding::placement::slot_of;
 
 /// The parameters of a request for a page of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,57 +53,21 @@ impl KeyOrder {
     }
 }
 
-/// A sorted index of the store's keys, including keys with a tombstone. It may still contain keys
-/// of slots that the store has removed.
+/// A sorted index of the store's keys, including keys with a tombstone.
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
-    keys: SortedKeys,
-    /// Set while a new index is being built. Holds that build's sequence number, and the keys added
-    /// or removed since the build began.
-    build: Option<(u64, Vec<Key>)>,
-    /// Counts how often the store has started to build an index. The count is the sequence number
-    /// of the latest build.
-    builds_started: u64,
-    is_ready: bool,
+    /// `None` while the caller builds it.
+    keys: Option<SortedKeys>,
+    /// The keys that were added or removed during the build, and that `keys` does not reflect yet.
+    changed: Vec<Key>,
+    /// After slots were released, the key at which the removal of their entries continues.
+    sweep_from: Option<Key>,
 }
 
 impl KeyIndex {
-    pub(super) fn add(&mut self, key: Key) {
-        self.record_change(&key);
-        self.keys.insert(key);
-    }
-
-    pub(super) fn remove(&mut self, key: &Key) {
-        self.record_change(key);
-        self.keys.remove(key);
-    }
-
-    fn keys_after<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &str,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let mut keys = self.keys.starting_at(prefix.max(after)).peekable();
-        keys.next_if(|key| key.as_str() == after);
-        keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
-    }
-
-    /// Iterates backwards over the keys with `prefix` that sort before `before`, unless it is empty.
-    fn keys_before<'a>(
-        &'a self,
-        prefix: &'a str,
-        before: &str,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let given = Some(before).filter(|it| !it.is_empty());
-        let beyond = first_text_beyond(prefix);
-        let keys = (self.keys).descending_below(given.into_iter().chain(beyond.as_deref()).min());
-        keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
-    }
-
-    fn record_change(&mut self, key: &Key) {
-        if let Some((_, changed)) = &mut self.build {
-            changed.push(key.clone());
-        }
+    /// Schedules the removal of the entries of slots that the store has just released.
+    pub(super) fn note_release(&mut self) {
+        self.sweep_from = Some(Key::least());
     }
 }
 
@@ -117,76 +83,124 @@ impl StoreSnapshot {
     /// Returns the snapshot's keys in order, for [`Store::install_index`].
     pub fn build_index(&self) -> SortedKeys {
         let keys = self.slots.iter().flat_map(|data| {
-            let with_cells = data.cells.keys();
+            let with_cells = data.cells.iter().map(|(key, _)| key);
             let without_version = with_cells.filter(|key| !data.versions.contains(key));
-            (data.versions.records().map(|it| &it.key)).chain(without_version)
+            (data.versions.rows().map(Row::key)).chain(without_version)
         });
         SortedKeys::of(keys.cloned().collect())
     }
 }
 
 impl Store {
-    /// Starts to build a new key index. Returns a sequence number for this build, and the snapshot
-    /// to build the index from. The store cannot list keys until the first index is
-    /// [installed](Store::install_index).
-    pub fn begin_index(&mut self) -> (u64, StoreSnapshot) {
-        let index = self.index.get_or_insert_default();
-        index.builds_started += 1;
-        index.build = Some((index.builds_started, Vec::new()));
-        (index.builds_started, self.snapshot())
+    /// Returns the snapshot from which to build the key index. The store cannot list keys until
+    /// that index is [installed](Store::install_index).
+    pub fn begin_index(&mut self) -> StoreSnapshot {
+        self.index = Some(KeyIndex::default());
+        self.snapshot()
     }
 
-    /// Installs `keys` as the key index, unless a build later than `number` has started. Returns
-    /// the old index, or `keys` if it was not installed. The caller can drop the result on another
-    /// thread.
-    pub fn install_index(&mut self, number: u64, keys: SortedKeys) -> SortedKeys {
-        let mut index = self.index.take().unwrap_or_default();
-        let build = index.build.take_if(|(build, _)| *build == number);
-        let Some((_, changed)) = build else {
-            self.index = Some(index);
-            return keys;
-        };
-        let replaced = std::mem::replace(&mut index.keys, keys);
-        for key in changed {
-            if self.record(&key).is_some() || self.key_cells(&key).is_some() {
-                index.keys.insert(key);
+    /// Adopts the index that was built from the snapshot of [`Store::begin_index`], and begins to
+    /// [bring it up to date](Store::maintain_index).
+    pub fn install_index(&mut self, keys: SortedKeys) {
+        self.index.get_or_insert_default().keys = Some(keys);
+        self.maintain_index();
+    }
+
+    /// Applies the changes from the time of the build to the index, and then removes the entries of
+    /// released slots, as far as the step's budget allows.
+    pub fn maintain_index(&mut self) {
+        while !self.meter.is_spent()
+            && let Some(index) = &mut self.index
+            && let Some(keys) = &mut index.keys
+        {
+            if let Some(key) = index.changed.pop() {
+                self.meter.count_keys(1);
+                self.update_index(&key);
+            } else if let Some(key) = &index.sweep_from {
+                let source = KeySource {
+                    slots: &self.slots,
+                    meter: &self.meter,
+                };
+                index.sweep_from = keys.sweep(key, source);
             } else {
-                index.keys.remove(&key);
+                index.changed = Vec::new();
+                return;
             }
         }
-        index.is_ready = true;
-        self.index = Some(index);
-        replaced
     }
 
-    /// True once the first key index is installed.
+    /// Tells the index that `key` may have been added to the store, or removed from it.
+    pub(super) fn update_index(&mut self, key: &Key) {
+        let Some(index) = &mut self.index else {
+            return;
+        };
+        let source = KeySource {
+            slots: &self.slots,
+            meter: &self.meter,
+        };
+        let data = &self.slots[usize::from(slot_of(key))];
+        match &mut index.keys {
+            None => index.changed.push(key.clone()),
+            Some(keys) if data.contains(key) => keys.insert(key, source),
+            Some(keys) => keys.remove(key, source),
+        }
+    }
+
+    /// True once the key index is installed and up to date.
     pub fn has_index(&self) -> bool {
-        self.index.as_ref().is_some_and(|index| index.is_ready)
+        self.sorted_keys().is_some()
     }
 
-    /// Iterates in byte order over the indexed keys that start with `prefix` and sort after `after`.
-    /// These include keys with a tombstone, and may include keys of slots that the store has removed.
+    fn sorted_keys(&self) -> Option<(&SortedKeys, KeySource<'_>)> {
+        let index = self
+            .index
+            .as_ref()
+            .filter(|index| index.changed.is_empty())?;
+        let source = KeySource {
+            slots: &self.slots,
+            meter: &self.meter,
+        };
+        Some((index.keys.as_ref()?, source))
+    }
+
+    /// Iterates in byte order over the keys that start with `prefix` and sort after `after`. These
+    /// include keys with a tombstone. There are none until the store has its index.
     pub fn keys_after<'a>(
         &'a self,
         prefix: &'a str,
-        after: Option<&'a Key>,
+        after: &'a str,
     ) -> impl Iterator<Item = &'a Key> {
-        let after = after.map_or("", Key::as_str);
-        (self.index.iter()).flat_map(move |index| index.keys_after(prefix, after))
+        let index = self.sorted_keys().into_iter();
+        let keys =
+            index.flat_map(move |(keys, source)| keys.starting_at(prefix.max(after), source));
+        let later = keys.skip_while(move |key| key.as_bytes() == after.as_bytes());
+        later.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Returns the indexed keys of a list, and whether each is certain to be in the store. Returns
-    /// `None` until a key index is installed.
+    /// Like [`Store::keys_after`], but backwards from `before`, or from the end if that is empty.
+    fn keys_before<'a>(
+        &'a self,
+        prefix: &'a str,
+        before: &str,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        let given = Some(before.to_owned()).filter(|it| !it.is_empty());
+        let end = given.into_iter().chain(first_text_beyond(prefix)).min();
+        let index = self.sorted_keys();
+        let keys = index.map(|(keys, source)| keys.descending_below(end, source));
+        (keys.into_iter().flatten())
+            .take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
+    }
+
+    /// Returns the keys of a list, or `None` until the store has its index.
     pub(super) fn listed_keys<'a>(
         &'a self,
         ListQuery { prefix, after, .. }: &'a ListQuery,
         order: KeyOrder,
-    ) -> Option<(Box<dyn Iterator<Item = &'a Key> + 'a>, bool)> {
-        let index = self.index.as_ref().filter(|index| index.is_ready)?;
+    ) -> Option<Box<dyn Iterator<Item = &'a Key> + 'a>> {
         let keys: Box<dyn Iterator<Item = _>> = match order {
-            KeyOrder::Ascending => Box::new(index.keys_after(prefix, after)),
-            KeyOrder::Descending => Box::new(index.keys_before(prefix, after)),
+            KeyOrder::Ascending => Box::new(self.keys_after(prefix, after)),
+            KeyOrder::Descending => Box::new(self.keys_before(prefix, after)),
         };
-        Some((keys, index.build.is_none()))
+        self.has_index().then_some(keys)
     }
 }

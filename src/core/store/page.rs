@@ -15,21 +15,22 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use super::cells::{NameRef, StoredCell};
 use super::recent_deletes::CopiedDeletes;
-use super::table::Record;
+use super::table::Row;
 use crate::core::clock::Clock;
 use crate::core::clock::range_state::RangeState;
 use crate::core::clock::vector_clock::VectorClock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::sharding::placement::Slot;
+use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::cell::{CellChange, CellName, WRITE_ID_BYTES};
+use crate::core::write::cell::{CellChange, WRITE_ID_BYTES};
 use crate::core::write::{Content, Write};
 
 /// The cells in a page: each one's key, name and first ID.
-type ListedCells<'a> = BTreeSet<(&'a Key, (&'a CellName, WriteId))>;
+type ListedCells<'a> = BTreeSet<(&'a Key, NameRef<'a>, WriteId)>;
 
 /// One page of a repair: the writes that the requester lacks in some slots. The responding peer
 /// reads them from its store in one step.
@@ -174,6 +175,7 @@ impl Store {
                 page.parts.push(part);
             }
         }
+        self.meter.count_scan(4 * examined);
         page
     }
 
@@ -190,14 +192,14 @@ impl Store {
         }
         let mut bytes = 0;
         let first = page.writes.len();
-        for record in self.slots[usize::from(slot)].versions.records() {
-            if !peer_clock.covers(&record.id()) {
-                let write = self.write_of(record);
+        for row in self.slots[usize::from(slot)].versions.rows() {
+            if !peer_clock.covers(&row.id()) {
+                let write = self.write_of(row);
                 bytes += write.weight();
                 page.writes.push(write);
             } else if full {
                 bytes += WRITE_ID_BYTES;
-                page.retained.push(record.id());
+                page.retained.push(row.id());
             }
         }
         page.writes[first..].sort_unstable_by(|a, b| a.key.cmp(&b.key));
@@ -218,8 +220,8 @@ impl Store {
         let keys = self.slots[usize::from(slot)].cells.iter();
         for (key, cells) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
             let wanted = (cells.iter())
-                .filter(|cell| complete_upto.is_none() || !peer_clock.covers(&cell.id))
-                .map(|cell| CellChange::storing(cell.clone(), |id| peer_clock.covers(id)));
+                .filter(|cell| complete_upto.is_none() || !peer_clock.covers(&cell.id()))
+                .map(|cell| CellChange::storing(cell.to_cell(), |id| peer_clock.covers(id)));
             let write = cells.write_of(key, wanted.collect());
             examined += cells.len();
             bytes += write.as_ref().map_or(0, Write::weight);
@@ -237,7 +239,8 @@ impl Store {
         let patches = page.writes.iter().filter(|_| is_full);
         let listed: ListedCells = (patches.flat_map(|write| {
             let changes = write.version.content.cell_changes().into_iter();
-            (changes.flat_map(|it| it.iter())).map(|change| (&write.key, change.identity()))
+            let identities = changes.flat_map(|it| it.iter()).map(CellChange::identity);
+            identities.map(|(name, first)| (&write.key, name.into(), first))
         }))
         .collect();
         for part in &page.parts {
@@ -261,16 +264,19 @@ impl Store {
     ) {
         let data = &self.slots[usize::from(slot)];
         let clock = &peer.coverage.clock;
+        self.meter
+            .count_scan(4 * (data.versions.len() + data.cells.len()));
         let is_deleted =
-            |it: &&Record| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
-        let records = data.versions.records().filter(is_deleted);
-        let mut deleted: Vec<_> = records.map(|it| (it.key.clone(), None)).collect();
-        for (key, cells) in &data.cells {
-            let unlisted = cells.iter().filter(|cell| {
+            |it: &Row| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
+        let rows = data.versions.rows().filter(is_deleted);
+        let mut deleted: Vec<_> = rows.map(|it| (it.key().clone(), None)).collect();
+        for (key, cells) in data.cells.iter() {
+            let is_unlisted = |cell: &&StoredCell| {
                 let first = cell.first_id();
-                clock.covers(&first) && !listed.contains(&(key, (&cell.name, first)))
-            });
-            deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.name.clone()))));
+                clock.covers(&first) && !listed.contains(&(key, cell.name(), first))
+            };
+            let unlisted = cells.iter().filter(is_unlisted);
+            deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.to_name()))));
         }
         deleted.sort_unstable();
         for (key, cell) in deleted {
@@ -286,6 +292,40 @@ impl Store {
 }
 
 impl RepairPage {
+    /// Drops the page's last slots, if a full repair of all might remove more than `removals_max`
+    /// of the requester's entries in one step. The requester has about `entries` in `slots` slots,
+    /// and asks for the dropped slots again.
+    ///
+    /// After a mass delete, one small page can cover all slots.
+    pub fn shorten(&mut self, entries: u64, slots: usize, removals_max: u64) {
+        let cells = |write: &Write| {
+            write
+                .version
+                .content
+                .cell_changes()
+                .map_or(1, |it| it.len())
+        };
+        let listed = self.retained.len() + self.writes.iter().map(cells).sum::<usize>();
+        let Some(slots_max) = ((listed as u64 + removals_max) * slots as u64).checked_div(entries)
+        else {
+            return;
+        };
+        let full = self.parts.iter().filter(|part| part.full);
+        let full = full.fold(SlotSet::empty(), |all, it| all.union(&it.range_state.slots));
+        let slots_max = usize::try_from(slots_max).unwrap_or(usize::MAX).max(1);
+        if full.len() <= slots_max {
+            return;
+        }
+        let last = full.iter().nth(slots_max - 1).unwrap_or_default();
+        for part in &mut self.parts {
+            part.range_state.slots =
+                (part.range_state.slots).intersection(&SlotSet::between(0, last));
+        }
+        self.parts.retain(|part| !part.range_state.slots.is_empty());
+        self.writes.retain(|write| slot_of(&write.key) <= last);
+        self.deletes.keys.retain(|(key, _)| slot_of(key) <= last);
+    }
+
     /// Leaves in the page only the writes that are new to the requester, and lists the others.
     /// `has_had` tells whether the requester's clock covers a write to a key. It may cover more
     /// than when it sent its request.

@@ -247,14 +247,17 @@ impl Store {
             Selection::Page(query, order) => self.read_keys_in_order(reader, query, *order),
             Selection::Keys { keys, bytes_max } => {
                 let mut versions = Versions::default();
+                let mut bytes = 0;
                 for key in keys.iter() {
                     if let Some(version) = self.read(key, reader.now, Detail::Value) {
+                        bytes += version.value_at(reader.now).map_or(0, Value::size);
+                        if bytes > *bytes_max {
+                            return Err(ReadError::TooLarge(*bytes_max));
+                        }
                         reader.add(&mut versions, key, &version);
                     }
                 }
-                let bytes: usize = versions.entries.iter().map(PartEntry::value_bytes).sum();
-                let error = ReadError::TooLarge(*bytes_max);
-                (bytes <= *bytes_max).then_some(versions).ok_or(error)
+                Ok(versions)
             }
         }
     }
@@ -265,7 +268,7 @@ impl Store {
         query: &ListQuery,
         order: KeyOrder,
     ) -> Result<Versions, ReadError> {
-        let (keys, is_exact) = self.listed_keys(query, order).ok_or(ReadError::NoIndex)?;
+        let keys = self.listed_keys(query, order).ok_or(ReadError::NoIndex)?;
         let mut page = Versions::default();
         let mut budget = PageBudget::new(query.limit);
         let stable_upto = reader.stable.lowest();
@@ -282,9 +285,9 @@ impl Store {
             // If every version in the slot is a stable value without a deadline, the key exists and
             // adds no dependency. That saves the lookup.
             let is_plain =
-                data.newest <= stable_upto && data.transient == 0 && data.cells.is_empty();
+                data.newest <= stable_upto && data.versions.is_permanent() && data.cells.is_empty();
             if !reader.range.contains(slot) {
-            } else if is_plain && is_exact && !query.values {
+            } else if is_plain && !query.values {
                 page.observed.timestamp = page.observed.timestamp.max(data.newest);
                 page.entries.push(PartEntry::existing(key.clone(), None));
             } else if let Some(version) = self.read(key, reader.now, reader.selection.detail()) {

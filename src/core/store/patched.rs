@@ -1,19 +1,23 @@
 //! The store's keys with cells: applying patches, reading them, and keeping the ledger in step.
 //!
-//! Cells lie beside a slot's versions, so a plain key pays one test for an empty map.
+//! Cells lie beside a slot's versions, so a plain key pays one test for an empty vector.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::cells::{Detail, KeyCells, PatchQuery};
+use super::cells::{Detail, KeyCells, PatchQuery, StoredCell};
 use super::{ApplyOutcome, Store};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::slot_of;
-use crate::core::write::cell::{Cell, CellChange, CellName};
+use crate::core::write::cell::{CellChange, CellName, ValueType};
 use crate::core::write::patch::{PatchError, PatchPlan};
-use crate::core::write::{Version, Write};
+use crate::core::write::{Value, Version, Write};
+
+/// A key whose version and cells have fewer bytes is merged for each reader, which costs no more
+/// than the cache would.
+const CACHED_BYTES_MIN: usize = 512;
 
 impl Store {
     /// Returns the state of a key at `now`: its version, merged with its cells if it has any. The
@@ -34,17 +38,49 @@ impl Store {
         now: Timestamp,
         detail: Detail,
     ) -> Version {
-        let mut state = cells.read(key, self.version(key).as_ref(), id, now, detail);
+        let value = |value_type, fingerprint| {
+            let ready = cells.ready_value(value_type, now, detail);
+            ready.unwrap_or_else(|| self.merged_value(key, cells, value_type, fingerprint, now))
+        };
+        let mut state = cells.read(key, self.version(key).as_ref(), id, now, value);
         // A part may be absent by a removal whose tombstone is gone.
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
         state
     }
 
-    /// Returns the cells of a key, including tombstones, in the order of their names.
-    pub fn cells(&self, key: &Key) -> impl Iterator<Item = &Cell> {
-        let cells = self.key_cells(key).into_iter().flat_map(KeyCells::iter);
-        cells.map(AsRef::as_ref)
+    fn merged_value(
+        &self,
+        key: &Key,
+        cells: &KeyCells,
+        value_type: ValueType,
+        fingerprint: u64,
+        now: Timestamp,
+    ) -> Value {
+        let merge = || {
+            self.merges.set(self.merges.get() + 1);
+            self.meter.count_bytes(cells.merge_bytes());
+            cells.merge(value_type, now)
+        };
+        if cells.merge_bytes() < CACHED_BYTES_MIN {
+            return merge();
+        }
+        self.merge_cache.borrow_mut().get(key, fingerprint, merge)
+    }
+
+    /// Returns the number of times that the store has merged an object or a set for a reader.
+    pub fn merges(&self) -> u64 {
+        self.merges.get()
+    }
+
+    /// Returns the memory of the merged values that the store keeps for further readers.
+    pub fn merge_cache_bytes(&self) -> usize {
+        self.merge_cache.borrow().bytes()
+    }
+
+    /// Sizes the cache of merged values for a store with this limit. Returns the cache's limit.
+    pub fn fit_merge_cache(&mut self, store_bytes: u64) -> usize {
+        self.merge_cache.get_mut().fit_to(store_bytes)
     }
 
     /// Checks a patch against the key's state, and returns what the replica needs to write it.
@@ -76,21 +112,27 @@ impl Store {
         if self.ledger.summary.cells == 0 {
             return None;
         }
-        let data = &self.slots[usize::from(slot_of(key))];
-        data.cells.get(key).map(AsRef::as_ref)
+        self.slots[usize::from(slot_of(key))].cells.get(key)
     }
 
     /// Returns the key's cells, or an empty set of cells over its version.
     pub(super) fn cells_or_none(&self, key: &Key) -> Cow<'_, KeyCells> {
-        let none = || Cow::Owned(KeyCells::over(self.version(key).as_ref()));
+        let none = || Cow::Owned(self.cells_over_version(key));
         self.key_cells(key).map_or_else(none, Cow::Borrowed)
+    }
+
+    fn cells_over_version(&self, key: &Key) -> KeyCells {
+        let cells = KeyCells::over(self.version(key).as_ref());
+        self.meter.count_bytes(cells.merge_bytes());
+        cells
     }
 
     pub(super) fn apply_patch(&mut self, write: &Write, changes: &[CellChange]) -> ApplyOutcome {
         let key = &write.key;
+        self.meter.count_keys(changes.len());
         if self.journal.is_running() {
             let cells = self.key_cells(key);
-            let old = |it: &CellChange| cells?.get(it.identity().0).cloned();
+            let old = |it: &CellChange| cells?.get(it.identity().0).map(StoredCell::to_cell);
             let replaced = changes.iter().map(old).collect();
             self.journal.record_patch(write, replaced);
         }
@@ -109,13 +151,19 @@ impl Store {
         if let Some(change_log) = &mut self.change_log {
             change_log.record_remove_cell(key, name);
         }
+        self.meter.count_keys(1);
         self.change_cells(key, |cells| cells.remove(name));
     }
 
     /// Tells the cells of a key that its version has changed or gone.
     pub(super) fn rebase_cells(&mut self, key: &Key) {
         let version = self.version(key);
-        self.change_cells(key, |cells| cells.set_version(version.as_ref()));
+        let count = self.change_cells(key, |cells| {
+            let count = cells.len();
+            cells.set_version(version.as_ref());
+            count
+        });
+        self.meter.count_keys(count);
     }
 
     /// Runs `change` on the cells of a key, and updates the ledger and the index.
@@ -125,11 +173,15 @@ impl Store {
         change: impl FnOnce(&mut KeyCells) -> T,
     ) -> T {
         let slot = slot_of(key);
-        let is_new = !self.slots[usize::from(slot)].cells.contains_key(key);
-        let fresh = is_new.then(|| Arc::new(KeyCells::over(self.version(key).as_ref())));
+        let found = self.slots[usize::from(slot)].cells.search(key);
+        let fresh = found.is_err().then(|| self.cells_over_version(key));
         let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        data.cells.extend(fresh.map(|cells| (key.clone(), cells)));
-        let cells = Arc::make_mut(data.cells.get_mut(key).expect("the key has an entry"));
+        let (Ok(index) | Err(index)) = found;
+        if let Some(cells) = fresh {
+            data.cells.insert(index, key.clone(), cells);
+        }
+        let entry = &mut data.cells.entries_mut()[index];
+        let cells = Arc::make_mut(&mut entry.cells);
         (self.ledger).untrack_cells(slot, &mut data.summary, key, cells);
         let result = change(cells);
         (self.ledger).track_cells(slot, &mut data.summary, key, cells);
@@ -138,17 +190,14 @@ impl Store {
         data.has_unpruned_cells |= cells.has_unpruned();
         let is_gone = cells.len() == 0;
         if is_gone {
-            data.cells.remove(key);
+            data.cells.remove(index);
+            self.merge_cache.get_mut().forget(key);
+        } else {
+            entry.due = cells.cleanup_times();
+            self.ledger.schedule(slot, entry.due);
         }
-        if is_new != is_gone
-            && self.record(key).is_none()
-            && let Some(index) = &mut self.index
-        {
-            if is_new {
-                index.add(key.clone());
-            } else {
-                index.remove(key);
-            }
+        if found.is_err() != is_gone {
+            self.update_index(key);
         }
         result
     }

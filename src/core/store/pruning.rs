@@ -20,11 +20,7 @@ use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::{SLOTS, Slot};
-use crate::core::write::Write;
 
-/// One call ends with the group in which it has examined this many versions. The limit keeps the
-/// call from blocking other actors on the same thread for long.
-const EXAMINED_MAX: usize = 50_000;
 /// The number of slots whose dependencies are loaded into the CPU's cache together. It divides the
 /// number of slots.
 const GROUP_SLOTS: Slot = 32;
@@ -43,8 +39,8 @@ pub(super) struct PruningPass {
 
 impl Store {
     /// Replaces the dependencies of the versions up to `gc_horizon` with a `base`, if all of them
-    /// are at or below the `stable` watermark. One call does a bounded amount of work, and the next
-    /// call continues it.
+    /// are at or below the `stable` watermark. A call stops at the step's budget, and the next call
+    /// continues it.
     pub fn prune_dependencies(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
         let highest = stable.highest();
         if self.pruning.next_slot == 0 {
@@ -60,14 +56,16 @@ impl Store {
                 && deps.base() <= highest
                 && deps.all(|writer, upto| upto <= stable.get(&writer.member))
         };
-        let mut examined = 0;
-        while self.pruning.next_slot < SLOTS && examined < EXAMINED_MAX {
+        loop {
             let group = self.pruning.next_slot..self.pruning.next_slot + GROUP_SLOTS;
             self.pruning.next_slot = group.end;
             self.preload_dependencies(group.clone());
             for slot in group {
-                examined += self.prune_slot(slot, is_stable);
-                examined += self.prune_cells(slot, gc_horizon, stable);
+                self.prune_slot(slot, is_stable);
+                self.prune_cells(slot, gc_horizon, stable);
+            }
+            if self.pruning.next_slot == SLOTS || self.meter.is_spent() {
+                break;
             }
         }
         self.pruning.next_slot %= SLOTS;
@@ -84,50 +82,45 @@ impl Store {
         }
     }
 
-    /// Prunes the clocks of a slot's keys with cells. Returns the number of keys that it examined.
-    fn prune_cells(&mut self, slot: Slot, gc_horizon: Timestamp, stable: &Watermark) -> usize {
+    /// Prunes the clocks of a slot's keys with cells.
+    fn prune_cells(&mut self, slot: Slot, gc_horizon: Timestamp, stable: &Watermark) {
         let data = &mut self.slots[usize::from(slot)];
         if !data.has_unpruned_cells {
-            return 0;
+            return;
         }
         let Some(data) = Arc::get_mut(data) else {
-            return 0;
+            return;
         };
         data.has_unpruned_cells = false;
-        for (key, cells) in data.cells.iter_mut().filter(|it| it.1.has_unpruned()) {
-            if let Some(cells) = Arc::get_mut(cells) {
-                (self.ledger).untrack_cells(slot, &mut data.summary, key, cells);
+        self.meter.count_scan(4 * data.cells.len());
+        let entries = data.cells.entries_mut().iter_mut();
+        for entry in entries.filter(|it| it.cells.has_unpruned()) {
+            if let Some(cells) = Arc::get_mut(&mut entry.cells) {
+                self.meter.count_keys(1);
+                (self.ledger).untrack_cells(slot, &mut data.summary, &entry.key, cells);
                 cells.prune(gc_horizon, stable);
-                (self.ledger).track_cells(slot, &mut data.summary, key, cells);
+                (self.ledger).track_cells(slot, &mut data.summary, &entry.key, cells);
             }
-            data.has_unpruned_cells |= cells.has_unpruned();
+            data.has_unpruned_cells |= entry.cells.has_unpruned();
         }
-        data.cells.len()
     }
 
-    /// Returns the number of versions that it examined.
-    fn prune_slot(
-        &mut self,
-        slot: Slot,
-        is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
-    ) -> usize {
+    fn prune_slot(&mut self, slot: Slot, is_stable: impl Fn(Timestamp, &StoredDeps) -> bool) {
         let data = &mut self.slots[usize::from(slot)];
         let unpruned = data.versions.unpruned_count();
         // A slot that a snapshot shares waits for a later pass, because a copy would take memory.
         if unpruned > 0
             && let Some(data) = Arc::get_mut(data)
         {
-            let (entries, in_tombstones) =
-                data.versions.prune(data.summary.tombstones > 0, is_stable);
-            let weight = |entries| (entries * Write::DEPENDENCY_WEIGHT) as u64;
+            self.meter.count_keys(1);
+            self.meter.count_scan(4 * unpruned);
+            let (bytes, tombstone_bytes) = data.versions.prune(is_stable);
             let freed = StoreSummary {
-                bytes: weight(entries),
+                bytes: bytes as u64,
+                tombstone_bytes: tombstone_bytes as u64,
                 ..StoreSummary::default()
             };
-            data.summary.subtract(freed);
-            self.ledger.subtract(slot, freed);
-            self.ledger.tombstone_bytes -= weight(in_tombstones);
+            self.ledger.subtract(slot, &mut data.summary, freed);
         }
-        unpruned
     }
 }

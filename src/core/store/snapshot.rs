@@ -16,8 +16,23 @@ pub struct StoreSnapshot {
     pub(super) slots: Vec<Arc<SlotData>>,
     /// The snapshot omits values whose expiry deadline is at or before this time.
     now: Timestamp,
-    /// The number of values that are left out because they have expired.
-    hidden: u64,
+}
+
+/// The facts about a snapshot that precede its values in an export.
+#[derive(Debug, Clone, Default)]
+pub struct SnapshotSurvey {
+    /// The number of keys that have an unexpired value.
+    pub keys: u64,
+    /// The dependencies of all versions, apart from those that every owner has.
+    pub dependencies: Dependencies,
+}
+
+impl SnapshotSurvey {
+    /// Adds the facts about other slots.
+    pub fn merge(&mut self, other: &Self) {
+        self.keys += other.keys;
+        self.dependencies.merge(&other.dependencies);
+    }
 }
 
 impl Store {
@@ -32,28 +47,31 @@ impl Store {
         StoreSnapshot {
             slots: slot_data.cloned().collect(),
             now,
-            hidden: self.hidden_count(slots, now),
         }
     }
 }
 
 impl StoreSnapshot {
-    /// Returns the number of keys that have an unexpired value.
-    pub fn keys(&self) -> u64 {
-        let keys = self.slots.iter().map(|data| data.summary.keys);
-        keys.sum::<u64>() - self.hidden
-    }
-
-    /// Returns the dependencies of all versions, apart from those that every owner has.
-    pub fn dependencies(&self) -> Dependencies {
-        let mut all = Dependencies::default();
-        for deps in self.slots.iter().flat_map(|data| data.versions.unpruned()) {
-            all.merge(&deps.restore());
-        }
-        for cells in self.slots.iter().flat_map(|data| data.cells.values()) {
-            all.clock.merge(&cells.deps().clock);
-        }
-        all
+    /// Surveys the snapshot in parts. Each part ends with the slot in which it has examined
+    /// `entries_max` keys and cells.
+    pub fn survey(&self, entries_max: u64) -> impl Iterator<Item = SnapshotSurvey> {
+        let mut slot_data = self.slots.iter().peekable();
+        std::iter::from_fn(move || {
+            slot_data.peek()?;
+            let mut part = SnapshotSurvey::default();
+            let mut entries = 0;
+            while let Some(data) = slot_data.next_if(|_| entries < entries_max) {
+                entries += data.summary.entries();
+                part.keys += data.summary.keys - data.hidden_count(self.now) as u64;
+                for deps in data.versions.unpruned() {
+                    part.dependencies.merge(&deps.restore());
+                }
+                for (_, cells) in data.cells.iter() {
+                    part.dependencies.clock.merge(&cells.deps().clock);
+                }
+            }
+            Some(part)
+        })
     }
 
     /// Returns one line of JSON for each key with a value, grouped into chunks. No chunk is empty,
@@ -74,16 +92,17 @@ impl StoreSnapshot {
 }
 
 fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
-    for record in data.versions.sorted_records() {
-        let until = record.deadline().unwrap_or(Timestamp::MAX);
-        let is_plain = !data.cells.contains_key(&record.key);
-        if let Some(value) = record.value().filter(|_| is_plain && now < until) {
-            push_line(lines, &record.key, value, until);
+    for row in data.versions.sorted_rows() {
+        let until = row.deadline().unwrap_or(Timestamp::MAX);
+        let is_plain = data.cells.get(row.key()).is_none();
+        if let Some(value) = row.value().filter(|_| is_plain && now < until) {
+            push_line(lines, row.key(), value, until);
         }
     }
-    for (key, cells) in &data.cells {
+    for (key, cells) in data.cells.iter() {
         if let Some((value_type, until)) = cells.lead(now) {
-            let value = cells.value(value_type, now, Detail::Value);
+            let ready = cells.ready_value(value_type, now, Detail::Value);
+            let value = ready.unwrap_or_else(|| cells.merge(value_type, now));
             push_line(lines, key, &value, until);
         }
     }

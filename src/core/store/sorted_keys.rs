@@ -1,123 +1,223 @@
-//! A sorted set of keys that takes little more memory than the keys themselves.
+//! The store's keys in byte order, in about twelve bytes for each.
 //!
-//! The nodes of a `BTreeSet` stay half empty when keys arrive in order. This set keeps its keys in
-//! short sorted vectors that grow in small steps.
+//! The keys are divided into short *runs*. A run holds only the hashes of its keys, in no useful
+//! order. A reader looks each hash up in its slot, and sorts the keys that it finds. Adding or
+//! removing a key therefore compares it only with the runs' bounds.
+//!
+//! Invariant: the hash of each key is in the run whose bounds enclose the key. A hash may also
+//! stand for several keys, or for none.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
+use super::table::{KeyHash, Row};
+use super::{SlotData, WorkMeter};
 use crate::core::id::Key;
 
-/// A run with this many keys is split before it takes another. The run and its halves each just
-/// fit into a size class of the allocator.
-const RUN_LENGTH_MAX: usize = 62;
-/// A full run grows by room for this many keys.
+/// A run is split once it has this many hashes.
+const RUN_LENGTH_MAX: usize = 64;
+/// A run with fewer hashes joins the previous one, because its bound takes more memory than they.
+const RUN_LENGTH_MIN: usize = 8;
+/// A full run grows by room for this many hashes.
 const RUN_GROWTH: usize = 8;
 
-/// A set of keys in byte order.
-#[derive(Debug, Default)]
+/// The slots in which the hashes are looked up, and the meter that counts that work.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct KeySource<'a> {
+    pub(super) slots: &'a [Arc<SlotData>],
+    pub(super) meter: &'a WorkMeter,
+}
+
+impl<'a> KeySource<'a> {
+    /// Returns the keys with these hashes that are `first` or later, and sort before `end`.
+    fn keys(self, hashes: &[KeyHash], first: &Key, end: Option<&Key>) -> Vec<&'a Key> {
+        self.meter.count_keys(hashes.len());
+        let data = |hash: &KeyHash| &*self.slots[usize::from(hash.slot())];
+        for hash in hashes {
+            data(hash).versions.preload(*hash);
+        }
+        // The keys are read in a loop of their own, so that the CPU overlaps the cache misses.
+        let mut candidates = Vec::with_capacity(hashes.len());
+        for hash in hashes {
+            let SlotData {
+                versions, cells, ..
+            } = data(hash);
+            candidates.extend(versions.candidates(*hash).map(|row| (hash, row.key())));
+            let patched = cells
+                .keys_within(first, end)
+                .filter(|key| !versions.contains(key));
+            candidates.extend(patched.map(|key| (hash, key)));
+        }
+        let found = candidates.into_iter().filter(|(hash, key)| {
+            KeyHash::of(key) == **hash && first <= *key && end.is_none_or(|end| *key < end)
+        });
+        found.map(|(_, key)| key).collect()
+    }
+}
+
+/// An index of a store's keys.
+#[derive(Debug)]
 pub struct SortedKeys {
-    /// Each run holds the keys from its bound up to the next run's bound. No run is empty.
-    runs: BTreeMap<Key, Vec<Key>>,
+    /// Each run has the sorted, distinct hashes of the keys from its bound up to the next bound.
+    /// The first bound is [`Key::least`].
+    runs: BTreeMap<Key, Vec<KeyHash>>,
 }
 
 impl SortedKeys {
-    /// Returns the set of `keys`, which must be distinct.
+    /// Returns the index of `keys`, which must be distinct.
     pub(super) fn of(mut keys: Vec<Key>) -> Self {
         keys.sort_unstable();
-        let runs = keys.chunks(RUN_LENGTH_MAX);
+        let mut chunks = keys.chunks(RUN_LENGTH_MAX - RUN_GROWTH);
+        let first = (Key::least(), run_of(chunks.next().unwrap_or_default()));
+        let later = chunks.map(|keys| (keys[0].clone(), run_of(keys)));
         Self {
-            runs: runs.map(|run| (run[0].clone(), run.to_vec())).collect(),
+            runs: std::iter::once(first).chain(later).collect(),
         }
     }
 
-    pub(super) fn insert(&mut self, key: Key) {
-        let Some((_, run)) = self.runs.range_mut::<Key, _>(..=&key).next_back() else {
-            // No key is below this bound, so descending keys do not start one run each.
-            self.runs.insert(Key::least(), vec![key]);
+    /// Adds a key that `source` has.
+    pub(super) fn insert(&mut self, key: &Key, source: KeySource<'_>) {
+        let hash = KeyHash::of(key);
+        let (bound, run) = self.run_mut(key);
+        let Err(at) = run.binary_search(&hash) else {
             return;
         };
-        let Err(at) = run.binary_search(&key) else {
-            return;
-        };
-        if run.len() == RUN_LENGTH_MAX {
-            let upper = run.split_off(RUN_LENGTH_MAX / 2);
-            // Shrinking in place would not make the allocator take back the other half.
-            *run = run.clone();
-            self.runs.insert(upper[0].clone(), upper);
-            return self.insert(key);
-        }
         if run.len() == run.capacity() {
             run.reserve_exact(RUN_GROWTH);
         }
-        run.insert(at, key);
+        run.insert(at, hash);
+        if run.len() >= RUN_LENGTH_MAX {
+            let bound = bound.clone();
+            self.split(bound, source);
+        }
     }
 
-    pub(super) fn remove(&mut self, key: &Key) {
-        let Some((bound, run)) = self.runs.range_mut::<Key, _>(..=key).next_back() else {
-            return;
+    fn split(&mut self, bound: Key, source: KeySource<'_>) {
+        let mut keys = source.keys(&self.runs[&bound], &bound, self.bound_after(&bound));
+        if keys.len() >= RUN_LENGTH_MAX / 2 {
+            let middle = keys.len() / 2;
+            keys.select_nth_unstable(middle);
+            self.runs
+                .insert(keys[middle].clone(), run_of(keys.drain(middle..)));
+        }
+        self.runs.insert(bound, run_of(keys));
+    }
+
+    /// Removes a key that `source` lacks.
+    pub(super) fn remove(&mut self, key: &Key, source: KeySource<'_>) {
+        let hash = KeyHash::of(key);
+        let SlotData {
+            versions, cells, ..
+        } = &*source.slots[usize::from(hash.slot())];
+        let end = if cells.is_empty() {
+            None
+        } else {
+            self.bound_after(key).cloned()
         };
-        if let Ok(at) = run.binary_search(key) {
+        let (bound, run) = self.run_mut(key);
+        // Another key may have the same hash.
+        let plain = versions.candidates(hash).map(Row::key);
+        let mut others = plain.chain(cells.keys_within(bound, end.as_ref()));
+        if others.any(|other| KeyHash::of(other) == hash) {
+            return;
+        }
+        if let Ok(at) = run.binary_search(&hash) {
             run.remove(at);
         }
-        if run.is_empty() {
+        if run.len() < RUN_LENGTH_MIN || run.len() + 2 * RUN_GROWTH <= run.capacity() {
             let bound = bound.clone();
-            self.runs.remove(&bound);
-        } else if run.len() <= run.capacity() / 4 {
-            run.shrink_to_fit();
+            self.shrink(&bound, source);
         }
+    }
+
+    /// Frees the spare room of a run, or moves a short one into the previous run.
+    fn shrink(&mut self, bound: &Key, source: KeySource<'_>) {
+        let mut runs = self.runs.range_mut::<Key, _>(..=bound).rev();
+        let Some((_, run)) = runs.next() else {
+            return;
+        };
+        let Some((previous_bound, previous)) = runs.next().filter(|_| run.len() < RUN_LENGTH_MIN)
+        else {
+            // Shrinking in place would not make the allocator take back the rest.
+            *run = run.clone();
+            return;
+        };
+        previous.reserve_exact(run.len());
+        previous.append(run);
+        previous.sort_unstable();
+        previous.dedup();
+        let overfull = (previous.len() >= RUN_LENGTH_MAX).then(|| previous_bound.clone());
+        self.runs.remove(bound);
+        if let Some(bound) = overfull {
+            self.split(bound, source);
+        }
+    }
+
+    /// Drops the hashes of empty slots from the run that has `key`. Returns the next run's bound.
+    pub(super) fn sweep(&mut self, key: &Key, source: KeySource<'_>) -> Option<Key> {
+        let next = self.bound_after(key).cloned();
+        let (bound, run) = self.run_mut(key);
+        source.meter.count_keys(1);
+        source.meter.count_scan(4 * run.len());
+        run.retain(|hash| !source.slots[usize::from(hash.slot())].is_empty());
+        let bound = bound.clone();
+        self.shrink(&bound, source);
+        next
+    }
+
+    fn run_mut(&mut self, key: &Key) -> (&Key, &mut Vec<KeyHash>) {
+        let run = self.runs.range_mut::<Key, _>(..=key).next_back();
+        run.expect("no key is below the first bound")
+    }
+
+    fn bound_after(&self, key: &Key) -> Option<&Key> {
+        let mut later = (self.runs).range::<Key, _>((Bound::Excluded(key), Bound::Unbounded));
+        later.next().map(|(bound, _)| bound)
+    }
+
+    fn sorted_run<'a>(&self, bound: &Key, run: &[KeyHash], source: KeySource<'a>) -> Vec<&'a Key> {
+        let mut keys = source.keys(run, bound, self.bound_after(bound));
+        keys.sort_unstable();
+        keys
     }
 
     /// Iterates in order over the keys that are `first` or sort after it.
     pub(super) fn starting_at<'a>(
         &'a self,
-        first: &str,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        first: &'a str,
+        source: KeySource<'a>,
+    ) -> impl Iterator<Item = &'a Key> {
         let mut before = (self.runs).range::<str, _>((Bound::Unbounded, Bound::Included(first)));
-        let run = before.next_back().map_or(&[][..], |(_, run)| run);
-        let start = run.partition_point(|key| key.as_bytes() < first.as_bytes());
         let later = (self.runs).range::<str, _>((Bound::Excluded(first), Bound::Unbounded));
-        run[start..].iter().chain(later.flat_map(|(_, run)| run))
+        let runs = before.next_back().into_iter().chain(later);
+        let keys = runs.flat_map(move |(bound, run)| self.sorted_run(bound, run, source));
+        keys.skip_while(move |key| key.as_bytes() < first.as_bytes())
     }
 
     /// Iterates backwards over the keys that sort before `end`, or over all keys without one.
     pub(super) fn descending_below<'a>(
         &'a self,
-        end: Option<&str>,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let upper = end.map_or(Bound::Unbounded, Bound::Excluded);
+        end: Option<String>,
+        source: KeySource<'a>,
+    ) -> impl Iterator<Item = &'a Key> {
+        let upper = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let runs = self.runs.range::<str, _>((Bound::Unbounded, upper));
-        let mut keys = runs.flat_map(|(_, run)| run).rev().peekable();
-        let is_beyond = |key: &&Key| end.is_some_and(|end| key.as_bytes() >= end.as_bytes());
-        while keys.next_if(is_beyond).is_some() {}
-        keys
+        let keys = runs.flat_map(move |(bound, run)| self.sorted_run(bound, run, source));
+        let is_beyond = move |key: &&Key| {
+            end.as_ref()
+                .is_some_and(|end| key.as_bytes() >= end.as_bytes())
+        };
+        keys.rev().skip_while(is_beyond)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn the_set_agrees_with_a_btree_while_it_grows_and_shrinks() {
-        let key = |n: usize| Key::new(&format!("{:03}", n % 601)).unwrap();
-        let mut expected: BTreeSet<Key> = (300..450).map(key).collect();
-        let mut keys = SortedKeys::of(expected.iter().rev().cloned().collect());
-        for step in 0..3_000 {
-            let changed = key(step * 37);
-            if step / 700 % 2 == 0 {
-                keys.insert(changed.clone());
-                expected.insert(changed);
-            } else {
-                keys.remove(&changed);
-                expected.remove(&changed);
-            }
-            let first = key(step * 11);
-            let found = keys.starting_at(first.as_str());
-            assert!(found.eq(expected.range::<Key, _>(&first..)), "step {step}");
-        }
-        assert!(keys.starting_at("").eq(&expected));
-    }
+fn run_of<'a>(keys: impl IntoIterator<Item = &'a Key>) -> Vec<KeyHash> {
+    let keys = keys.into_iter();
+    // `collect` might reuse the larger allocation of its input.
+    let mut run = Vec::with_capacity(keys.size_hint().0);
+    run.extend(keys.map(KeyHash::of));
+    run.sort_unstable();
+    run.dedup();
+    run
 }

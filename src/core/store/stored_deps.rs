@@ -11,7 +11,7 @@ use crate::core::id::writer::Writer;
 use crate::core::write::Dependencies;
 
 /// Enough for a client that has seen recent writes of three replicas.
-const INLINE_ENTRIES: usize = 3;
+pub(super) const INLINE_ENTRIES: usize = 3;
 
 /// The [`Dependencies`] of one version.
 #[derive(Debug, Clone)]

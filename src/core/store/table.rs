@@ -5,9 +5,12 @@
 //! lookup follows no pointer for the comparison.
 //!
 //! A record holds only the fields that differ from key to key. Records share their [`Origin`]. The
-//! dependencies lie in a second table until they are stable; see the `pruning` module.
+//! dependencies lie in a second table until they are stable; see the `pruning` module. Deadlines and
+//! the times of tombstones lie in a vector of their own, which is quick to scan.
 //!
 //! The hash function is fixed, so the order of the records depends only on the order of the calls.
+
+mod mark;
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -15,8 +18,11 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
+use self::mark::Mark;
 use super::chunked::ChunkedVec;
+use super::schedule::Cleanup;
 use super::stored_deps::StoredDeps;
+use super::weights;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
@@ -25,7 +31,7 @@ use crate::core::write::value::OptionalValue;
 use crate::core::write::{Content, Dependencies, Value, Version};
 
 /// The hash of a key, which determines its slot and its bucket within the slot.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeyHash(u64);
 
 impl KeyHash {
@@ -60,7 +66,6 @@ fn widen(short: u32) -> u64 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Origin {
     writer: Writer,
-    deadline: Option<Timestamp>,
     /// False if the client had observed nothing when it made the write.
     has_deps: bool,
 }
@@ -68,7 +73,6 @@ struct Origin {
 /// The allocations that the records of all slots share.
 #[derive(Debug, Default)]
 pub(super) struct SharedParts {
-    /// The origins without a deadline. Deadlines rarely repeat, so the others are not shared.
     origins: BTreeSet<Arc<Origin>>,
     /// The writers that [`StoredDeps`] name.
     writers: BTreeSet<Arc<Writer>>,
@@ -78,13 +82,6 @@ pub(super) struct SharedParts {
 }
 
 impl SharedParts {
-    fn origin(&mut self, origin: Origin) -> Arc<Origin> {
-        if origin.deadline.is_some() {
-            return Arc::new(origin);
-        }
-        share(&mut self.origins, origin)
-    }
-
     /// Returns the `base` that stands for pruned dependencies.
     pub(super) fn base(&self) -> Timestamp {
         self.pruned_deps.base
@@ -111,40 +108,74 @@ fn share<T: Ord>(known: &mut BTreeSet<Arc<T>>, item: T) -> Arc<T> {
     })
 }
 
-/// A key and its current version, without the dependencies.
+/// A key and its current version, without the dependencies and the deadline.
 #[derive(Debug, Clone)]
-pub(super) struct Record {
-    pub(super) key: Key,
+struct Record {
+    key: Key,
     value: OptionalValue,
     timestamp: Timestamp,
     origin: Arc<Origin>,
 }
 
 impl Record {
-    pub(super) fn id(&self) -> WriteId {
-        WriteId {
-            timestamp: self.timestamp,
-            writer: self.origin.writer,
-        }
-    }
-
-    /// Returns the expiry deadline of the value, or of the value that this tombstone replaced.
-    pub(super) fn deadline(&self) -> Option<Timestamp> {
-        self.origin.deadline
-    }
-
-    /// Returns `None` for a tombstone.
-    pub(super) fn value(&self) -> Option<&Value> {
-        self.value.get()
-    }
-
     fn replace(&mut self, new: Self) {
         self.value.replace(new.value);
         self.timestamp = new.timestamp;
         self.origin = new.origin;
     }
+}
 
-    fn content(&self) -> Content {
+/// A view of one key in a [`VersionTable`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub(super) position: Position,
+    record: &'a Record,
+    mark: Mark,
+}
+
+impl<'a> Row<'a> {
+    pub(super) fn key(self) -> &'a Key {
+        &self.record.key
+    }
+
+    pub(super) fn id(self) -> WriteId {
+        WriteId {
+            timestamp: self.record.timestamp,
+            writer: self.record.origin.writer,
+        }
+    }
+
+    /// Returns the expiry deadline of the value, or of the value that this tombstone replaced.
+    pub(super) fn deadline(self) -> Option<Timestamp> {
+        let has_deadline = self.mark.is_set() && !self.mark.is_for(Cleanup::CollectDeleted);
+        has_deadline.then(|| self.mark.time())
+    }
+
+    /// Returns `None` for a tombstone.
+    pub(super) fn value(self) -> Option<&'a Value> {
+        self.record.value.get()
+    }
+
+    /// Returns the cleanup that the version needs, unless it is a value without a deadline.
+    pub(super) fn cleanup(self) -> Option<Cleanup> {
+        Cleanup::ALL.into_iter().find(|it| self.mark.is_for(*it))
+    }
+
+    /// Returns the time from which the version's [cleanup](Self::cleanup) is possible.
+    pub(super) fn due_at(self) -> Timestamp {
+        if self.mark.is_for(Cleanup::CollectExpired) {
+            self.mark.time().max(self.record.timestamp)
+        } else {
+            self.mark.time()
+        }
+    }
+
+    /// Returns the weight of the version without its dependencies.
+    pub(super) fn weight(self) -> usize {
+        weights::record(self.key(), self.value()) + usize::from(self.mark.is_set()) * weights::MARK
+    }
+
+    fn content(self) -> Content {
         match (self.value().cloned(), self.deadline()) {
             (Some(value), None) => Content::Value(value),
             (Some(value), Some(deadline)) => Content::Expiring(value, deadline),
@@ -172,6 +203,8 @@ pub(super) type Position = u32;
 #[derive(Debug, Clone, Default)]
 pub(super) struct VersionTable {
     records: ChunkedVec<Record>,
+    /// The marks of the first records. All further records are values without a deadline.
+    marks: Vec<Mark>,
     positions: HashTable<Position>,
     unpruned: HashTable<UnprunedDeps>,
 }
@@ -185,16 +218,55 @@ impl VersionTable {
         self.positions.is_empty()
     }
 
-    /// Returns the records in no particular order.
-    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
-        self.records.iter()
+    /// True if every record is a value without a deadline.
+    pub(super) fn is_permanent(&self) -> bool {
+        self.marks.is_empty()
     }
 
-    /// Returns the records in key order.
-    pub(super) fn sorted_records(&self) -> Vec<&Record> {
-        let mut records: Vec<_> = self.records.iter().collect();
-        records.sort_unstable_by_key(|record| &record.key);
-        records
+    pub(super) fn row(&self, position: Position) -> Row<'_> {
+        self.row_of(position, &self.records[position as usize])
+    }
+
+    fn row_of<'a>(&self, position: Position, record: &'a Record) -> Row<'a> {
+        let mark = self.marks.get(position as usize).copied();
+        Row {
+            position,
+            record,
+            mark: mark.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the rows in no particular order.
+    pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+        (0..)
+            .zip(self.records.iter())
+            .map(|(position, record)| self.row_of(position, record))
+    }
+
+    /// Returns the rows in key order.
+    pub(super) fn sorted_rows(&self) -> Vec<Row<'_>> {
+        let mut rows: Vec<_> = self.rows().collect();
+        rows.sort_unstable_by_key(|row| row.key());
+        rows
+    }
+
+    /// Returns the rows whose `cleanup` is due at or before `upto`. Reads no other record.
+    pub(super) fn due(&self, cleanup: Cleanup, upto: Timestamp) -> impl Iterator<Item = Row<'_>> {
+        let marks = (0..).zip(&self.marks);
+        let due = marks.filter(move |(_, mark)| mark.is_for(cleanup) && mark.time() <= upto);
+        due.map(|(position, _)| self.row(position))
+            .filter(move |row| row.due_at() <= upto)
+    }
+
+    /// Returns the time of the first `cleanup`, or [`Timestamp::MAX`] if none is needed.
+    pub(super) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
+        let mut first = Timestamp::MAX;
+        for (position, mark) in (0..).zip(&self.marks) {
+            if mark.is_for(cleanup) && mark.time() < first {
+                first = first.min(self.row(position).due_at());
+            }
+        }
+        first
     }
 
     /// Starts to load the parts of the table that a lookup needs first. The CPU overlaps these
@@ -205,48 +277,51 @@ impl VersionTable {
         black_box(self.positions.iter_hash(hash.within_slot()));
     }
 
-    pub(super) fn find(&self, hash: KeyHash, key: &Key) -> Option<(Position, &Record)> {
+    pub(super) fn find(&self, hash: KeyHash, key: &Key) -> Option<Row<'_>> {
         if self.is_empty() {
             return None;
         }
         self.preload(hash);
-        let candidates = self.positions.iter_hash(hash.within_slot());
-        let mut candidates = candidates.map(|at| (*at, &self.records[*at as usize]));
-        candidates.find(|(_, record)| record.key == *key)
+        self.candidates(hash).find(|row| row.key() == key)
     }
 
     pub(super) fn contains(&self, key: &Key) -> bool {
         self.find(KeyHash::of(key), key).is_some()
     }
 
-    /// Returns the record that most likely has this hash, without reading it.
-    pub(super) fn guess(&self, hash: KeyHash) -> Option<&Record> {
-        let position = self.positions.iter_hash(hash.within_slot()).next()?;
-        Some(&self.records[*position as usize])
+    /// Returns the rows that may have this hash, without reading their records.
+    pub(super) fn candidates(&self, hash: KeyHash) -> impl Iterator<Item = Row<'_>> {
+        let positions = self.positions.iter_hash(hash.within_slot());
+        positions.map(|position| self.row(*position))
     }
 
-    /// Returns the version of the record at `position`. `hash` is the hash of its key.
-    pub(super) fn version(
-        &self,
-        hash: KeyHash,
-        position: Position,
-        shared: &SharedParts,
-    ) -> Version {
-        let record = &self.records[position as usize];
-        let deps = if record.origin.has_deps {
-            let unpruned = (self.unpruned).find(hash.within_slot(), |it| it.position == position);
-            unpruned.map_or_else(|| shared.pruned_deps.clone(), |it| it.deps.restore())
-        } else {
-            shared.no_deps.clone()
+    /// Returns the version of one of this table's rows. `hash` is the hash of its key.
+    pub(super) fn version(&self, hash: KeyHash, row: Row<'_>, shared: &SharedParts) -> Version {
+        let deps = match self.unpruned_deps(hash, row) {
+            Some(deps) => deps.restore(),
+            None if row.record.origin.has_deps => shared.pruned_deps.clone(),
+            None => shared.no_deps.clone(),
         };
         Version {
-            id: record.id(),
+            id: row.id(),
             deps,
-            content: record.content(),
+            content: row.content(),
         }
     }
 
-    /// Sets the version of a key. `position` is that of the key's record, if it has one.
+    /// Returns the weight of one of this table's rows, with its dependencies.
+    pub(super) fn weight(&self, hash: KeyHash, row: Row<'_>) -> usize {
+        let deps = self.unpruned_deps(hash, row);
+        row.weight() + deps.map_or(0, |deps| weights::dependencies(deps.len()))
+    }
+
+    fn unpruned_deps(&self, hash: KeyHash, row: Row<'_>) -> Option<&StoredDeps> {
+        let entry = (self.unpruned).find(hash.within_slot(), |it| it.position == row.position);
+        entry.map(|it| &it.deps)
+    }
+
+    /// Sets the version of a key, and returns the position of its record. `position` is that of
+    /// the key's old record, if it has one.
     pub(super) fn set(
         &mut self,
         hash: KeyHash,
@@ -254,27 +329,22 @@ impl VersionTable {
         key: Key,
         version: Version,
         shared: &mut SharedParts,
-    ) {
+    ) -> Position {
         let Version { id, deps, content } = version;
-        let (value, deadline) = match content {
-            Content::Value(value) => (Some(value), None),
-            Content::Expiring(value, deadline) => (Some(value), Some(deadline)),
-            Content::Tombstone => (None, None),
-            Content::Expired(deadline) => (None, Some(deadline)),
+        let WriteId { timestamp, writer } = id;
+        let (value, mark) = match content {
+            Content::Value(value) => (Some(value), Mark::default()),
+            Content::Expiring(value, end) => (Some(value), Mark::new(Cleanup::Expire, end)),
+            Content::Tombstone => (None, Mark::new(Cleanup::CollectDeleted, timestamp)),
+            Content::Expired(end) => (None, Mark::new(Cleanup::CollectExpired, end)),
             Content::Patch(_) | Content::Merged(_) => unreachable!("cells have no record"),
         };
-        let WriteId { timestamp, writer } = id;
-        let has_deps = deps.base > Timestamp::ZERO || !deps.clock.is_empty();
-        let origin = shared.origin(Origin {
-            writer,
-            deadline,
-            has_deps,
-        });
+        let has_deps = !deps.is_empty();
         let record = Record {
             key,
             value: OptionalValue::new(value),
             timestamp,
-            origin,
+            origin: share(&mut shared.origins, Origin { writer, has_deps }),
         };
         let position = if let Some(position) = position {
             self.records[position as usize].replace(record);
@@ -283,6 +353,7 @@ impl VersionTable {
         } else {
             self.push(hash, record)
         };
+        self.set_mark(position as usize, mark);
         if has_deps {
             let unpruned = UnprunedDeps {
                 hash: hash.short(),
@@ -291,6 +362,36 @@ impl VersionTable {
                 deps: StoredDeps::new(deps, |writer| share(&mut shared.writers, writer)),
             };
             (self.unpruned).insert_unique(hash.within_slot(), unpruned, |it| widen(it.hash));
+        }
+        position
+    }
+
+    /// Replaces a value that has a deadline with its tombstone.
+    pub(super) fn expire(&mut self, position: Position) {
+        let index = position as usize;
+        self.records[index].value = OptionalValue::new(None);
+        self.marks[index] = Mark::new(Cleanup::CollectExpired, self.marks[index].time());
+    }
+
+    fn set_mark(&mut self, index: usize, mark: Mark) {
+        if let Some(old) = self.marks.get_mut(index) {
+            *old = mark;
+            self.trim_marks();
+        } else if mark.is_set() {
+            if index >= self.marks.capacity() {
+                // Doubling would leave a quarter of the memory unused.
+                let capacity = (index + 1 + index / 4).next_multiple_of(4);
+                self.marks.reserve_exact(capacity - self.marks.len());
+            }
+            self.marks.resize(index, Mark::default());
+            self.marks.push(mark);
+        }
+    }
+
+    fn trim_marks(&mut self) {
+        while self.marks.pop_if(|mark| !mark.is_set()).is_some() {}
+        if self.marks.len() <= self.marks.capacity() / 4 {
+            self.marks.shrink_to_fit();
         }
     }
 
@@ -310,7 +411,11 @@ impl VersionTable {
             entry.remove();
         }
         let length = self.records.len();
+        let last_mark = self.marks.get(length).copied().unwrap_or_default();
+        self.marks.truncate(length);
+        self.trim_marks();
         if (position as usize) < length {
+            self.set_mark(position as usize, last_mark);
             // The last record has moved to the free position.
             let hash = KeyHash::of(&self.records[position as usize].key).within_slot();
             let entry = self.positions.find_mut(hash, |at| *at as usize == length);
@@ -320,6 +425,7 @@ impl VersionTable {
                 deps.position = position;
             }
         }
+        self.shrink_unpruned();
         if length <= self.positions.capacity() / 4 {
             let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
             self.positions.shrink_to_fit(rehash);
@@ -330,6 +436,12 @@ impl VersionTable {
         let entry = (self.unpruned).find_entry(hash.within_slot(), |it| it.position == position);
         if let Ok(entry) = entry {
             entry.remove();
+        }
+    }
+
+    fn shrink_unpruned(&mut self) {
+        if self.unpruned.len() <= self.unpruned.capacity() / 4 {
+            (self.unpruned).shrink_to_fit(|it| widen(it.hash));
         }
     }
 
@@ -344,24 +456,22 @@ impl VersionTable {
     }
 
     /// Drops the dependencies for which `is_stable` returns true, given the timestamp of their
-    /// version. Returns the number of clock entries that they had: in all, and in tombstones.
+    /// version. Returns the weight that they had: in all, and in tombstones.
     pub(super) fn prune(
         &mut self,
-        has_tombstones: bool,
         is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
     ) -> (usize, usize) {
-        let mut entries = 0;
+        let mut freed = 0;
         let mut in_tombstones = 0;
         for stable in (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps)) {
-            entries += stable.deps.len();
-            // Reading the record costs a cache miss, which most slots can skip.
-            if has_tombstones && self.records[stable.position as usize].value().is_none() {
-                in_tombstones += stable.deps.len();
+            let weight = weights::dependencies(stable.deps.len());
+            freed += weight;
+            let mark = self.marks.get(stable.position as usize);
+            if mark.is_some_and(|mark| mark.is_set() && !mark.is_for(Cleanup::Expire)) {
+                in_tombstones += weight;
             }
         }
-        if self.unpruned.len() <= self.unpruned.capacity() / 8 {
-            (self.unpruned).shrink_to_fit(|it| widen(it.hash));
-        }
-        (entries, in_tombstones)
+        self.shrink_unpruned();
+        (freed, in_tombstones)
     }
 }

@@ -6,9 +6,14 @@
 //! never do: they are the bulk that made the cluster forget the node. A removed field or member
 //! counts as a DELETE.
 
-use super::ledger::{Ledger, TombstoneQueue};
+use super::cells::{KeyCells, StoredCell};
+use super::schedule::Cleanup;
 use super::{Store, StoreLimits};
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::sharding::placement::Slot;
+use crate::core::write::cell::CellName;
 
 /// Whether the store must keep the tombstones of DELETEs below the GC horizon, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -32,11 +37,21 @@ pub struct Collection {
     pub has_dropped_deletes: bool,
 }
 
+/// A tombstone that can be collected.
+struct Collectable {
+    due_at: Timestamp,
+    id: WriteId,
+    key: Key,
+    /// `None` for the key's version.
+    cell: Option<CellName>,
+}
+
 impl Store {
-    /// Removes the tombstones whose timestamp is at most `upto`, and returns how many it removed.
-    /// Keeps the tombstone of an expired value if the value's deadline is after `upto`.
+    /// Removes the tombstones whose timestamp is at most `upto`, as far as the step's budget
+    /// allows, and returns how many it removed. Keeps the tombstone of an expired value if the
+    /// value's deadline is after `upto`.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
-        self.collect(|it| &it.expired, upto, 0) + self.collect(|it| &it.deleted, upto, 0)
+        self.collect(Cleanup::CollectExpired, upto) + self.collect(Cleanup::CollectDeleted, upto)
     }
 
     /// Like [`Store::collect_tombstones`], but keeps the latest DELETEs if `retention` says so.
@@ -46,41 +61,106 @@ impl Store {
         retention: DeleteRetention,
         limits: StoreLimits,
     ) -> Collection {
-        let expired = self.collect(|it| &it.expired, upto, 0);
-        let kept = match retention {
-            DeleteRetention::Unneeded => 0,
-            DeleteRetention::MemberAway => self.tombstone_budget(limits) / 2,
-            DeleteRetention::AwaitingWatermark => u64::MAX,
+        let expired = self.collect(Cleanup::CollectExpired, upto);
+        let deleted = match retention {
+            DeleteRetention::Unneeded => self.collect(Cleanup::CollectDeleted, upto),
+            DeleteRetention::MemberAway => {
+                self.drop_oldest_deletes(upto, self.tombstone_budget(limits) / 2)
+            }
+            DeleteRetention::AwaitingWatermark => 0,
         };
-        let deleted = self.collect(|it| &it.deleted, upto, kept);
         Collection {
             tombstones: expired + deleted,
             has_dropped_deletes: deleted > 0 && retention == DeleteRetention::MemberAway,
         }
     }
 
-    /// Collects the oldest tombstones of one queue up to `upto`, while more than `kept` remain.
-    fn collect(
-        &mut self,
-        queue: fn(&Ledger) -> &TombstoneQueue,
-        upto: Timestamp,
-        kept: u64,
-    ) -> usize {
+    /// Collects the tombstones of one kind up to `upto`, slot by slot.
+    fn collect(&mut self, cleanup: Cleanup, upto: Timestamp) -> usize {
         let mut collected = 0;
-        while queue(&self.ledger).len() as u64 > kept
-            && let Some((order, key)) = queue(&self.ledger).first_key_value()
-            && order.0 <= upto
+        while !self.meter.is_spent()
+            && let Some(slot) = self.first_due(cleanup, upto)
         {
-            let (absent_from, id, cell) = order.clone();
-            let key = key.clone();
+            collected += self.collect_in(slot, cleanup, upto, usize::MAX);
+        }
+        collected
+    }
+
+    /// Collects the tombstones of DELETEs up to `upto`, oldest first, while more than `kept` remain.
+    fn drop_oldest_deletes(&mut self, upto: Timestamp, kept: u64) -> usize {
+        let cleanup = Cleanup::CollectDeleted;
+        let mut collected = 0;
+        while !self.meter.is_spent()
+            && let Ok(excess @ 1..) = self.ledger.summary.deletes.saturating_sub(kept).try_into()
+            && let Some(slot) = self.first_due(cleanup, upto)
+        {
+            let runner_up = self.ledger.queues[cleanup].due(upto).nth(1);
+            let upto = runner_up.map_or(upto, |(time, _)| time);
+            collected += self.collect_in(slot, cleanup, upto, excess);
+        }
+        collected
+    }
+
+    /// Collects the oldest tombstones of `slot` up to `upto`, but at most `count_max`.
+    fn collect_in(
+        &mut self,
+        slot: Slot,
+        cleanup: Cleanup,
+        upto: Timestamp,
+        count_max: usize,
+    ) -> usize {
+        let count_max = count_max.min(self.meter.allowance());
+        let tombstones = self.oldest_tombstones(slot, cleanup, upto, count_max);
+        let count = tombstones.len();
+        for Collectable {
+            due_at,
+            id,
+            key,
+            cell,
+        } in tombstones
+        {
             self.collected.raise(id.writer, id.timestamp);
             match cell {
                 Some(name) => self.remove_cell(&key, &name),
                 None => self.remove(&key),
             }
-            self.recent_deletes.record(key, absent_from);
-            collected += 1;
+            self.recent_deletes.record(key, due_at);
         }
-        collected
+        let patched = self.slots[usize::from(slot)].cells.due(cleanup, upto);
+        for key in patched.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.change_cells(&key, KeyCells::refresh_collection_times);
+        }
+        self.reschedule(slot, cleanup);
+        count
+    }
+
+    fn oldest_tombstones(
+        &self,
+        slot: Slot,
+        cleanup: Cleanup,
+        upto: Timestamp,
+        count_max: usize,
+    ) -> Vec<Collectable> {
+        let data = self.scan(slot);
+        let rows = data.versions.due(cleanup, upto);
+        let mut due: Vec<(Timestamp, WriteId, &Key, Option<&StoredCell>)> =
+            (rows.map(|row| (row.due_at(), row.id(), row.key(), None))).collect();
+        for (key, cells) in data.cells.due(cleanup, upto) {
+            self.meter.count_scan(cells.len());
+            let tombstones = cells
+                .collectable()
+                .filter(|it| it.cleanup() == Some(cleanup));
+            let tombstones = tombstones.filter(|it| it.due_at() <= upto).take(count_max);
+            due.extend(tombstones.map(|it| (it.due_at(), it.id(), key, Some(it))));
+        }
+        due.sort_by_key(|(due_at, ..)| *due_at);
+        let oldest = due.into_iter().take(count_max);
+        let owned = oldest.map(|(due_at, id, key, cell)| Collectable {
+            due_at,
+            id,
+            key: key.clone(),
+            cell: cell.map(StoredCell::to_name),
+        });
+        owned.collect()
     }
 }

@@ -152,11 +152,13 @@ impl Feed {
         self.due = DueKeys::default();
     }
 
-    /// Returns the next batch and its cost.
+    /// Returns the next batch and its cost. `knows_all` is false while a change or an expiry may
+    /// not have made its key due yet.
     pub(super) fn take_batch(
         &mut self,
         store: &Store,
         progress: &FeedProgress,
+        knows_all: bool,
     ) -> Result<(FeedBatch, usize), ResetReason> {
         let mut batch = BatchBuilder {
             batch: FeedBatch::default(),
@@ -178,7 +180,7 @@ impl Feed {
         self.scan(store, &mut batch);
         match self.phase {
             Phase::Reset(reason) => return Err(reason),
-            Phase::Following if self.due_keys() == 0 && self.owes_checkpoint => {
+            Phase::Following if knows_all && self.due_keys() == 0 && self.owes_checkpoint => {
                 self.owes_checkpoint = false;
                 batch.batch.checkpoint = Some(FeedCheckpoint {
                     // Expiries have been noted only up to the present.
@@ -198,7 +200,7 @@ impl Feed {
             return;
         };
         let start = position.clone();
-        for key in store.keys_after(&self.query.prefix, start.as_ref()) {
+        for key in store.keys_after(&self.query.prefix, start.as_ref().map_or("", Key::as_str)) {
             if batch.cost >= BATCH_COST_MAX {
                 return;
             }
@@ -210,6 +212,9 @@ impl Feed {
         }
         self.phase = Phase::Following;
         self.add_collected_deletes(store);
+        // The search reads the whole record, so a response takes only a few resumed feeds.
+        batch.cost +=
+            usize::from(self.since > Timestamp::ZERO) * store.recent_deletes().bytes() / 32;
     }
 
     /// Makes the keys due whose tombstones above `since` have been collected. This comes after the

@@ -1,18 +1,20 @@
 //! All feeds of one replica, and the readers that poll them.
 //!
-//! The caller reports each changed key, the replica's progress, and a *pulse* every [`PULSE_MS`].
-//! It holds each reader's poll until [`Feeds::is_answer_due`]. A change costs one lookup for each
-//! distinct length of a watched prefix, whatever the number of feeds.
+//! The caller reports the replica's progress and a *pulse* every [`PULSE_MS`], and lets the feeds
+//! [catch up](Feeds::catch_up) after each change. It holds each reader's poll until
+//! [`Feeds::is_answer_due`]. A change costs one lookup for each distinct length of a watched prefix,
+//! and one for each feed that follows the key.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::cursor::{Cursor, WatchQuery};
+use super::expiries::ExpiryScan;
 use super::feed::{Feed, FeedProgress};
 use super::update::{FeedId, FeedPoll, FeedUpdate, ReaderId, ResetReason};
 use crate::core::Millis;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::Store;
+use crate::core::store::{Store, WorkMeter};
 
 /// The time between two calls of [`Feeds::pulse`].
 pub const PULSE_MS: Millis = 100;
@@ -24,6 +26,8 @@ const CHECKPOINT_PULSES: u64 = 10;
 const LEASE_PULSES: u64 = 100;
 /// A response takes no further batch once the cost of its batches has reached this.
 const RESPONSE_COST_MAX: usize = 512 << 10;
+/// If more changes than this have not reached the feeds yet, all feeds are reset.
+const CHANGES_MAX: usize = 100_000;
 
 /// The limits of a replica's feeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub struct FeedLimits {
     pub feeds: usize,
     /// The most due keys of one feed. A feed with more resets its watch.
     pub due_keys: usize,
+    /// The most due keys of all feeds together. Beyond it, those with the most reset their watches.
+    pub due_keys_in_all: usize,
 }
 
 /// The reason why no feed was opened.
@@ -92,6 +98,7 @@ pub struct Feeds {
     /// `None` until the first call of [`Feeds::advance`]. Its `now` and `merge_mark` never
     /// decrease, except that a wrong clock's time is taken back.
     progress: Option<FeedProgress>,
+    expiries: ExpiryScan,
     pulses: u64,
     last_id: u64,
     limits: FeedLimits,
@@ -106,6 +113,7 @@ impl Feeds {
             by_prefix: BTreeMap::new(),
             readers: Readers::new(),
             progress: None,
+            expiries: ExpiryScan::default(),
             pulses: 0,
             last_id: first_id,
             limits,
@@ -128,8 +136,8 @@ impl Feeds {
         backlogs.max().unwrap_or_default()
     }
 
-    /// Adopts the replica's progress. Makes the keys due that have expired since the last call, so
-    /// call it before `store` removes expired values.
+    /// Adopts the replica's progress, and begins to make the keys due that have expired since the
+    /// last call.
     pub fn advance(&mut self, mut progress: FeedProgress, store: &Store) {
         self.note_merge(progress.merge_mark);
         if let Some(previous) = self.progress.take() {
@@ -138,17 +146,57 @@ impl Feeds {
             }
             if previous.now > progress.time_limit {
                 self.reset_all(ResetReason::WrongClock);
+                self.expiries = ExpiryScan::starting_at(progress.now);
             } else {
                 progress.now = progress.now.max(previous.now);
             }
             progress.merge_mark = previous.merge_mark;
-            if !self.subscriptions.is_empty() {
-                for key in store.expiring_between(previous.now, progress.now) {
-                    self.note_change(key);
-                }
-            }
+        }
+        if self.subscriptions.is_empty() {
+            self.expiries = ExpiryScan::starting_at(progress.now);
         }
         self.progress = Some(progress);
+        self.note_expiries(store);
+    }
+
+    /// Makes the keys due that have changed or expired, as far as the step's budget allows.
+    pub fn catch_up(&mut self, store: &mut Store) {
+        if store.changed_key_count() > CHANGES_MAX {
+            store.discard_changed_keys();
+            self.reset_all(ResetReason::Slow);
+        }
+        // A stream of changes must not keep the expiries waiting.
+        self.note_expiries(store);
+        while !store.meter().is_spent()
+            && let Some(key) = store.next_changed_key()
+        {
+            self.note_change(&key, store.meter());
+        }
+    }
+
+    fn note_expiries(&mut self, store: &Store) {
+        let now = self.now();
+        while !store.meter().is_spent()
+            && let Some(keys) = self.expiries.next_keys(now, store)
+        {
+            for key in &keys {
+                self.note_change(key, store.meter());
+            }
+        }
+    }
+
+    fn now(&self) -> Timestamp {
+        self.progress.as_ref().map_or(Timestamp::ZERO, |it| it.now)
+    }
+
+    /// Returns the time up to which the store may remove expired values. The feeds would not find
+    /// them afterwards.
+    pub fn removable_upto(&self) -> Timestamp {
+        if self.subscriptions.is_empty() {
+            Timestamp::MAX
+        } else {
+            self.expiries.found_upto()
+        }
     }
 
     /// Resets all feeds if `mark` shows that old data has returned. Returning data can undo a
@@ -161,12 +209,14 @@ impl Feeds {
     }
 
     /// Makes `key` due in the feeds that follow it.
-    pub fn note_change(&mut self, key: &Key) {
+    fn note_change(&mut self, key: &Key, meter: &WorkMeter) {
+        meter.count_scan(8 * self.by_prefix.len());
         let text = key.as_str();
         for (length, prefixes) in self.by_prefix.range(..=text.len()) {
             let followers = text.get(..*length).and_then(|start| prefixes.get(start));
             for id in followers.into_iter().flatten() {
                 if let Some(subscription) = self.subscriptions.get_mut(id) {
+                    meter.count_keys(1);
                     subscription.feed.make_due(key);
                     subscription.enqueue_if_ready(*id, &mut self.readers);
                 }
@@ -245,13 +295,15 @@ impl Feeds {
     pub fn take_updates(&mut self, reader: ReaderId, store: &Store) -> Vec<(FeedId, FeedUpdate)> {
         let mut updates = Vec::new();
         let mut total_cost = 0;
+        let knows_all = store.changed_key_count() == 0 && self.expiries.found_upto() >= self.now();
         while total_cost < RESPONSE_COST_MAX
             && let Some(id) = (self.readers.get_mut(&reader)).and_then(|it| it.ready.pop_front())
         {
             let subscription = self.subscriptions.get_mut(&id);
             let own = subscription.filter(|it| it.reader == Some(reader));
             let open = own.zip(self.progress.as_ref());
-            let update = match open.map(|(it, progress)| it.feed.take_batch(store, progress)) {
+            let batch = open.map(|(it, progress)| it.feed.take_batch(store, progress, knows_all));
+            let update = match batch {
                 Some(Ok((batch, cost))) => {
                     total_cost += cost;
                     FeedUpdate::Batch(batch)
@@ -276,6 +328,7 @@ impl Feeds {
     /// Asks a tenth of the feeds for a checkpoint, and drops abandoned readers and feeds.
     pub fn pulse(&mut self) {
         self.pulses += 1;
+        self.limit_due_keys();
         let turn = self.pulses % CHECKPOINT_PULSES;
         for (id, subscription) in &mut self.subscriptions {
             if id.0 % CHECKPOINT_PULSES == turn {
@@ -291,6 +344,24 @@ impl Feeds {
             self.drop_reader(reader);
         }
         self.close_where(|it| it.reader.is_none() && it.opened_at <= expired);
+    }
+
+    /// Resets the feeds with the most due keys, until the rest are within the limit.
+    fn limit_due_keys(&mut self) {
+        let backlogs = self.subscriptions.values().map(|it| it.feed.due_keys());
+        let mut total: usize = backlogs.sum();
+        if total <= self.limits.due_keys_in_all {
+            return;
+        }
+        let mut feeds: Vec<_> = self.subscriptions.iter_mut().collect();
+        feeds.sort_by_key(|(_, it)| it.feed.due_keys());
+        while total > self.limits.due_keys_in_all
+            && let Some((id, subscription)) = feeds.pop()
+        {
+            total -= subscription.feed.due_keys();
+            subscription.feed.reset(ResetReason::Slow);
+            subscription.enqueue_if_ready(*id, &mut self.readers);
+        }
     }
 
     fn next_id(&mut self) -> u64 {

@@ -144,11 +144,6 @@ impl Cell {
     pub fn bytes(&self) -> usize {
         self.name.bytes() + self.content.bytes()
     }
-
-    /// Hashes the name and the write ID. The result is the same on every replica.
-    pub fn fingerprint(&self) -> u64 {
-        hash_with_id(self.name.label().as_bytes(), self.id)
-    }
 }
 
 /// Hashes `bytes` together with the parts of a write ID that all replicas encode alike.

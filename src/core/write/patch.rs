@@ -143,6 +143,15 @@ impl Patch {
         }
     }
 
+    /// Returns the number of cells that the patch writes.
+    pub fn cell_count(&self) -> usize {
+        match self {
+            Self::Increment { .. } => 1,
+            Self::Fields(fields) => fields.len(),
+            Self::Members(members) => members.len(),
+        }
+    }
+
     /// Returns the cells that the patch writes under the write ID `id`.
     pub fn changes(&self, plan: &PatchPlan, id: WriteId) -> Arc<[CellChange]> {
         let cell = |name, content| {

@@ -5,11 +5,11 @@
 
 use std::fmt;
 use std::hint::black_box;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use triomphe::Arc;
 
 /// Above this size, copying a value costs more than the cache misses of a new allocation.
 const REUSE_MAX_BYTES: usize = 1_024;
@@ -27,10 +27,11 @@ pub struct Value(Buffer);
 #[derive(Clone)]
 enum Buffer {
     /// The text, followed by any number of [`PADDING`] bytes. It is no `str`, because safe code
-    /// cannot overwrite one.
+    /// cannot overwrite one. The standard `Arc` would add a count of weak references.
     Own(Arc<[u8]>),
-    /// A part of a message. The `Arc` keeps a value at two words.
-    Adopted(Arc<Bytes>),
+    /// A part of a message. The `Arc` keeps a value at two words. Only an absent
+    /// [`OptionalValue`] has `None`.
+    Adopted(Option<Arc<Bytes>>),
 }
 
 impl Value {
@@ -49,7 +50,7 @@ impl Value {
         if text.len() < ADOPT_MIN_BYTES || !nearly_fills(text.len(), message.len()) {
             return Self::new(text);
         }
-        let adopt = || Buffer::Adopted(Arc::new(message.slice_ref(text.as_bytes())));
+        let adopt = || Buffer::Adopted(Some(Arc::new(message.slice_ref(text.as_bytes()))));
         is_shallow(text).then(adopt).map(Self)
     }
 
@@ -92,12 +93,11 @@ pub(crate) struct OptionalValue(Value);
 
 impl OptionalValue {
     pub(crate) fn new(value: Option<Value>) -> Self {
-        // No JSON text is empty.
-        Self(value.unwrap_or_else(|| Value(Buffer::Own(Arc::default()))))
+        Self(value.unwrap_or(Value(Buffer::Adopted(None))))
     }
 
     pub(crate) fn get(&self) -> Option<&Value> {
-        let is_absent = matches!(&self.0.0, Buffer::Own(buffer) if buffer.is_empty());
+        let is_absent = matches!(self.0.0, Buffer::Adopted(None));
         (!is_absent).then_some(&self.0)
     }
 
@@ -131,7 +131,8 @@ impl AsRef<[u8]> for Value {
                 let last = buffer.iter().rposition(|byte| *byte != PADDING);
                 &buffer[..last.map_or(0, |last| last + 1)]
             }
-            Buffer::Adopted(text) => text,
+            Buffer::Adopted(Some(text)) => text,
+            Buffer::Adopted(None) => &[],
         }
     }
 }

@@ -5,6 +5,7 @@
 mod body;
 
 use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
 
 use self::body::BatchParser;
 use super::keys::describe;
@@ -15,7 +16,7 @@ use crate::core::store::PartEntry;
 use crate::core::wire::forward::{VersionTag, WriteReceipt};
 use crate::http::error::{ApiError, ErrorBody};
 use crate::http::request::Request;
-use crate::http::response::{self, push_array, push_string};
+use crate::http::response::{self, JsonParts, end_with_causality, push_array, push_string};
 use crate::service::ServiceError;
 
 /// Reads the keys in the body as one snapshot.
@@ -24,20 +25,20 @@ pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, 
     let context = request.context(metadata).await?;
     let served = request.router().snapshot(&keys, &context).await?;
     let snapshot = &served.response;
-    let mut body = r#"{"results":"#.to_owned();
+    let mut body = JsonParts::from(r#"{"results":"#.to_owned());
     push_array(&mut body, &keys, |body, key| push_read(body, key, snapshot));
-    Ok(response::with_causality(
-        body,
+    let metadata = end_with_causality(
+        &mut body.text,
         &snapshot.metadata,
         &served.missing,
         &snapshot.lost,
-        request.has_metadata_header(),
-    ))
+    );
+    request.respond(StatusCode::OK, body, &metadata)
 }
 
 /// Executes the writes in the body.
 pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let (batch, metadata) = BatchParser(request).writes()?;
+    let (batch, metadata) = BatchParser(request).writes().await?;
     let context = request.context(metadata).await?;
     let served = request.router().write_batch(&batch, context).await?;
     let done = &served.response;
@@ -51,23 +52,21 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
         push_written(body, key, result, may_read);
     });
     response::push_replicas(&mut body, done.replicas, batch.write_concern.replicas);
-    Ok(response::with_causality(
-        body,
-        &done.metadata,
-        &served.missing,
-        &done.lost,
-        request.has_metadata_header(),
-    ))
+    let metadata = end_with_causality(&mut body, &done.metadata, &served.missing, &done.lost);
+    Ok(request.echo_metadata(response::json_text(StatusCode::OK, body), &metadata))
 }
 
-fn push_read(body: &mut String, key: &Key, snapshot: &Snapshot) {
-    body.push_str(r#"{"key":"#);
-    push_string(body, key.as_str());
+fn push_read(parts: &mut JsonParts, key: &Key, snapshot: &Snapshot) {
+    parts.text.push_str(r#"{"key":"#);
+    push_string(&mut parts.text, key.as_str());
     let entry = snapshot.get(key);
-    match entry.and_then(|it| it.value.as_ref()) {
-        Some(value) => body.extend([r#","result":"found","value":"#, value.json()]),
-        None => body.push_str(r#","result":"absent""#),
+    if let Some(value) = entry.and_then(|it| it.value.as_ref()) {
+        parts.text.push_str(r#","result":"found","value":"#);
+        parts.push_value(value);
+    } else {
+        parts.text.push_str(r#","result":"absent""#);
     }
+    let body = &mut parts.text;
     if let Some(deadline) = entry.and_then(|it| it.deadline) {
         let ttl_ms = deadline.ms().saturating_sub(snapshot.now.ms());
         body.extend([r#","ttl":"#, &response::seconds(ttl_ms)]);

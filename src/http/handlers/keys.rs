@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::http::{Method, StatusCode, Uri};
-use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::patch;
@@ -18,7 +17,7 @@ use crate::core::write::Value;
 use crate::http::error::{ApiError, rejection};
 use crate::http::precondition::Precondition;
 use crate::http::request::{ClientBody, METADATA_MEMBER, Request};
-use crate::http::response::{self, CHUNK_BYTES, SharedBody};
+use crate::http::response::{self, JsonParts};
 use crate::http::{json, target};
 use crate::service::ServiceError;
 use crate::service::availability::{self, Served};
@@ -43,7 +42,7 @@ const PATCH_MEMBERS: [&str; 8] = [
 /// Reads the key in the path.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let served = execute(request, parse(request, KvsMethod::Get)).await?;
-    Ok(print(&served, 1, request.has_metadata_header()))
+    print(request, &served, 1)
 }
 
 /// Writes or deletes the key in the path.
@@ -79,7 +78,7 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
     response
         .value
         .take_if(|_| !request.caller.may(|grants| grants.may_read(&key())));
-    Ok(print(&served, wanted, request.has_metadata_header()))
+    print(request, &served, wanted)
 }
 
 async fn execute(
@@ -141,6 +140,7 @@ fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
     let missing = || format!("expected one of {}", patch::KINDS);
     let patch = patch::parse(parts).and_then(|patch| patch.ok_or_else(missing));
     let patch = patch.map_err(ApiError::MalformedPatch)?;
+    patch::reserve_alone(&request.reservation, &patch)?;
     let ttl_ms = parse_ttl(ttl)?;
     let key = parse_key(request.http.uri(), request.shared().limits.key_max_chars)?;
     let operation = KvsOperation::Write(ClientWrite {
@@ -266,37 +266,31 @@ pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
 /// Builds the HTTP response for the result of a key operation. Assembles the JSON without a
 /// serializer, which would copy the value for every response. The server can thus send a large
 /// value straight from the store's buffer. `wanted` is the write concern.
-fn print(served: &Served<KvsResponse>, wanted: usize, with_header: bool) -> HttpResponse {
+fn print(
+    request: &Request<'_>,
+    served: &Served<KvsResponse>,
+    wanted: usize,
+) -> Result<HttpResponse, ApiError> {
     let result = &served.response;
     let (status, start) = describe(result.outcome);
     let stored = result.value.as_ref();
     let metadata = result.metadata.to_json();
-    let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
-    let mut response = match stored.map(|stored| &stored.value) {
-        Some(value) if value.size() > CHUNK_BYTES => {
-            let head = ["{", start, r#","value":"#].concat();
-            let mut tail = String::new();
-            push_tail(&mut tail, served, wanted, ttl_ms, &metadata);
-            let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
-            response::json_text(status, SharedBody::new(parts))
-        }
-        value => {
-            let value_bytes = value.map_or(0, Value::size);
-            let mut body =
-                String::with_capacity(value_bytes + metadata.len() + OTHER_MEMBERS_BYTES);
-            body.push('{');
-            body.push_str(start);
-            if let Some(value) = value {
-                body.extend([r#","value":"#, value.json()]);
-            }
-            push_tail(&mut body, served, wanted, ttl_ms, &metadata);
-            response::json_text(status, body)
-        }
-    };
-    if with_header {
-        response::set_metadata_header(&mut response, &metadata);
+    let value_bytes = stored.map_or(0, |it| JsonParts::copied_bytes(&it.value));
+    let capacity = value_bytes + metadata.len() + OTHER_MEMBERS_BYTES;
+    let mut body = JsonParts::from(String::with_capacity(capacity));
+    body.text.push('{');
+    body.text.push_str(start);
+    if let Some(stored) = stored {
+        body.text.push_str(r#","value":"#);
+        body.push_value(&stored.value);
     }
-    response
+    let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
+    push_tail(&mut body.text, served, wanted, ttl_ms, &metadata);
+    if result.outcome.is_write() {
+        // Its only value is a counter, which lies in the text.
+        return Ok(request.echo_metadata(response::json_text(status, body.text), &metadata));
+    }
+    request.respond(status, body, &metadata)
 }
 
 /// Returns the status and the first JSON members of the response for an outcome.

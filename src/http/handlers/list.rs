@@ -1,6 +1,7 @@
 //! `GET /kvs`: the keys of all shards in order, one page at a time, or their number.
 
 use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
 
 use crate::core::id::Key;
 use crate::core::snapshot::Snapshot;
@@ -8,7 +9,7 @@ use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::wire::forward::InvalidRequest;
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
-use crate::http::response::{self, push_array, push_string};
+use crate::http::response::{JsonParts, end_with_causality, push_array, push_string};
 use crate::http::target;
 
 /// The number of keys on a page if the query has no `limit`.
@@ -29,43 +30,35 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
     let (query, wanted) =
         parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
     let context = request.context(metadata).await?;
-    let with_header = request.has_metadata_header();
     let Wanted::Page(order) = wanted else {
         let served = request.router().count(&query, &context).await?;
         let count = &served.response;
         let mut body = format!(r#"{{"result":"counted","count":{}"#, count.count);
         push_after(&mut body, count.after.as_ref());
-        return Ok(response::with_causality(
-            body,
-            &count.metadata,
-            &served.missing,
-            &count.lost,
-            with_header,
-        ));
+        let metadata = end_with_causality(&mut body, &count.metadata, &served.missing, &count.lost);
+        return request.respond(StatusCode::OK, body.into(), &metadata);
     };
     let served = request.router().list(&query, order, &context).await?;
     let page = &served.response;
-    Ok(response::with_causality(
-        print(page, query.values),
-        &page.metadata,
-        &served.missing,
-        &page.lost,
-        with_header,
-    ))
+    let mut body = print(page, query.values);
+    let metadata = end_with_causality(&mut body.text, &page.metadata, &served.missing, &page.lost);
+    request.respond(StatusCode::OK, body, &metadata)
 }
 
-fn print(page: &Snapshot, with_values: bool) -> String {
-    let mut body = r#"{"result":"listed","keys":"#.to_owned();
-    push_array(&mut body, &page.entries, |body, it| {
-        push_string(body, it.key.as_str());
+fn print(page: &Snapshot, with_values: bool) -> JsonParts {
+    let mut body = JsonParts::from(r#"{"result":"listed","keys":"#.to_owned());
+    push_array(&mut body.text, &page.entries, |text, it| {
+        push_string(text, it.key.as_str());
     });
     if with_values {
-        body.push_str(r#","values":"#);
+        body.text.push_str(r#","values":"#);
         let values = page.entries.iter().filter_map(|it| it.value.as_ref());
-        push_array(&mut body, values, |body, it| body.push_str(it.json()));
+        push_array(&mut body, values, JsonParts::push_value);
     }
-    push_after(&mut body, page.after.as_ref());
-    body + &format!(r#","snapshot":{}"#, page.is_consistent)
+    push_after(&mut body.text, page.after.as_ref());
+    let is_snapshot = if page.is_consistent { "true" } else { "false" };
+    body.text.extend([r#","snapshot":"#, is_snapshot]);
+    body
 }
 
 fn push_after(body: &mut String, after: Option<&Key>) {

@@ -77,6 +77,8 @@ pub(super) async fn measure(request: &Request<'_>) {
         let gauge = metrics.body_bytes.with_label_values(&[source]);
         gauge.set(as_gauge(budget.used()));
     }
+    let unsent = shared.responses.used() + shared.events.used();
+    metrics.response_bytes.set(as_gauge(unsent));
 }
 
 /// `GET /status`: the state of all members, and the verdict on it. With the query `reports`, the
@@ -161,7 +163,7 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     let report = wants_report.then(|| format!("{head}\n"));
     let snapshot = export.snapshot;
     // The last line holds the key count, so that the reader can detect a truncated export.
-    let end = format!("{{\"end\":{}}}\n", snapshot.keys());
+    let end = format!("{{\"end\":{}}}\n", export.keys);
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
     let chunks = while_granted(request, lines.chain([end]));
     Ok(HttpResponse::Ok()

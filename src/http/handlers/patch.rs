@@ -6,14 +6,18 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use crate::core::write::Value;
-use crate::core::write::patch::{Patch, object_fields};
+use crate::core::write::patch::Patch;
+use crate::core::write::{Value, Write};
+use crate::http::budget::Reservation;
+use crate::http::error::ApiError;
 use crate::http::json;
 
 /// The most fields or members in one patch.
 const PARTS_MAX: usize = 10_000;
 /// The longest `id` of an increment.
 const ID_BYTES_MAX: usize = 256;
+/// The memory of a parsed field or member, apart from its text.
+const PARSED_PART_BYTES: usize = 64;
 
 /// The JSON text of `increment`, `id`, `fields`, `add` and `remove`, in that order.
 pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 5];
@@ -29,6 +33,21 @@ pub(super) fn parse(members: PatchMembers<'_>) -> Result<Option<Patch>, String> 
         [None, None, None, add, remove] => set_members(add, remove)?,
         _ => return Err(format!("expected only one of {KINDS}")),
     }))
+}
+
+/// Returns the memory of a parsed patch, apart from the texts that it has copied from the body.
+pub(super) fn parsed_bytes(patch: &Patch) -> usize {
+    patch.cell_count() * PARSED_PART_BYTES
+}
+
+/// Reserves memory for the only patch of a request, and for its cells on their way to the store.
+/// However small the budget is, it takes one such patch.
+pub(super) fn reserve_alone(reservation: &Reservation<'_>, patch: &Patch) -> Result<(), ApiError> {
+    if patch.is_increment() {
+        return Ok(());
+    }
+    let bytes = parsed_bytes(patch) + patch.cell_count() * Write::CELL_WEIGHT;
+    reservation.grow(bytes.min(reservation.growth_max()))
 }
 
 /// Names the kinds of patch in an error.
@@ -47,11 +66,7 @@ fn increment(amount: &RawValue, id: Option<&RawValue>) -> Result<Patch, String> 
 }
 
 fn fields(json: &RawValue) -> Result<Patch, String> {
-    let pairs = object_fields(json.get());
-    let pairs = pairs.ok_or("fields: expected an object with names of valid Unicode")?;
-    if pairs.len() > PARTS_MAX {
-        return Err(format!("fields: there are more than {PARTS_MAX} entries"));
-    }
+    let pairs = json::pairs(json, PARTS_MAX).map_err(|defect| format!("fields: {defect}"))?;
     // The object as a whole must be a valid value.
     Value::new(json.get()).ok_or_else(|| {
         format!(

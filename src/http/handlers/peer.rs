@@ -1,10 +1,13 @@
 //! `POST /internal/v1/<call>`: calls between nodes. The HTTP layer does not decode their bodies.
 
+use std::iter::once;
+
 use actix_web::HttpResponse;
+use bytes::Bytes;
 
 use crate::http::error::ApiError;
 use crate::http::request::Request;
-use crate::http::response::SharedBody;
+use crate::http::response::{CHUNK_BYTES, SharedBody};
 use crate::service::{PeerError, peer};
 use crate::transport::Call;
 
@@ -19,8 +22,16 @@ pub(in crate::http) async fn call(
         let probe = Box::pin(request.router().probe_shards());
         tokio::join!(super::operator::measure(request), probe);
     }
-    match peer::handle_call(request.handle(), call, &request.body).await {
-        Ok(parts) => Ok(HttpResponse::Ok().body(SharedBody::for_peer(parts))),
+    let mut hold = None;
+    let has_room = |response: &Bytes| {
+        if response.len() <= CHUNK_BYTES {
+            return true;
+        }
+        hold = request.shared().responses.hold(once(&response[..]));
+        hold.is_some()
+    };
+    match peer::handle_call_within(request.handle(), call, &request.body, has_room).await {
+        Ok(parts) => Ok(HttpResponse::Ok().body(SharedBody::for_peer(parts).holding(hold))),
         Err(PeerError::Rejected(rejection)) => {
             Ok(HttpResponse::MisdirectedRequest().body(rejection.encode()))
         }

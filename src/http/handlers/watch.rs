@@ -30,9 +30,14 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
     let updates = stream::unfold((watch, permit), async |(mut watch, permit)| {
         Some((watch.next().await?, (watch, permit)))
     });
+    let budget = request.shared().events.clone();
     let pieces = updates
         .take_while(move |_| ready(is_granted()))
-        .flat_map(|update| stream::iter(events::render(update)));
+        // Without room the watch ends, and its client resumes it from its cursor.
+        .scan((), move |(), update| {
+            ready(events::render_within(update, &budget))
+        })
+        .flat_map(stream::iter);
     Ok(HttpResponse::Ok()
         .content_type("text/event-stream")
         // Proxies must neither cache, compress nor buffer the stream. nginx needs its own header.

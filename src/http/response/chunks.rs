@@ -9,6 +9,8 @@ use std::task::{Context, Poll};
 use actix_web::body::{BodySize, MessageBody};
 use bytes::Bytes;
 
+use super::budget::Hold;
+
 /// The maximum size of one chunk of a response body, in bytes.
 pub(in crate::http) const CHUNK_BYTES: usize = 32 << 10;
 
@@ -21,6 +23,8 @@ const PEER_CHUNK_BYTES: usize = 120 << 10;
 pub(in crate::http) struct SharedBody {
     parts: VecDeque<Bytes>,
     chunk_bytes: usize,
+    /// Counts the parts until the last one is sent.
+    hold: Option<Hold>,
 }
 
 impl SharedBody {
@@ -29,7 +33,12 @@ impl SharedBody {
         Self {
             parts: parts.into(),
             chunk_bytes: CHUNK_BYTES,
+            hold: None,
         }
+    }
+
+    pub(in crate::http) fn holding(self, hold: Option<Hold>) -> Self {
+        Self { hold, ..self }
     }
 
     /// Like [`SharedBody::new`], for a response to a peer.
@@ -60,6 +69,7 @@ impl MessageBody for SharedBody {
             }
             self.parts.pop_front();
         }
+        self.hold = None;
         Poll::Ready(None)
     }
 }

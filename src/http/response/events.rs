@@ -7,15 +7,41 @@ use std::iter::once;
 
 use bytes::Bytes;
 
+use super::budget::ResponseBudget;
 use super::chunks::CHUNK_BYTES;
 use crate::core::watch::{KeyChange, KeyState, WatchEvent, WatchUpdate};
 
 /// A comment, which tells the client that the watch is alive.
 const KEEP_ALIVE: &str = ":\n\n";
 
+/// Like [`render`], but counts the update's large values in `budget` until the last piece is taken.
+/// Returns `None` if they do not fit.
+pub(in crate::http) fn render_within(
+    update: WatchUpdate,
+    budget: &ResponseBudget,
+) -> Option<Box<dyn Iterator<Item = Bytes>>> {
+    let WatchEvent::Changes(changes) = &update.event else {
+        return Some(render(update));
+    };
+    let values = changes.iter().filter_map(|change| match &change.state {
+        KeyState::Present(Some(value)) if value.size() > CHUNK_BYTES => Some(value.clone()),
+        _ => None,
+    });
+    let values: Vec<_> = values.collect();
+    if values.is_empty() {
+        return Some(render(update));
+    }
+    let mut held = Some((budget.hold(values.iter().map(AsRef::as_ref))?, values));
+    let release = std::iter::from_fn(move || {
+        held.take();
+        None
+    });
+    Some(Box::new(render(update).chain(release)))
+}
+
 /// Returns the text of an update in pieces. A piece is created only when the connection has room
 /// for it, so a slow client holds no copy of a large value.
-pub(in crate::http) fn render(update: WatchUpdate) -> Box<dyn Iterator<Item = Bytes>> {
+fn render(update: WatchUpdate) -> Box<dyn Iterator<Item = Bytes>> {
     let WatchUpdate { event, cursor } = update;
     let text = match event {
         WatchEvent::Reset => format!("event: reset\nid: {cursor}\ndata: {{}}\n\n"),

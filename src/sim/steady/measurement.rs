@@ -49,6 +49,9 @@ pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
     larger.map(|(name, _)| name.clone()).collect()
 }
 
+/// The endings of the names of counters, and of the series of a histogram.
+const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_bucket", "_count", "_sum"];
+
 /// Gauges that report a duration or a state instead of a size.
 const NOT_SIZES: [&str; 5] = [
     "causet_link_round_trip_seconds",
@@ -83,7 +86,8 @@ pub(super) async fn node_sizes(cluster: &Cluster) -> BTreeMap<String, u64> {
     for text in cluster.metrics() {
         for (name, value) in parse_samples(&text) {
             let family = metric_family(name);
-            let is_size = !family.ends_with("_total") && !NOT_SIZES.contains(&family);
+            let is_counter = COUNTER_SUFFIXES.iter().any(|it| family.ends_with(it));
+            let is_size = !is_counter && !NOT_SIZES.contains(&family);
             if is_size {
                 record(name, usize::try_from(value).unwrap_or(usize::MAX));
             }

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use causet::core::gate::RoomReport;
 use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::write::Content;
-use causet::messages::causality::StoreLimitCrossed;
+use causet::messages::causality::{StoreLimitCrossed, StoreUsageChanged};
 
 use super::fixtures::{
     HOUR_MS, address, approved, at, delete, deps, get, id, key, list, metadata, only, put, refusal,
@@ -294,5 +295,27 @@ fn a_dependency_that_the_watermark_has_passed_is_reported_as_lost() {
         assert!(updated.deps.clock.is_empty());
         let write = node.put(&[lost]).await;
         assert!(write.version.deps.clock.is_empty());
+    });
+}
+
+#[test]
+fn a_write_reserves_its_room_until_the_store_has_applied_it() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let usage = |free_bytes, released_bytes| StoreUsageChanged {
+            room: RoomReport {
+                free_bytes,
+                released_bytes,
+            },
+            entries: 0,
+        };
+        node.send(usage(1, 0)).await;
+        let _first = node.submit(put(), &[]).await;
+        let reserved = only(take!(node.store, ToStore::ApplyLocalWrite)).reserved_bytes;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Overloaded);
+        node.send(usage(0, reserved)).await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::StoreFull);
+        node.send(usage(1, 0)).await;
+        node.put(&[]).await;
     });
 }

@@ -85,6 +85,8 @@ pub(super) const CONFIG: CausalityConfig = CausalityConfig {
     wait_max_ms: 20_000,
     wait_default_ms: None,
     heartbeat_ms: 250,
+    disk_backlog_bytes: 16 << 20,
+    page_removals_max: 1_000,
     level: Level::Plain,
 };
 

@@ -68,6 +68,7 @@ impl Harness {
         let deadline = None;
         let CheckWrite(check) = only(self.checks());
         let verdict = Ok(WritePlan {
+            added_bytes: 0,
             patch: PatchPlan { deadline, total },
             creates_key: false,
         });

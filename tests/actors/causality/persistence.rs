@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use causet::actors::causality::CausalityConfig;
 use causet::core::id::writer::WriteId;
 use causet::core::replica::persistence::{DiskRoom, SyncPolicy};
 use causet::core::request::ClientRefusal;
+use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{Level, ProgressReport, PushRefusal, PushResponse, ServingStatus};
+use causet::core::write::{Content, Value};
 use causet::messages::causality::{
     AcknowledgementRequested, AwaitCondition, ClusterCondition, PersistTick, Persisted, RaiseLevel,
     ReadStatus,
@@ -307,6 +310,47 @@ fn a_checkpoint_that_takes_ten_seconds_takes_the_node_down_until_it_completes() 
 
         complete(&node, &stuck).await;
         assert_announced(false).await;
+        node.put(&[]).await;
+    });
+}
+
+#[test]
+fn a_repair_requests_its_next_page_only_when_the_disk_has_taken_the_earlier_ones() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Never).await;
+        let applied = [id(2, 1)];
+        let fetch = node.provoke_repair(2, &applied).await;
+        let mut large = write(applied[0], &[]);
+        let value = Value::new(&"1".repeat(3 << 20)).unwrap();
+        Arc::make_mut(&mut large.version).content = Content::Value(value);
+        let slot = causet::core::sharding::placement::slot_of(&large.key);
+        let mut page = node.page(2, &applied, vec![large]);
+        page.parts[0].range_state.slots = SlotSet::between(0, slot);
+        node.answer_repair(&fetch, page).await;
+        let persist = tick(&node).await;
+        node.hear(2, &applied).await;
+        assert!(node.fetches().is_empty());
+        complete(&node, &persist).await;
+        only(node.fetches());
+    });
+}
+
+#[test]
+fn writes_are_refused_while_too_many_values_wait_for_the_disk_even_if_their_clients_have_gone() {
+    in_virtual_time(async {
+        let setup = Setup {
+            sync: Some(SyncPolicy::Never),
+            config: CausalityConfig {
+                disk_backlog_bytes: 0,
+                ..CONFIG
+            },
+            ..Setup::default()
+        };
+        let node = setup.serve().await;
+        complete(&node, &only(take!(node.store, ToStore::Persist))).await;
+        node.put(&[]).await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Overloaded);
+        complete(&node, &tick(&node).await).await;
         node.put(&[]).await;
     });
 }

@@ -2,6 +2,7 @@
 //! (protocol §4).
 
 use causet::core::clock::Clock;
+use causet::core::gate::RoomReport;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::core::membership::cluster::NodeIdentity;
@@ -9,7 +10,7 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{
     RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange, ServingStatus,
 };
-use causet::messages::causality::{ExportSnapshot, ReadRepair};
+use causet::messages::causality::{ExportSnapshot, ReadRepair, StoreUsageChanged};
 use tokio::sync::oneshot;
 
 use super::fixtures::{
@@ -319,5 +320,29 @@ fn a_peers_request_is_refused_while_the_mailbox_of_the_store_is_full() {
         let refused = RepairResponse::Refused(RepairRefusal::Busy);
         assert_eq!(response.await.unwrap(), refused);
         assert!(node.store.borrow().is_empty());
+    });
+}
+
+#[test]
+fn a_full_page_that_could_empty_a_large_store_is_applied_in_parts() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let room = RoomReport {
+            free_bytes: u64::MAX,
+            released_bytes: 0,
+        };
+        let entries = 4 * CONFIG.page_removals_max;
+        node.send(StoreUsageChanged { room, entries }).await;
+        let applied = [id(2, 1)];
+        let fetch = node.provoke_repair(2, &applied).await;
+        let mut page = node.page(2, &applied, Vec::new());
+        page.parts[0].full = true;
+        node.answer_repair(&fetch, page).await;
+        let page = only(take!(node.store, ToStore::ApplyPage)).page;
+        assert_eq!(page.parts[0].range_state.slots, SlotSet::between(0, 4_095));
+        let RepairQuery::Writes { ranges, .. } = only(node.fetches()).request.query else {
+            panic!("expected a request for writes");
+        };
+        assert_eq!(only(ranges).slots, SlotSet::between(4_096, 16_383));
     });
 }

@@ -47,6 +47,7 @@ impl Fixture {
         let plan = verdict.unwrap();
         let changes = INCREMENT.changes(&plan.patch, put("k", ms).id());
         self.actor.tell(ApplyLocalWrite {
+            reserved_bytes: 0,
             write: write_by(1, "k", ms, Content::Patch(changes)),
             creates_key: plan.creates_key,
             reply: check.pending.reply,

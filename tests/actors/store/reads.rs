@@ -48,7 +48,7 @@ impl Fixture {
         }
     }
 
-    async fn summary(&self, owned_slots: SlotSet, now_ms: u64) -> StoreSummary {
+    pub(super) async fn summary(&self, owned_slots: SlotSet, now_ms: u64) -> StoreSummary {
         let report = DigestReport {
             writer: Some(writer(1)),
             range_states: Vec::new(),
@@ -206,7 +206,7 @@ fn a_snapshot_holds_the_live_values_of_its_slots_and_ignores_later_writes() {
         });
         let (snapshot, _) = snapshot.await;
         store.write(delete("live", 20)).await;
-        assert_eq!(snapshot.keys(), 1);
+        assert_eq!(snapshot.survey(1).map(|it| it.keys).sum::<u64>(), 1);
         let lines: String = snapshot.lines(1).collect();
         assert_eq!(lines, "{\"key\":\"live\",\"value\":1}\n");
     });

@@ -210,3 +210,25 @@ fn a_feed_beyond_the_limit_is_refused() {
         ));
     });
 }
+
+#[test]
+fn the_longest_feeds_are_reset_when_all_together_have_too_many_due_keys() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let mut feeds = Vec::new();
+        for _ in 0..2 {
+            let ClientOutcome::FeedOpened(feed) = store.open_feed(Cursor::default()).await else {
+                panic!("expected a feed");
+            };
+            feeds.push(feed);
+        }
+        store.apply((0..7).map(|number| put(&number.to_string(), 1)));
+        pass(101).await;
+        let updates = updates(store.poll(None, &feeds).await.unwrap());
+        let is_reset = |it: &FeedUpdate| *it == FeedUpdate::Reset(ResetReason::Slow);
+        assert_eq!(
+            updates.iter().map(is_reset).collect::<Vec<_>>(),
+            [false, true]
+        );
+    });
+}

@@ -23,6 +23,7 @@ fn two_nodes() -> ClusterConfig {
         starts_ms: vec![0; 2],
         skews_ms: vec![0; 2],
         small_limits: false,
+        tiny_budgets: false,
         forget_after_ms: None,
         tombstones_max: None,
         watch_due_max: None,

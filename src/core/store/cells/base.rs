@@ -2,9 +2,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::NameRef;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{Cell, CellName, ValueType, hash_with_id};
+use crate::core::write::cell::{ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
 use crate::core::write::{Value, Version};
 
@@ -76,14 +77,14 @@ impl Base {
         self.parts = parts.into();
     }
 
-    /// True if the version is later than the cell.
-    pub(super) fn erases(&self, cell: &Cell) -> bool {
-        self.id > Some(cell.first_id())
+    /// True if the version is later than a cell with this first write ID.
+    pub(super) fn erases(&self, first_id: WriteId) -> bool {
+        self.id > Some(first_id)
     }
 
     /// If the version's value has the field or member `name`, returns a hash of the two.
-    pub(super) fn hash_of_part(&self, name: &CellName) -> Option<u64> {
-        let label = name.label().as_bytes();
+    pub(super) fn hash_of_part(&self, name: NameRef<'_>) -> Option<u64> {
+        let label = name.label();
         let has_part = !self.parts.is_empty()
             && name.value_type() == self.value_type
             && self.parts.binary_search(&xxh3_64(label)).is_ok();

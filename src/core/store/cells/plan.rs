@@ -1,11 +1,11 @@
 //! Decides whether a key takes a patch, and on which cell and deadline the patch builds.
 
-use std::sync::Arc;
-
-use super::KeyCells;
+use super::{KeyCells, NameRef, StoredCell};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
-use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::store::weights;
+use crate::core::write::Write;
+use crate::core::write::cell::{CellContent, CellName};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError, PatchPlan, RunningTotal};
 
 /// Selects the totals that a replica may continue.
@@ -59,17 +59,32 @@ impl KeyCells {
         Ok(plan)
     }
 
+    /// Returns the most that `patch` adds to the store, or takes on its way there. That is zero if
+    /// it only removes fields or members of which the key has a trace.
+    pub(in crate::core::store) fn room_for(&self, patch: &Patch) -> usize {
+        let is_known = |(name, _): (CellName, CellContent)| {
+            self.get(&name).is_some() || self.base.hash_of_part((&name).into()).is_some()
+        };
+        if patch.only_removes() && patch.parts().all(is_known) {
+            return 0;
+        }
+        let cells = patch.cell_count() * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
+        let key = usize::from(self.len() == 0) * (weights::PATCHED_KEY + self.base.weight());
+        // The patch may be its writer's first, and add templates for members and their tombstones.
+        key + cells + patch.bytes() + weights::CLOCK_ENTRY + 2 * weights::CELL
+    }
+
     /// Checks that the counter stays within 64 bits. If concurrent increments have taken it beyond
     /// them, it may only move back. `repeated` is the cell that the increment replaces.
     fn check_range(
         &self,
         amount: i64,
-        repeated: Option<&Arc<Cell>>,
+        repeated: Option<&StoredCell>,
         now: Timestamp,
     ) -> Result<(), PatchError> {
         let counted = repeated.filter(|cell| now < cell.live_until());
         let before = self.sum(now);
-        let others = before.saturating_sub(counted.map_or(0, |cell| cell.amount()));
+        let others = before.saturating_sub(counted.map_or(0, StoredCell::amount));
         let after = others.saturating_add(amount.into());
         let is_allowed =
             i64::try_from(after).is_ok() || after.unsigned_abs() <= before.unsigned_abs();
@@ -81,10 +96,10 @@ impl KeyCells {
         let now = query.now;
         // Totals sort last, and by their first write.
         let totals = self.iter().rev().take_while(
-            |cell| matches!(cell.name, CellName::Total(first) if first.timestamp > open.ended_upto),
+            |cell| matches!(cell.name(), NameRef::Total(first) if first.timestamp > open.ended_upto),
         );
-        let mut own = totals.filter(|cell| cell.id.writer == open.writer);
-        let cell = own.find(|cell| cell.deadline == deadline && !cell.is_tombstone())?;
+        let mut own = totals.filter(|cell| cell.id().writer == open.writer);
+        let cell = own.find(|cell| cell.deadline() == deadline && !cell.is_tombstone())?;
         Some(RunningTotal {
             first: cell.first_id(),
             amount: cell.amount(),
@@ -99,9 +114,9 @@ impl KeyCells {
         let mut added = 0;
         let mut freed = 0;
         for (name, content) in patch.parts() {
-            if content != CellContent::Removed || self.base.hash_of_part(&name).is_none() {
+            if content != CellContent::Removed || self.base.hash_of_part((&name).into()).is_none() {
                 added += name.bytes() + content.bytes();
-                freed += self.get(&name).map_or(0, |old| old.bytes());
+                freed += self.get(&name).map_or(0, StoredCell::bytes);
             }
         }
         (added, freed)

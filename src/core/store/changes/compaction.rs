@@ -11,15 +11,18 @@
 use super::encoded_size;
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::Store;
+use crate::core::store::{Store, version_weight};
 use crate::core::write::Write;
 
 /// The assumed size of a log record that holds no changes. Each record earns a budget for this many
 /// bytes, so compaction also progresses on an idle node.
 const RECORD_OVERHEAD_BYTES: u64 = 512;
-/// A planned compaction rewrites about this many bytes in each batch. Clients' writes wait for one
-/// such batch at most.
+/// Taking a batch rewrites about this many bytes at most. Clients' writes wait for that.
 const STEP_BYTES: u64 = 1 << 20;
+/// A job rewrites any further bytes that compaction has earned, in pieces of this size.
+const PIECE_BYTES: u64 = 64 << 10;
+/// The most by which a member of a set is larger in the log than in the store.
+const CELL_EXCESS_BYTES: u64 = 40;
 /// A plan must free at least one byte for this many rewritten bytes.
 const COST_PER_GAIN_MAX: u64 = 16;
 /// A plan must free at least this many bytes.
@@ -54,6 +57,8 @@ pub(super) struct Compaction {
     budget: u64,
     /// The slots that a plan has chosen for the next batch; `None` at the normal pace.
     planned: Option<Vec<Slot>>,
+    /// True if the previous batch followed a plan. The next one probably will, too.
+    was_planned: bool,
 }
 
 impl Compaction {
@@ -62,31 +67,58 @@ impl Compaction {
             next_slot,
             budget: 0,
             planned: None,
+            was_planned: false,
         }
     }
 
     /// Earns one rewritten byte for each byte of `write`. The log is then about twice as large as
     /// the live data, and the node writes about two bytes to disk for each changed byte.
     pub(super) fn earn(&mut self, write: &Write) {
-        self.budget += write.weight() as u64;
+        let bytes = match write.version.content.cell_changes() {
+            Some(_) => write.version.content.bytes(),
+            None => version_weight(&write.key, &write.version),
+        };
+        self.budget += bytes as u64;
     }
 
     /// Returns the slots that the next batch rewrites.
     pub(super) fn take_slots(&mut self, store: &Store) -> SlotSet {
+        self.was_planned = self.planned.is_some();
         if let Some(planned) = self.planned.take() {
             self.next_slot = planned.last().map_or(self.next_slot, |it| (it + 1) % SLOTS);
             self.budget = 0;
             return planned.into_iter().collect();
         }
         self.budget += RECORD_OVERHEAD_BYTES;
+        self.spend(store, STEP_BYTES)
+    }
+
+    /// True if the normal pace has earned more than the next batch would rewrite.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.planned.is_none() && !self.was_planned && self.budget > STEP_BYTES
+    }
+
+    /// Returns slots to rewrite ahead of the next batch, while there is a backlog.
+    /// `complete` are the slots that the batch has already.
+    pub(super) fn take_backlog(&mut self, store: &Store, complete: &SlotSet) -> Option<SlotSet> {
+        let is_due = self.has_backlog() && !complete.contains(self.next_slot);
+        Some(is_due.then(|| self.spend(store, PIECE_BYTES))?).filter(|slots| !slots.is_empty())
+    }
+
+    /// Returns the next slots that the budget pays for, up to the one that reaches `bytes_max`.
+    fn spend(&mut self, store: &Store, bytes_max: u64) -> SlotSet {
+        // One round over all slots makes all earlier records obsolete, so more would gain nothing.
+        self.budget = self.budget.min(store.summary().bytes + u64::from(SLOTS));
         let first = self.next_slot;
         let mut count = 0;
-        for _ in 0..SLOTS {
+        let mut spent = 0;
+        while count < usize::from(SLOTS) && spent < bytes_max {
             let bytes = store.slots[usize::from(self.next_slot)].summary.bytes + 1;
             if bytes > self.budget {
                 break;
             }
             self.budget -= bytes;
+            spent += bytes;
             count += 1;
             self.next_slot = (self.next_slot + 1) % SLOTS;
         }
@@ -137,14 +169,18 @@ impl Store {
     /// Returns a function that estimates the size of a slot in the log. A version's weight counts
     /// its memory, which for a small value is several times its encoded size.
     fn size_estimator(&self) -> impl Fn(Slot) -> u64 + '_ {
-        let records = self.slots.iter().flat_map(|data| data.versions.records());
-        let sample = records.take(SAMPLE_SIZE).map(|it| self.write_of(it));
-        let excess = sample.map(|it| it.weight().saturating_sub(encoded_size(&it)));
+        let rows = self.slots.iter().flat_map(|data| data.versions.rows());
+        let sample = rows.take(SAMPLE_SIZE);
+        let excess = sample.map(|row| {
+            row.weight()
+                .saturating_sub(encoded_size(&self.write_of(row)))
+        });
         let excess = excess.min().unwrap_or(0) as u64;
         move |slot| {
             let data = &self.slots[usize::from(slot)];
             let versions = data.versions.len() as u64;
-            data.summary.bytes.saturating_sub(excess * versions)
+            let bytes = data.summary.bytes + data.summary.cells * CELL_EXCESS_BYTES;
+            bytes.saturating_sub(excess * versions)
         }
     }
 }

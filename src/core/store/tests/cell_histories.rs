@@ -47,6 +47,12 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
         }
         2 => store.expire(Timestamp::from_ms(earlier)),
         3 => drop(store.collect_tombstones(Timestamp::from_ms(ms - 6))),
+        4 if ms.is_multiple_of(2) && !ms.is_multiple_of(5) => {
+            // The cutoff may stop between two slots, and may move back.
+            store.meter().begin_step(1);
+            store.move_digest_cutoff(Timestamp::from_ms(earlier + 5));
+            store.meter().begin_step(u64::MAX);
+        }
         4 if ms.is_multiple_of(5) => {
             drop(store.release(&[slot_of(&key(number))].into_iter().collect()));
         }
@@ -65,7 +71,7 @@ fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
     let all = SlotSet::all();
     let now = Timestamp::from_ms(ms);
     let texts: Vec<_> = (0..KEYS).map(|it| text_at(store, &key(it), ms)).collect();
-    let keys = store.summary().keys - store.hidden_count(&all, now);
+    let keys = live_keys(store, now);
     assert_eq!(
         keys,
         texts.iter().filter(|it| !it.is_empty()).count() as u64
@@ -77,18 +83,29 @@ fn assert_consistent(store: &Store, ms: u64) {
     let rebuilt = store_with(store.writes());
     let sums = |it: &Store| StoreSummary {
         bytes: 0,
+        expiring_hash: 0,
         ..it.summary()
     };
     assert_eq!(sums(store), sums(&rebuilt));
     assert_eq!(store.tombstone_bytes(), rebuilt.tombstone_bytes());
     assert_eq!(appearance(store, ms), appearance(&rebuilt, ms));
-    let queued = store.ledger.deleted.len() + store.ledger.expired.len();
-    assert_eq!(queued as u64, store.summary().tombstones);
-    let indexed: BTreeSet<_> = store.keys_after("", None).collect();
-    assert!(store.writes().all(|write| indexed.contains(&write.key)));
+    for number in 0..KEYS {
+        let slot = slot_of(&key(number));
+        let data = &store.slots[usize::from(slot)];
+        for cleanup in Cleanup::ALL {
+            let tombstones = data.cells.iter().flat_map(|(_, cells)| cells.collectable());
+            let times = tombstones
+                .filter(|it| it.cleanup() == Some(cleanup))
+                .map(crate::core::store::cells::StoredCell::due_at);
+            let first = times.fold(data.versions.next_due(cleanup), Timestamp::min);
+            assert!(store.ledger.queues[cleanup].time_of(slot) <= first);
+        }
+    }
+    let keys: BTreeSet<_> = store.writes().map(|write| write.key).collect();
+    assert!(store.keys_after("", "").eq(&keys));
     let exported = store.snapshot_of(&SlotSet::all(), Timestamp::from_ms(ms));
     assert_eq!(
-        exported.keys(),
+        exported_keys(&exported),
         exported.lines(1 << 20).collect::<String>().lines().count() as u64
     );
 }
@@ -99,8 +116,7 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut store = Store::default();
         let mut replayed = Store::default();
-        let (build, snapshot) = store.begin_index();
-        store.install_index(build, snapshot.build_index());
+        build_index(&mut store);
         store.start_change_log(slot_of(&key(seed % KEYS)));
         for ms in 10..200 {
             step(&mut store, &mut rng, ms);

@@ -185,7 +185,7 @@ fn a_ttl_applies_only_at_creation_and_a_later_total_does_not_revive_an_expired_o
     store.try_patch(&with_id(2, "x"), 1, 20, Some(99)).unwrap();
     assert_eq!(store.state(29).absent_from(), Some(at(30)));
     assert_eq!([29, 30].map(|ms| text_at(&store, &key(), ms)), ["3", ""]);
-    assert_eq!(store.hidden_count(&SlotSet::all(), at(30)), 1);
+    assert_eq!([29, 30].map(|ms| live_keys(&store, at(ms))), [1, 0]);
     store.patch(&increment(5), 1, 31);
     assert_eq!(text_at(&store, &key(), 99), "5");
     store.expire(at(30));
@@ -277,4 +277,53 @@ fn a_full_key_takes_only_patches_that_do_not_grow_it() {
     store.patch(&fields(&[("a", &large), ("old", "")]), 1, 4);
     store.patch(&fields(&[("a", ""), ("b", "1")]), 1, 5);
     assert_eq!(store.text(), r#"{"b":1}"#);
+}
+
+#[test]
+fn readers_share_one_merge_of_a_large_set_until_it_changes_or_a_part_expires() {
+    let names: Vec<String> = (10..30).map(|number| number.to_string()).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut store = Store::default();
+    store.patch(&members(&names), 1, 1);
+    let expiring = Store::default().try_patch(&members(&["x"]), 2, 2, Some(8));
+    store.apply(expiring.unwrap());
+    let mut merges = Vec::new();
+    let mut read = |store: &Store, ms| {
+        let text = text_at(store, &key(), ms);
+        merges.push(store.merges());
+        text
+    };
+    let first = read(&store, 3);
+    assert_eq!(read(&store, 4), first);
+    assert_eq!(read(&store, 10), first.replace(r#","x""#, ""));
+    store.patch(&members(&["-10"]), 1, 11);
+    assert!(read(&store, 12).starts_with(r#"["11","#));
+    assert_eq!(merges, [1, 1, 2, 3]);
+    store.apply(delete(1, 1, 13));
+    assert_eq!(store.merge_cache_bytes(), 0);
+}
+
+#[test]
+fn only_the_removal_of_something_that_the_key_lacks_needs_room() {
+    let mut store = holding(r#"["a"]"#);
+    store.patch(&members(&["b"]), 1, 2);
+    let room = |names: &[&str]| store.cells_or_none(&key()).room_for(&members(names));
+    assert_eq!(room(&["-a", "-b"]), 0);
+    assert!(room(&["-a", "-c"]) > 0 && room(&["b"]) > 0);
+}
+
+#[test]
+fn no_patch_adds_more_than_it_has_reserved() {
+    let long = "x".repeat(300);
+    for patch in [
+        increment(1),
+        with_id(1, &long),
+        members(&["a", "-b", &long]),
+        fields(&[("a", "1"), (&long, "")]),
+    ] {
+        let mut store = Store::default();
+        let reserved = store.cells_or_none(&key()).room_for(&patch);
+        store.patch(&patch, 1, 1);
+        assert!(store.summary().bytes <= reserved as u64, "{patch:?}");
+    }
 }

@@ -10,8 +10,8 @@ fn limits(bytes: usize) -> StoreLimits {
 #[test]
 fn tombstones_get_half_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit() {
     let mut store = Store::default();
-    let tombstone = delete(1, 1, 1).weight();
-    let value = put(2, 1, 2).weight();
+    let tombstone = weight(&delete(1, 1, 1));
+    let value = weight(&put(2, 1, 2));
     store.apply_all(vec![delete(1, 1, 1), put(2, 1, 2)]);
     assert!(store.is_crowded(limits(value + 2 * tombstone)));
     assert!(!store.is_crowded(limits(value + 2 * tombstone + 2)));
@@ -24,7 +24,7 @@ fn tombstones_get_half_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit()
 fn retained_deletes_get_half_of_the_bytes_of_the_budget() {
     let mut store = Store::default();
     store.apply_all((1..10).map(|key| delete(key, 1, key)).collect());
-    let limits = limits(8 * delete(1, 1, 1).weight());
+    let limits = limits(8 * weight(&delete(1, 1, 1)));
     let mut collect = |upto| {
         store
             .collect_garbage(upto, DeleteRetention::MemberAway, limits)
@@ -43,7 +43,7 @@ fn retained_deletes_get_half_of_the_bytes_of_the_budget() {
 fn no_delete_is_dropped_while_the_writes_of_a_returning_member_spread() {
     let mut store = Store::default();
     store.apply_all((1..10).map(|key| delete(key, 1, key)).collect());
-    let limits = limits(8 * delete(1, 1, 1).weight());
+    let limits = limits(8 * weight(&delete(1, 1, 1)));
     let mut collect = |retention| store.collect_garbage(Timestamp::MAX, retention, limits);
     assert_eq!(collect(DeleteRetention::AwaitingWatermark).tombstones, 0);
     assert_eq!(collect(DeleteRetention::Unneeded).tombstones, 9);
@@ -86,7 +86,13 @@ fn the_sizes_stay_exact_through_every_kind_of_change() {
             store
                 .writes()
                 .filter(counts)
-                .map(|it| it.weight() as u64)
+                .map(|mut it| {
+                    // Here only pruning leaves an empty clock, and pruned dependencies are free.
+                    if it.version.deps.clock.is_empty() {
+                        Arc::make_mut(&mut it.version).deps = Arc::default();
+                    }
+                    weight(&it) as u64
+                })
                 .sum()
         };
         assert_eq!(

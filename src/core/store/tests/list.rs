@@ -38,8 +38,7 @@ fn keys(page: &Versions) -> Vec<&str> {
 
 fn indexed(keys: impl IntoIterator<Item = u64>) -> Store {
     let mut store = store_with(keys.into_iter().map(|key| put(key, 1, key)));
-    let (build, snapshot) = store.begin_index();
-    store.install_index(build, snapshot.build_index());
+    build_index(&mut store);
     store
 }
 
@@ -55,18 +54,48 @@ fn pages_follow_byte_order_within_the_prefix() {
 }
 
 #[test]
-fn keys_are_listed_only_after_the_latest_index_build_is_installed() {
-    let mut store = store_with([put(1, 1, 1)]);
-    let (outdated, old_snapshot) = store.begin_index();
-    store.apply(put(2, 1, 2));
-    let (latest, snapshot) = store.begin_index();
-    store.install_index(outdated, old_snapshot.build_index());
+fn keys_are_listed_only_after_the_index_has_the_changes_from_its_build() {
+    let mut store = store_with([put(1, 1, 1), delete(4, 1, 2)]);
+    let snapshot = store.begin_index();
+    store.apply_all(vec![put(2, 1, 3), put(3, 1, 4)]);
+    store.collect_tombstones(Timestamp::MAX);
+    store.meter().begin_step(1);
+    store.install_index(snapshot.build_index());
     assert_eq!(list(&store, &query("", "", 9)), None);
-    store.install_index(latest, snapshot.build_index());
-    assert_eq!(
-        keys(&list(&store, &query("", "", 9)).unwrap()),
-        ["k1", "k2"]
-    );
+    store.meter().begin_step(100);
+    store.maintain_index();
+    let page = list(&store, &query("", "", 9)).unwrap();
+    assert_eq!(keys(&page), ["k1", "k2", "k3"]);
+}
+
+#[test]
+fn the_index_agrees_with_a_btree_while_it_grows_and_shrinks_and_slots_are_released() {
+    let mut store = indexed(300..450);
+    let mut expected: BTreeSet<Key> = store.writes().map(|it| it.key).collect();
+    for step in 0..3_000 {
+        let write = put(step * 37 % 601, 1, 1_000 + step);
+        if step / 700 % 2 == 0 {
+            expected.insert(write.key.clone());
+            store.apply(write);
+        } else {
+            expected.remove(&write.key);
+            store.remove(&write.key);
+        }
+        if step % 500 == 499 {
+            let released = SlotSet::between(0, SLOTS / 4 * 3);
+            expected.retain(|key| !released.contains(slot_of(key)));
+            drop(store.release(&released));
+        }
+        store.meter().begin_step(1);
+        store.maintain_index();
+        let after = put(step * 11 % 601, 1, 1).key;
+        let found = store.keys_after("", after.as_str()).take(70);
+        assert!(
+            found.eq(expected.iter().filter(|it| **it > after).take(70)),
+            "step {step}"
+        );
+    }
+    assert!(store.keys_after("", "").eq(&expected));
 }
 
 #[test]

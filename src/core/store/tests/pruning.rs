@@ -37,7 +37,8 @@ fn stable_dependencies_become_a_base_and_the_response_stays_the_same() {
     };
     let response = |version| admission.response_metadata(Metadata::default(), Some(version));
     assert_eq!(response(&pruned), response(&write.version));
-    let copy = store_of(&store.writes().collect::<Vec<_>>());
+    let mut copy = store_of(&store.writes().collect::<Vec<_>>());
+    copy.prune_dependencies(Timestamp::from_ms(2_000), &admission.stable);
     assert_eq!(store.summary(), copy.summary());
     assert_eq!(store.summary().hash, store_of(&[write]).summary().hash);
 }
@@ -65,14 +66,4 @@ fn a_write_over_a_pruned_version_has_its_own_dependencies() {
     store.apply(new.clone());
     assert_eq!(store.get(&new.key).as_ref(), Some(&new.version));
     assert_eq!(store.summary(), store_of(&[new]).summary());
-}
-
-#[test]
-fn pruning_many_versions_takes_several_calls() {
-    let mut store = store_of(&(2..60_000).map(dependent).collect::<Vec<_>>());
-    let all_pruned = [(); 2].map(|()| {
-        store.prune_dependencies(Timestamp::from_ms(60_000), &stable([60_000; 2]));
-        store.writes().all(|it| it.version.deps.clock.is_empty())
-    });
-    assert_eq!(all_pruned, [false, true]);
 }

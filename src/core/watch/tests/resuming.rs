@@ -75,7 +75,7 @@ fn the_record_of_deletes_is_bounded() {
     let mut owner = Owner::new();
     let long = "k".repeat(1_000);
     (1..=9_000).for_each(|ms| owner.delete(&format!("{long}{ms}"), ms));
-    owner.tick(9_000, 9_000);
+    (1..=9).for_each(|second| owner.tick(second * 1_000, second * 1_000));
     let deletes = owner.store.recent_deletes();
     assert!(deletes.bytes() <= RecentDeletes::BYTES_MAX);
     assert!(deletes.after(at(1)).is_none());

@@ -34,25 +34,31 @@ const WRITE_MEMBERS: [&str; 10] = [
     "remove",
 ];
 
+/// The parser lets the thread's other tasks run after this many bytes.
+const PARSED_AT_ONCE_BYTES: usize = 256 << 10;
+
 pub(super) struct BatchParser<'a>(pub(super) &'a Request<'a>);
 
 impl BatchParser<'_> {
     pub(super) fn keys(&self) -> Result<(Vec<Key>, Metadata), ApiError> {
         let ([keys, _], metadata) = self.members(["keys", METADATA_MEMBER])?;
-        let keys = each("keys", keys, BATCH_MAX, |json| self.key(json))?;
+        let parse = |(index, json)| {
+            self.key(json)
+                .map_err(|it| malformed_entry("keys", index, &it))
+        };
+        let entries = entries("keys", keys, BATCH_MAX)?.into_iter();
+        let keys: Vec<Key> = entries.enumerate().map(parse).collect::<Result<_, _>>()?;
         self.check_grants("keys", "read", keys.iter(), Grants::may_read)?;
         Ok((keys, metadata))
     }
 
     /// The metadata includes that of the conditions.
-    pub(super) fn writes(&self) -> Result<(Batch, Metadata), ApiError> {
+    pub(super) async fn writes(&self) -> Result<(Batch, Metadata), ApiError> {
         let ([writes, ordered, _], mut metadata) =
             self.members(["writes", "ordered", METADATA_MEMBER])?;
         let is_ordered =
             boolean("ordered", ordered).map_err(ApiError::MalformedBatch)? != Some(false);
-        let writes = each("writes", writes, BATCH_MAX, |json| {
-            self.write(json, &mut metadata)
-        })?;
+        let writes = self.parse_writes(writes, &mut metadata).await?;
         if is_ordered && writes.len() > ORDERED_BATCH_MAX {
             return Err(ApiError::MalformedBatch(format!(
                 "writes: there are more than {ORDERED_BATCH_MAX} entries; \
@@ -69,6 +75,31 @@ impl BatchParser<'_> {
             write_concern: self.0.router().write_concern(replicas, wait_ms),
         };
         Ok((batch, metadata))
+    }
+
+    /// Stops at the first patch for which the budget of bodies has no room.
+    async fn parse_writes(
+        &self,
+        array: Option<&RawValue>,
+        metadata: &mut Metadata,
+    ) -> Result<Vec<ClientWrite>, ApiError> {
+        let entries = entries("writes", array, BATCH_MAX)?;
+        let mut writes = Vec::with_capacity(entries.len());
+        let mut parsed_bytes = 0;
+        for (index, json) in entries.into_iter().enumerate() {
+            if parsed_bytes > PARSED_AT_ONCE_BYTES {
+                parsed_bytes = 0;
+                tokio::task::yield_now().await;
+            }
+            parsed_bytes += json.get().len();
+            let write = self.write(json, metadata);
+            let write = write.map_err(|defect| malformed_entry("writes", index, &defect))?;
+            if let Some(patch) = write.change.as_patch() {
+                self.0.reservation.grow(patch::parsed_bytes(patch))?;
+            }
+            writes.push(write);
+        }
+        Ok(writes)
     }
 
     /// Splits the body. The last of `names` is that of the metadata.
@@ -149,20 +180,19 @@ impl BatchParser<'_> {
     }
 }
 
-/// Parses each item of the array that is the member `name`.
-fn each<T>(
+/// Splits the array that is the member `name`.
+fn entries<'a>(
     name: &str,
-    array: Option<&RawValue>,
+    array: Option<&'a RawValue>,
     max: usize,
-    mut parse: impl FnMut(&RawValue) -> Result<T, String>,
-) -> Result<Vec<T>, ApiError> {
+) -> Result<Vec<&'a RawValue>, ApiError> {
     let array = array.ok_or_else(|| "the member is missing".to_owned());
     let items = array.and_then(|array| json::items(array, max));
-    let items = items.map_err(|defect| ApiError::MalformedBatch(format!("{name}: {defect}")))?;
-    let parse_at = |(index, item)| {
-        parse(item).map_err(|defect| ApiError::MalformedBatch(format!("{name}[{index}]: {defect}")))
-    };
-    items.into_iter().enumerate().map(parse_at).collect()
+    items.map_err(|defect| ApiError::MalformedBatch(format!("{name}: {defect}")))
+}
+
+fn malformed_entry(name: &str, index: usize, defect: &str) -> ApiError {
+    ApiError::MalformedBatch(format!("{name}[{index}]: {defect}"))
 }
 
 fn boolean(name: &str, json: Option<&RawValue>) -> Result<Option<bool>, String> {

@@ -18,7 +18,7 @@ use crate::support::{
 
 const STORE_MAX_BYTES: u64 = 48_000;
 /// The bytes that a session counts against the store limit once its value is removed.
-const TOMBSTONE_BYTES: u64 = 200;
+const TOMBSTONE_BYTES: u64 = 98;
 const SHARDS: u64 = 2;
 const TWO_ZONES: [&str; 4] = ["east", "east", "west", "west"];
 

@@ -1,0 +1,130 @@
+//! Keeps the merged values of large objects and sets, so that their readers share one merge.
+//!
+//! An entry carries the fingerprint of the writes that make up its value. Any change of the value
+//! changes that fingerprint, so no entry needs to be invalidated.
+
+use std::collections::BTreeMap;
+
+use crate::core::id::Key;
+use crate::core::write::Value;
+
+/// The memory of an entry, apart from its key and its value.
+const ENTRY_BYTES: usize = 192;
+/// The cache holds the largest value, even in a small store.
+const BYTES_MIN: usize = 9 << 20;
+const BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug)]
+struct CachedValue {
+    fingerprint: u64,
+    value: Value,
+    used_at: u64,
+}
+
+/// Merged values within a limit on bytes. The least recently used go first.
+#[derive(Debug)]
+pub(super) struct MergeCache {
+    values: BTreeMap<Key, CachedValue>,
+    by_use: BTreeMap<u64, Key>,
+    uses: u64,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Default for MergeCache {
+    fn default() -> Self {
+        Self {
+            values: BTreeMap::new(),
+            by_use: BTreeMap::new(),
+            uses: 0,
+            bytes: 0,
+            bytes_max: BYTES_MIN,
+        }
+    }
+}
+
+impl MergeCache {
+    /// Lets the cache take a quarter of the store's limit, within fixed bounds. Returns that size.
+    pub(super) fn fit_to(&mut self, store_bytes: u64) -> usize {
+        let quarter = usize::try_from(store_bytes / 4).unwrap_or(usize::MAX);
+        self.bytes_max = quarter.clamp(BYTES_MIN, BYTES_MAX);
+        self.bytes_max
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the key's value with this fingerprint. Calls `merge` unless the cache has it.
+    pub(super) fn get(
+        &mut self,
+        key: &Key,
+        fingerprint: u64,
+        merge: impl FnOnce() -> Value,
+    ) -> Value {
+        let cached = self.remove(key).filter(|it| it.fingerprint == fingerprint);
+        let value = cached.map_or_else(merge, |it| it.value);
+        self.uses += 1;
+        self.bytes += weight(key, &value);
+        self.by_use.insert(self.uses, key.clone());
+        let entry = CachedValue {
+            fingerprint,
+            value: value.clone(),
+            used_at: self.uses,
+        };
+        self.values.insert(key.clone(), entry);
+        while self.bytes > self.bytes_max
+            && let Some((_, oldest)) = self.by_use.pop_first()
+        {
+            self.forget(&oldest);
+        }
+        value
+    }
+
+    /// Frees the value of a key that has no cells any more.
+    pub(super) fn forget(&mut self, key: &Key) {
+        self.remove(key);
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<CachedValue> {
+        let entry = self.values.remove(key)?;
+        self.by_use.remove(&entry.used_at);
+        self.bytes -= weight(key, &entry.value);
+        Some(entry)
+    }
+}
+
+fn weight(key: &Key, value: &Value) -> usize {
+    ENTRY_BYTES + key.as_bytes().len() + value.size()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_merged_again_only_after_a_change_or_its_eviction() {
+        let mut cache = MergeCache::default();
+        let value = Value::new(&"1".repeat(BYTES_MIN / 3)).unwrap();
+        let reads = [
+            ("a", 1),
+            ("a", 1),
+            ("a", 2),
+            ("b", 1),
+            ("a", 2),
+            ("c", 1),
+            ("a", 2),
+            ("b", 1),
+        ];
+        let merges = reads.map(|(key, fingerprint)| {
+            let mut is_merged = false;
+            cache.get(&Key::new(key).unwrap(), fingerprint, || {
+                is_merged = true;
+                value.clone()
+            });
+            assert!(cache.bytes() <= BYTES_MIN);
+            is_merged
+        });
+        assert_eq!(merges, [true, false, true, true, false, true, false, true]);
+    }
+}

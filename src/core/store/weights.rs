@@ -1,0 +1,68 @@
+//! The bytes that keys, values and cells count against the store limit (protocol §8).
+//!
+//! Each figure is the average memory of its structure, including the spare room of the tables that
+//! hold it. `tests/memory` compares them with a counting allocator. The slots' own tables, up to
+//! 6 MiB, are left out.
+
+use crate::core::id::Key;
+use crate::core::id::text::INLINE_BYTES;
+use crate::core::write::{Value, Version};
+
+use super::stored_deps::INLINE_ENTRIES;
+
+/// A record, its place in the slot's hash table, and its entry in the key index.
+const RECORD: usize = 88;
+/// The time at which a record expires or can be collected.
+pub(super) const MARK: usize = 10;
+/// The entry for a version's dependencies, until they are pruned.
+const DEPENDENCIES: usize = 128;
+/// The allocation for dependencies that do not fit into that entry.
+const SHARED_DEPENDENCIES: usize = 48;
+pub(super) const CLOCK_ENTRY: usize = 48;
+/// The sums of a key with cells, and its entries in the slot and the key index.
+pub(super) const PATCHED_KEY: usize = 640;
+/// A cell's entry in its key.
+pub(super) const CELL_ENTRY: usize = 48;
+/// The allocation of a [`Cell`](crate::core::write::cell::Cell), which members share.
+pub(super) const CELL: usize = 176;
+
+/// Returns the memory of a shared text with this many bytes.
+pub(super) fn allocation(bytes: usize) -> usize {
+    (size_of::<usize>() + bytes).next_multiple_of(16)
+}
+
+/// Returns the memory that a key or a member takes beyond its record.
+pub(super) fn text(bytes: usize) -> usize {
+    if bytes <= INLINE_BYTES {
+        0
+    } else {
+        allocation(bytes)
+    }
+}
+
+/// Returns the weight of a record, apart from its mark and its dependencies.
+pub(super) fn record(key: &Key, value: Option<&Value>) -> usize {
+    RECORD + text(key.as_bytes().len()) + value.map_or(0, |it| allocation(it.size()))
+}
+
+/// Returns the weight of unpruned dependencies whose clock has this many entries.
+pub(super) fn dependencies(entries: usize) -> usize {
+    if entries <= INLINE_ENTRIES {
+        DEPENDENCIES
+    } else {
+        DEPENDENCIES + SHARED_DEPENDENCIES + entries * CLOCK_ENTRY
+    }
+}
+
+/// Returns the bytes that a store counts for a value or a tombstone which it has just applied.
+pub fn version_weight(key: &Key, version: &Version) -> usize {
+    let deps = &version.deps;
+    record(key, version.content.value())
+        + version.absent_from().map_or(0, |_| MARK)
+        + usize::from(!deps.is_empty()) * dependencies(deps.clock.len())
+}
+
+/// Returns the most that a PUT adds to a store, if its dependencies have this many entries.
+pub fn put_weight_max(key: &Key, value: &Value, dependency_entries: usize) -> usize {
+    record(key, Some(value)) + MARK + dependencies(dependency_entries)
+}

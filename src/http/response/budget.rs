@@ -1,0 +1,105 @@
+//! Limits the memory of the responses that their receivers have not read yet.
+//!
+//! A response refers to the values that it sends, and keeps them in memory even after the store has
+//! replaced them. Responses that send the same buffer count it once.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The address and the length of a buffer, which identify it while a response refers to it.
+type BufferId = (usize, usize);
+
+#[derive(Debug, Default)]
+struct Usage {
+    /// The number of references to each buffer.
+    buffers: BTreeMap<BufferId, usize>,
+    bytes: usize,
+}
+
+/// A limit on the bytes that unsent responses refer to. Clones share the count.
+#[derive(Debug, Clone)]
+pub(in crate::http) struct ResponseBudget {
+    usage: Arc<Mutex<Usage>>,
+    limit: usize,
+}
+
+impl ResponseBudget {
+    pub(in crate::http) fn with_limit(limit: usize) -> Self {
+        Self {
+            usage: Arc::default(),
+            limit,
+        }
+    }
+
+    pub(in crate::http) fn used(&self) -> usize {
+        self.usage().bytes
+    }
+
+    /// Counts `buffers` until the result is dropped. Returns `None` if they exceed the limit beside
+    /// those of other responses. One response alone may have any size.
+    pub(in crate::http) fn hold<'a>(
+        &self,
+        buffers: impl Iterator<Item = &'a [u8]>,
+    ) -> Option<Hold> {
+        let buffers: Vec<BufferId> = buffers.map(|it| (it.as_ptr().addr(), it.len())).collect();
+        let mut usage = self.usage();
+        let mut added = 0;
+        for id in &buffers {
+            let references = usage.buffers.entry(*id).or_default();
+            added += if *references == 0 { id.1 } else { 0 };
+            *references += 1;
+        }
+        usage.bytes += added;
+        let own: usize = buffers.iter().map(|(_, length)| length).sum();
+        let fits = usage.bytes <= self.limit.max(own);
+        drop(usage);
+        let budget = self.clone();
+        Some(Hold { budget, buffers }).filter(|_| fits)
+    }
+
+    fn usage(&self) -> MutexGuard<'_, Usage> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One response's share of a [`ResponseBudget`].
+#[derive(Debug)]
+pub(in crate::http) struct Hold {
+    budget: ResponseBudget,
+    buffers: Vec<BufferId>,
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        let mut usage = self.budget.usage();
+        for id in &self.buffers {
+            match usage.buffers.get_mut(id) {
+                Some(references) if *references > 1 => *references -= 1,
+                _ => {
+                    usage.buffers.remove(id);
+                    usage.bytes -= id.1;
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_buffer_counts_once_and_a_refused_response_not_at_all() {
+        let budget = ResponseBudget::with_limit(100);
+        let buffers = [60, 30, 20, 500].map(|length| vec![0_u8; length]);
+        let hold = |indexes: &[usize]| budget.hold(indexes.iter().map(|it| &buffers[*it][..]));
+        let first = hold(&[0]).unwrap();
+        let second = hold(&[0, 1]).unwrap();
+        assert!(hold(&[0, 2]).is_none() && hold(&[3]).is_none());
+        drop(second);
+        assert_eq!(budget.used(), 60);
+        drop(first);
+        assert!(hold(&[3]).is_some());
+        assert_eq!(budget.used(), 0);
+    }
+}

@@ -1,0 +1,84 @@
+//! Assembles a JSON response around the values that it sends, without copying large ones.
+
+use std::borrow::{Borrow, BorrowMut};
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use bytes::Bytes;
+
+use super::budget::ResponseBudget;
+use super::{CHUNK_BYTES, SharedBody, json_text};
+use crate::core::request::ClientRefusal;
+use crate::core::write::Value;
+use crate::service::ServiceError;
+
+/// A smaller value is copied, because a part of its own would cost more.
+const SHARED_MIN_BYTES: usize = 8 << 10;
+
+/// The body of a response: finished parts, and the text that follows them.
+#[derive(Debug, Default)]
+pub(in crate::http) struct JsonParts {
+    earlier: Vec<Bytes>,
+    pub(in crate::http) text: String,
+}
+
+impl From<String> for JsonParts {
+    fn from(text: String) -> Self {
+        Self {
+            earlier: Vec::new(),
+            text,
+        }
+    }
+}
+
+impl Borrow<String> for JsonParts {
+    fn borrow(&self) -> &String {
+        &self.text
+    }
+}
+
+impl BorrowMut<String> for JsonParts {
+    fn borrow_mut(&mut self) -> &mut String {
+        &mut self.text
+    }
+}
+
+impl JsonParts {
+    /// Returns the bytes of `value` that [`JsonParts::push_value`] adds to the text.
+    pub(in crate::http) fn copied_bytes(value: &Value) -> usize {
+        Some(value.size())
+            .filter(|it| *it < SHARED_MIN_BYTES)
+            .unwrap_or(0)
+    }
+
+    pub(in crate::http) fn push_value(&mut self, value: &Value) {
+        if value.size() < SHARED_MIN_BYTES {
+            return self.text.push_str(value.json());
+        }
+        self.earlier.push(std::mem::take(&mut self.text).into());
+        self.earlier.push(Bytes::from_owner(value.clone()));
+    }
+
+    /// Returns the response to a request that has written nothing, or a refusal if it is large and
+    /// `budget` has no room for it.
+    pub(in crate::http) fn into_response(
+        self,
+        status: StatusCode,
+        budget: &ResponseBudget,
+    ) -> Result<HttpResponse, ServiceError> {
+        let Self { mut earlier, text } = self;
+        if earlier.is_empty() && text.len() <= CHUNK_BYTES {
+            return Ok(json_text(status, text));
+        }
+        earlier.push(text.into());
+        if earlier.iter().map(Bytes::len).sum::<usize>() <= CHUNK_BYTES {
+            return Ok(json_text(status, earlier.concat()));
+        }
+        let hold = budget.hold(earlier.iter().map(AsRef::as_ref));
+        let hold = hold.ok_or(ServiceError::Refused(ClientRefusal::Overloaded))?;
+        Ok(json_text(
+            status,
+            SharedBody::new(earlier).holding(Some(hold)),
+        ))
+    }
+}
