@@ -275,6 +275,11 @@ impl Replica {
         self.watch_history.record_merge_mark(heartbeat.merge_mark);
         self.merging
             .adopt_mark(&self.slots, self.watermarks.stable(), &heartbeat);
+        if is_readable && self.slots.overlaps(&heartbeat.report.range_states) {
+            let closed = self.possibly_closed_upto(now);
+            self.merging
+                .inspect_heartbeat(&self.peers, &self.slots, &heartbeat, closed);
+        }
         if let Some(digest) = heartbeat.digest {
             let is_running = self.merging.has_full_repair_with(from);
             if self.digests.compare(from, digest, is_running, now) {

@@ -103,11 +103,31 @@ impl Merging {
             || page
                 .parts
                 .iter()
-                .any(|part| self.holds_late_write(peers, slots, part))
+                .any(|part| self.holds_late_write(peers, slots, &part.range_state))
         {
-            mark = mark.max(self.new_mark(slots, page, closed));
+            let states = page.parts.iter().map(|part| &part.range_state);
+            mark = mark.max(self.new_mark(slots.iter().chain(states), closed));
         }
         self.marks.latest = mark;
+    }
+
+    /// Sets the mark if another owner's watermark has passed a write that only this replica has.
+    /// That owner would set it when it fetches the write, but may end before it has passed it on.
+    /// The heartbeat's clocks must be resolved. `closed` is as for [`Self::inspect_page`].
+    pub(super) fn inspect_heartbeat(
+        &mut self,
+        peers: &Peers,
+        slots: &HeldSlots,
+        heartbeat: &Heartbeat,
+        closed: Timestamp,
+    ) {
+        let owned = peers.cluster().slots_of(heartbeat.from.member);
+        let states = &heartbeat.report.range_states;
+        let mut served =
+            (states.iter()).filter(|it| it.bootstrapped && it.slots.intersects(&owned));
+        if self.pending().is_none() && served.any(|it| self.holds_late_write(peers, slots, it)) {
+            self.marks.latest = self.new_mark(slots.iter().chain(states), closed);
+        }
     }
 
     /// Joins the merge of another owner. A full repair corrects only the replica that requests it,
@@ -131,12 +151,13 @@ impl Merging {
         }
     }
 
-    /// Returns a time after `closed` that no watermark has reached yet. A peer that had forgotten
-    /// the slowest member has followed a faster clock, and repairs copy its watermark.
-    fn new_mark(&self, slots: &HeldSlots, page: &RepairPage, closed: Timestamp) -> Timestamp {
-        let states = slots
-            .iter()
-            .chain(page.parts.iter().map(|it| &it.range_state));
+    /// Returns a time after `closed` that no watermark of `states` has reached yet. A peer that had
+    /// forgotten the slowest member has followed a faster clock, and repairs copy its watermark.
+    fn new_mark<'a>(
+        &self,
+        states: impl Iterator<Item = &'a RangeState>,
+        closed: Timestamp,
+    ) -> Timestamp {
         let watermarks = states.map(|it| it.coverage.watermark.highest());
         watermarks
             .fold(self.marks.settled.max(closed), Timestamp::max)
@@ -146,35 +167,34 @@ impl Merging {
     /// True if the peer's watermark may have passed a write that only this replica has, and the
     /// merge mark is not above that watermark yet. The peer cannot be relied on to notice: if it is
     /// handing the slots off, it never fetches the write.
-    fn holds_late_write(&self, peers: &Peers, held: &HeldSlots, part: &RepairPart) -> bool {
+    fn holds_late_write(&self, peers: &Peers, held: &HeldSlots, theirs: &RangeState) -> bool {
         let RangeState {
             slots,
             coverage,
             history,
             ..
-        } = &part.range_state;
+        } = theirs;
+        let cluster = peers.cluster();
         let watermark = coverage.watermark.highest();
-        let is_passed = |writer: Writer, last: Timestamp| {
-            // The clock shows only the last write. A forgotten writer may have made earlier ones.
-            let first = if peers
-                .cluster()
-                .was_forgotten(writer.member, writer.generation)
-            {
-                coverage
-                    .clock
-                    .get(&writer)
-                    .max(history.untracked_upto)
-                    .next()
-            } else {
-                last
-            };
+        let is_passed = |own: &RangeState, writer: Writer| {
+            let last = own.coverage.clock.get(&writer);
+            let precedes_history = cluster.generation(writer.member) != writer.generation
+                && own.coverage.watermark.highest() < history.origin;
+            // The clock shows only the last write. If the peer has not waited for the writer, it
+            // may lack earlier ones.
+            let first =
+                if precedes_history || cluster.was_forgotten(writer.member, writer.generation) {
+                    let covered = coverage.clock.get(&writer);
+                    covered.max(history.untracked_upto).next()
+                } else {
+                    last
+                };
             history.untracked_upto < last && first <= watermark
         };
         self.marks.latest <= watermark
             && held.assigned().within(slots).any(|own| {
-                let clock = &own.coverage.clock;
-                let mut ahead = clock.ahead_of(&coverage.clock, &own.slots);
-                ahead.any(|writer| is_passed(writer, clock.get(&writer)))
+                let mut ahead = own.coverage.clock.ahead_of(&coverage.clock, &own.slots);
+                ahead.any(|writer| is_passed(&own, writer))
             })
     }
 

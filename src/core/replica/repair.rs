@@ -298,14 +298,19 @@ impl Replica {
             // A replica that still had one of those tombstones may have erased the open totals.
             self.writer.end_totals(self.time.hlc());
         }
+        let closed = self.possibly_closed_upto(now);
+        self.merging
+            .inspect_page(&self.peers, &self.slots, page, has_missed, closed);
+    }
+
+    /// Returns the latest time that any watermark may have passed.
+    pub(super) fn possibly_closed_upto(&self, now: Millis) -> Timestamp {
         // Watermarks trail the slowest member's clock.
         let slowest_ms = self
             .peers
             .slowest_clock_ms(self.time.vote().extrapolated_ms(now));
-        let closed = Timestamp::from_ms(slowest_ms)
+        Timestamp::from_ms(slowest_ms)
             .max(self.watermarks.closed_timestamp())
-            .max(self.stable_upto());
-        self.merging
-            .inspect_page(&self.peers, &self.slots, page, has_missed, closed);
+            .max(self.stable_upto())
     }
 }

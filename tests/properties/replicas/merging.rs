@@ -1,5 +1,7 @@
 //! Tests of the merge mark, which makes replicas compare all data after old data has returned.
 
+use std::sync::Arc;
+
 use causet::core::Millis;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
@@ -92,6 +94,35 @@ fn a_forgotten_writer_sets_the_merge_mark_even_if_its_last_write_is_above_the_wa
         returning.repair_from(&mut peer, 40);
         assert_eq!(returning.keys(), set(&["x", "y"]));
         assert_eq!(returning.replica.pending_merge().is_some(), was_forgotten);
+    }
+}
+
+#[test]
+fn a_heartbeat_sets_the_merge_mark_if_its_watermark_has_passed_a_write_that_it_lacks() {
+    for (watermark_ms, is_merge) in [(14, false), (30, true)] {
+        let (mut returning, mut peer) = returning_and_peer(&[15], watermark_ms);
+        returning.receive_heartbeat(&mut peer, 40);
+        assert_eq!(returning.replica.pending_merge().is_some(), is_merge);
+    }
+}
+
+#[test]
+fn an_ended_writer_sets_the_merge_mark_at_a_peer_that_has_since_started_without_data() {
+    for has_started_empty in [false, true] {
+        let (mut returning, mut peer) = returning_and_peer(&[15, 33], 30);
+        let generation = Generation::new(10_000, 0);
+        returning.replica.renew(generation);
+        returning.change_cluster(&[], 38, |cluster| {
+            cluster.record_generation(member(1), generation);
+        });
+        peer.amend(38, |checkpoint| {
+            for state in &mut Arc::make_mut(&mut checkpoint.report).range_states {
+                state.history.origin = Timestamp::from_ms(if has_started_empty { 20 } else { 0 });
+            }
+        });
+        returning.receive_heartbeat(&mut peer, 40);
+        let mark = returning.replica.pending_merge();
+        assert_eq!(mark.is_some(), has_started_empty);
     }
 }
 
