@@ -235,13 +235,18 @@ class Cluster:
                 print(f"--- log of {replica.address}\n{replica.last_lines()}", file=sys.stderr)
         self.directory.cleanup()
 
-    def add(self, program):
-        """Starts one more replica, which the others learn of from itself; its address."""
+    def start_newcomer(self, program: pathlib.Path) -> str:
+        """Starts one more replica, which the others learn of from itself, and returns its address at once."""
         address = f"127.0.0.1:{free_port([int(known.rsplit(':', 1)[1]) for known in self.addresses])}"
         view = [*self.addresses, address]
         self.replicas.append(Replica(program, address, view, self.directory.name, sync=self.sync))
         self.replicas[-1].start()
         self.addresses = sorted(view)
+        return address
+
+    def add(self, program):
+        """Starts one more replica, and returns its address once it is ready and in all views."""
+        address = self.start_newcomer(program)
         self.await_full_views(10)
         return address
 

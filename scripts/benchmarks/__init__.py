@@ -1,7 +1,7 @@
 """The parts of scripts/benchmark. They need only Python's standard library.
 
-servers    processes, containers, sockets, etcd, redis, subjects
-measuring  plan, load, costs, scale_out, visibility, footprint, instructions, machine
+servers    processes, containers, sockets, etcd, redis, subjects, pairs
+measuring  plan, load, probes, costs, scale_out, visibility, footprint, memory, pauses, instructions, machine
 reporting  results, figures, markdown, charts, page
 
 The reporting modules see only the saved results, so a page can be rendered again without a run.

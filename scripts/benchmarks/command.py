@@ -6,14 +6,17 @@
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
+  memory      memory of one server for a session with a TTL, and for a member of a set
+  pauses      the longest pause during background work on three million keys; one run
   python      CPU time of a read in a Python program, beside redis-py
 
-Each section makes two runs, and extends both until they agree within a tenth. That takes 15 to 45
+Each section makes two runs, and extends both until they agree within a tenth. That takes 20 to 50
 minutes after the build, and needs Linux and a quiet machine. Peers that are not installed
 (redis-server, webdis, nutcracker, etcd) are left out. All traffic stays on 127.0.0.1.
 
-New results replace those of the same sections in target/benchmark/results.json. Once that file has all
-sections, the script rewrites docs/reference/performance.md, the chart, and the headline in README.md.
+New results replace those of the same sections in target/benchmark/results.json. The script then rewrites
+the sections of docs/reference/performance.md that this file has, and leaves the others as they are. The
+chart needs `costs`, and the headline in README.md needs `costs` and `scale-out`.
 """
 
 # mypy: allow-untyped-calls
@@ -35,8 +38,10 @@ from . import (
     footprint,
     instructions,
     machine,
+    memory,
     page,
     patches,
+    pauses,
     python_client,
     results,
     scale_out,
@@ -52,6 +57,8 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "scale-out": scale_out.measure,
     "visibility": visibility.measure,
     "footprint": footprint.measure,
+    "memory": memory.measure,
+    "pauses": pauses.measure,
     "python": python_client.measure,
 }
 
@@ -117,8 +124,9 @@ def benchmark() -> None:
     file = (options.output or TARGET / "benchmark") / "results.json"
     saved = results.read(file) if options.render else measure(options, file)
     if absent := [section for section in SECTIONS if section not in saved]:
-        progress(f"the page is unchanged until these sections are measured too: {' '.join(absent)}")
-        return
+        progress(f"the page keeps its figures for these sections: {' '.join(absent)}")
+    if len(saved.keys() & page.HEADLINE_SECTIONS) == 1:
+        progress(f"the headline in the README is out of date until both are measured: {' '.join(sorted(page.HEADLINE_SECTIONS))}")
     for path in page.write(saved, REPOSITORY, options.output or REPOSITORY):
         progress(f"wrote {path}")
 

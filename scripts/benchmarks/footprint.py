@@ -3,8 +3,6 @@
 # mypy: allow-untyped-calls
 
 import contextlib
-import shlex
-import subprocess
 import tempfile
 import time
 from collections.abc import Callable
@@ -13,10 +11,10 @@ from pathlib import Path
 
 from local_cluster import VALUE, Client, Cluster, key, wait_until
 
-from . import redis, subjects
+from . import redis
 from .load import Generator, Load
 from .plan import Plan, turns
-from .processes import free_addresses, resident_bytes, running
+from .processes import free_addresses, resident_bytes
 from .results import Run, Section, record
 
 KEYS, STARTS = 1_000_000, 5
@@ -58,32 +56,26 @@ def filled_causet(plan: Plan, keys: int, stack: contextlib.ExitStack) -> Stopped
 
 def filled_redis(keys: int, stack: contextlib.ExitStack) -> Stopped:
     directory, [address] = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-")), free_addresses(1)
-    host, port = address.split(":")
-    command = "redis-server", "--bind", host, "--port", port, "--dir", directory, *shlex.split(redis.ON_DISK)
 
     def has(count: int) -> bool:
         return redis.ask(address, "DBSIZE") == b":%d\r\n" % count
 
-    with running(*command) as pid:
-        wait_until(10, "Redis responds", lambda: has(0))
+    with redis.server(address, directory, redis.ON_DISK) as pid:
         empty = resident_bytes(pid)
-        commands = "".join(f"SET {key(number)} {VALUE}\r\n" for number in range(keys))
-        subprocess.run(["redis-cli", "-h", host, "-p", port, "--pipe"], input=commands, text=True, capture_output=True, check=True)
+        redis.pipe(address, (f"SET {key(number)} {VALUE}" for number in range(keys)))
         wait_until(60, "Redis has rewritten its file", lambda: redis.is_at_rest(address))
         resident = resident_bytes(pid) - empty
 
     def start() -> float:
         began = time.monotonic()
-        with running(*command):
+        with redis.server(address, directory, redis.ON_DISK):
             return float(wait_until(60, "Redis has all keys", lambda: has(keys), since=began))
 
     return Stopped("Redis", resident, Path(directory), start)
 
 
 def measure(plan: Plan) -> Section:
-    keys, has_redis = int(KEYS * plan.scale), not subjects.plain_redis().reason_to_leave_out()
-    if not has_redis:
-        plan.setup["missing"]["Redis"] = "it is not installed"
+    keys, has_redis = int(KEYS * plan.scale), plan.has_redis()
 
     def measure_pass() -> Run:
         run: Run = {}

@@ -1,17 +1,30 @@
-"""Sends load with `causet bench`, or with `redis-benchmark` for Redis' own protocol."""
+"""Sends load with `causet bench`, or with `redis-benchmark` for Redis' own protocol.
+
+`write_batches` sends the writes that `causet bench` lacks: given keys and members, TTLs, and deletes.
+"""
+
+# mypy: allow-untyped-calls
 
 import csv
 import json
 import os
+import re
 import subprocess
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
-from local_cluster import VALUE, Violation
+from local_cluster import VALUE, Violation, wait_until
 
 from .processes import Servers
+from .sockets import connect, exchange, request
 
 KEYS = 10_000
+BATCH_WRITES = 1_000
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -101,3 +114,28 @@ class Generator:
             raise Violation(f"redis-benchmark has failed: {done.stderr.strip()}")
         [row] = csv.DictReader(done.stdout.splitlines())
         return Outcome(requests, float(row["rps"]))
+
+
+def chunks(items: Sequence[T], size: int = BATCH_WRITES) -> Iterator[Sequence[T]]:
+    return (items[start : start + size] for start in range(0, len(items), size))
+
+
+def write_batches(address: str, batches: Iterable[Sequence[str]]) -> None:
+    """Sends unordered batches, one at a time. Repeats a batch that gets 503, so it must be idempotent.
+
+    Each write is JSON text, because encoding and parsing would take Python as long as the server needs.
+    """
+
+    def is_applied(writes: Sequence[str]) -> bool:
+        body = f'{{"ordered":false,"writes":[{",".join(writes)}]}}'.encode()
+        response, _ = exchange(connection, request(address, "POST", "/batch/write", body))
+        status = response.split(maxsplit=2)[1]
+        statuses = set(re.findall(rb'"status":(\d+)', response)) if status == b"200" else {status}
+        # A repeated delete gets 404.
+        if not statuses or statuses - {b"200", b"201", b"404", b"503"}:
+            raise Violation(f"a batch to {address} has failed with {sorted(map(int, statuses))}: {response[:500]!r}")
+        return b"503" not in statuses
+
+    with connect(address) as connection:
+        for batch in batches:
+            wait_until(60, f"{address} takes a batch", partial(is_applied, batch))

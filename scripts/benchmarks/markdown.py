@@ -29,12 +29,16 @@ def blocks(*parts: str) -> str:
     return "\n\n".join(filter(None, parts))
 
 
-def replace_block(page: str, name: str, content: str) -> str:
-    """Replaces the text between a block's markers. Raises ValueError unless the page has them once."""
+def find_block(page: str, name: str) -> re.Match[str]:
+    """Group 1 is the text between a block's markers. Raises ValueError unless the page has them once."""
     start = f"<!-- benchmark: {name} -->"
     # A block without its end marker must not swallow the text up to the end of the next block.
-    pattern = f"{start}(?:(?!<!-- benchmark:).)*?{END_MARKER}"
-    replaced, count = re.subn(pattern, lambda _: blocks(start, content, END_MARKER), page, flags=re.DOTALL)
-    if count != 1:
-        raise ValueError(f"expected one pair of the markers {start} and {END_MARKER}, found {count}")
-    return replaced
+    matches = list(re.finditer(f"{start}((?:(?!<!-- benchmark:).)*?){END_MARKER}", page, flags=re.DOTALL))
+    if len(matches) != 1:
+        raise ValueError(f"expected one pair of the markers {start} and {END_MARKER}, found {len(matches)}")
+    return matches[0]
+
+
+def replace_block(page: str, name: str, content: str) -> str:
+    start, end = find_block(page, name).span(1)
+    return blocks(page[:start], content, page[end:])

@@ -1,10 +1,20 @@
 """Writes the figures of the performance page, its chart, and the headline in the README."""
 
+import math
+import re
 import statistics
 from pathlib import Path
 
 from . import charts, figures
-from .markdown import blocks, listing, number, paragraph, replace_block, table
+from .markdown import (
+    blocks,
+    find_block,
+    listing,
+    number,
+    paragraph,
+    replace_block,
+    table,
+)
 from .results import (
     CAUSET,
     PUT_64,
@@ -17,6 +27,19 @@ from .results import (
 )
 
 PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
+HEADLINE_SECTIONS = {"costs", "scale-out"}
+
+
+def maxima_table(section: Section) -> str:
+    """Absolute figures. A column without a unit is a count."""
+
+    def cell(value: float, unit: str) -> str:
+        if math.isinf(value):
+            return "beyond the histogram"
+        return f"{number(value)} {unit}" if unit else f"{value:,.0f}"
+
+    [run], units = section["runs"], section["units"]
+    return table(["", *units], ([name, *(cell(max(row[it]), units[it]) for it in units)] for name, row in run.items()))
 
 
 def section_text(section: Section) -> str:
@@ -25,6 +48,8 @@ def section_text(section: Section) -> str:
     run, units = figures.pooled(section), section["units"]
     if not run:
         return paragraph(" ".join(notes))
+    if len(section["runs"]) == 1:
+        return blocks(maxima_table(section), paragraph(" ".join(notes)))
     unit, *others = run
     rows = [[unit, *(f"{number(statistics.median(run[unit][it]))} {units[it]}".strip() for it in units)]]
     rows += [[name, *(f"× {figures.ratio(run, name, it):.2f}" for it in units)] for name in others]
@@ -52,27 +77,43 @@ def headline(results: Results) -> str:
     return paragraph(f"{sentence[0].upper()}{sentence[1:]}.") if claims else ""
 
 
-def setup_text(results: Results) -> str:
-    """Names the sections of each origin if the results come from several."""
-    origins: dict[str, list[str]] = {}
-    settings: dict[str, str] = {}
+def parse_setup(text: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Reads what `setup_text` has written: the origin of each section, and the settings of each subject."""
+    origins: dict[str, str] = {}
+    for part in text.split("\n\n"):
+        if match := re.fullmatch(r"Measured (?:\((.*?)\) )?(on .*)", " ".join(part.split())):
+            origins |= dict.fromkeys(re.findall(r"`(.*?)`", match[1]) if match[1] else SECTIONS, match[2])
+    rows = re.findall(r"^\| (.*?) \| (.*) \|$", text, flags=re.MULTILINE)
+    return origins, dict(rows[1:])
+
+
+def setup_text(results: Results, previous: str) -> str:
+    """Keeps what `previous` says about sections without results. Names the sections if their origins differ."""
+    origins, settings = parse_setup("" if results.keys() >= set(SECTIONS) else previous)
+    settings["causet"] = "Default settings. “On disk” adds `--data-dir`, which syncs every 100 ms"
     for name, section in results.items():
         it = section["setup"]
-        origins.setdefault(f"on {it['date']} with {listing(it['versions'])}. The machine has {it['machine']}.", []).append(f"`{name}`")
+        origins[name] = f"on {it['date']} with {listing(it['versions'])}. The machine has {it['machine']}."
         settings |= it["settings"]
-    texts = [paragraph(f"Measured {f'({listing(names)}) ' * (len(origins) > 1)}{text}") for text, names in origins.items()]
-    ours = "causet", "Default settings. “On disk” adds `--data-dir`, which syncs every 100 ms"
-    return blocks(*texts, table(["subject", "settings"], [ours, *settings.items()]))
+    sections: dict[str, list[str]] = {}
+    for name, origin in origins.items():
+        sections.setdefault(origin, []).append(f"`{name}`")
+    is_uniform = len(sections) == 1 and len(origins) == len(SECTIONS)
+    texts = [paragraph(f"Measured {'' if is_uniform else f'({listing(names)}) '}{origin}") for origin, names in sections.items()]
+    return blocks(*texts, table(["subject", "settings"], settings.items()))
 
 
 def render(results: Results, page: str, readme: str) -> dict[str, str]:
-    """The new content of each file, by its path in the repository. `results` must have all sections."""
-    drawn = chart(results["costs"])
-    for name in SECTIONS:
-        page = replace_block(page, name, section_text(results[name]))
-    page = replace_block(page, "setup", setup_text(results))
-    readme = replace_block(readme, "headline", blocks(headline(results), f"![{drawn.title}]({CHART})"))
-    return {PAGE: page, README: readme, CHART: charts.draw(drawn)}
+    """The new content of each file that `results` affect, by its path in the repository."""
+    for name, section in results.items():
+        page = replace_block(page, name, section_text(section))
+    files = {PAGE: replace_block(page, "setup", setup_text(results, find_block(page, "setup")[1]))}
+    if "costs" in results:
+        drawn = chart(results["costs"])
+        files[CHART] = charts.draw(drawn)
+        if results.keys() >= HEADLINE_SECTIONS:
+            files[README] = replace_block(readme, "headline", blocks(headline(results), f"![{drawn.title}]({CHART})"))
+    return files
 
 
 def write(results: Results, repository: Path, destination: Path) -> list[Path]:

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from . import figures
 from .results import Run, Section, Setup, extend
-from .subjects import Subject
+from .subjects import Subject, plain_redis
 
 T = TypeVar("T")
 STARTED = time.monotonic()
@@ -39,6 +39,12 @@ class Plan:
             elif subject.settings:
                 self.setup["settings"][subject.name] = subject.settings
         return [subject for subject in subjects if subject.name not in self.setup["missing"]]
+
+    def has_redis(self) -> bool:
+        """True if Redis is installed. Otherwise records that it is left out."""
+        if plain_redis().reason_to_leave_out():
+            self.setup["missing"]["Redis"] = "it is not installed"
+        return "Redis" not in self.setup["missing"]
 
     def until_agreed(self, units: dict[str, str], measure_pass: Callable[[], Run]) -> Section:
         """Adds a pass to each of two runs until they agree. A pass starts its own servers, and none is discarded."""

@@ -6,11 +6,12 @@ import contextlib
 import json
 import os
 import shlex
+import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from local_cluster import Client, wait_until
+from local_cluster import Client, Violation, wait_until
 
 from .processes import Servers, free_addresses, running
 from .sockets import connect
@@ -40,12 +41,36 @@ def ask(address: str, command: str) -> bytes:
     return b""
 
 
+def info(address: str, section: str) -> dict[str, str]:
+    lines = ask(address, f"INFO {section}").decode().splitlines()
+    if not lines:
+        raise Violation(f"Redis at {address} does not respond")
+    return dict(line.split(":", 1) for line in lines if ":" in line)
+
+
+def pipe(address: str, commands: Iterable[str]) -> None:
+    """Sends inline commands without waiting for each response. All must succeed."""
+    host, port = address.split(":")
+    text = "".join(f"{command}\r\n" for command in commands)
+    done = subprocess.run(["redis-cli", "-h", host, "-p", port, "--pipe"], input=text, text=True, capture_output=True, check=False)
+    if done.returncode:
+        raise Violation(f"redis-cli has failed: {(done.stderr or done.stdout)[:500].strip()}")
+
+
 def is_at_rest(address: str) -> bool:
     """True if the server does not rewrite its append-only file, and has no reason to."""
-    lines = ask(address, "INFO persistence").decode().splitlines()
-    info = dict(line.split(":", 1) for line in lines if ":" in line)
-    is_due = int(info["aof_current_size"]) > max(64 << 20, 2 * int(info["aof_base_size"]))
-    return info["aof_rewrite_in_progress"] == "0" and not is_due
+    state = info(address, "persistence")
+    is_due = int(state["aof_current_size"]) > max(64 << 20, 2 * int(state["aof_base_size"]))
+    return state["aof_rewrite_in_progress"] == "0" and not is_due
+
+
+@contextlib.contextmanager
+def server(address: str, directory: str, flags: str) -> Iterator[int]:
+    """Yields the process id of one server once it responds. It may still be loading its files."""
+    host, port = address.split(":")
+    with running("redis-server", "--bind", host, "--port", port, "--dir", directory, *shlex.split(flags)) as pid:
+        wait_until(10, "Redis responds", lambda: ask(address, "PING"))
+        yield pid
 
 
 @contextlib.contextmanager
@@ -54,15 +79,11 @@ def redis_cluster(flags: str) -> Iterator[Servers]:
     with contextlib.ExitStack() as stack:
         primary, *replicas = addresses = free_addresses(3)
 
-        def start(address: str, *role: str) -> int:
-            host, port = address.split(":")
+        def start(address: str, role: str = "") -> int:
             directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-"))
-            place = "--bind", host, "--port", port, "--dir", directory
-            pid = stack.enter_context(running("redis-server", *place, *shlex.split(flags), *role))
-            wait_until(10, "Redis responds", lambda: ask(address, "PING"))
-            return pid
+            return stack.enter_context(server(address, directory, f"{flags} {role}"))
 
-        pids = [start(primary), *(start(replica, "--replicaof", *primary.split(":")) for replica in replicas)]
+        pids = [start(primary), *(start(replica, f"--replicaof {primary.replace(':', ' ')}") for replica in replicas)]
         # After the first copy, the primary holds back writes until the replica's next acknowledgement.
         ask(primary, "SET started yes")
         wait_until(10, "the replicas have copied", lambda: all(b"yes" in ask(it, "GET started") for it in replicas))

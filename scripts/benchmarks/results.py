@@ -27,7 +27,10 @@ class Setup(TypedDict):
 
 
 class Section(TypedDict):
-    """Two runs that share no server process. `units` is indexed by column."""
+    """Two runs that share no server process. `units` is indexed by column.
+
+    A section of maxima has only one run, with a scenario in place of each subject.
+    """
 
     setup: Setup
     units: dict[str, str]
@@ -36,7 +39,7 @@ class Section(TypedDict):
 
 Results = dict[str, Section]
 
-SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint", "python"
+SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint", "memory", "pauses", "python"
 
 
 def record(run: Run, subject: str, column: str, *values: float) -> None:

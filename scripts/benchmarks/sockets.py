@@ -1,6 +1,7 @@
 """Raw sockets with the kernel's receive timestamps, so that all stores get the same thin client."""
 
 import json
+import re
 import socket
 import struct
 import time
@@ -12,7 +13,8 @@ TIMESPEC = struct.Struct("ll")
 
 
 def request(address: str, method: str, path: str, body: object = None) -> bytes:
-    content = b"" if body is None else json.dumps(body).encode()
+    """A body of bytes is sent as it is, and any other as JSON."""
+    content = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
     head = f"{method} {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {len(content)}\r\n\r\n"
     return head.encode() + content
 
@@ -33,3 +35,16 @@ def receive(connection: socket.socket) -> tuple[bytes, int]:
     # The kernel may start to take timestamps only a moment after a socket has asked for them.
     seconds, nanoseconds = TIMESPEC.unpack(controls[0][2]) if controls else (0, time.time_ns())
     return data, seconds * 10**9 + nanoseconds
+
+
+def exchange(connection: socket.socket, message: bytes) -> tuple[bytes, int]:
+    """The response to a request, and the time in nanoseconds at which the kernel received its end."""
+    connection.sendall(message)
+    response = b""
+    while True:
+        data, arrived = receive(connection)
+        response += data
+        head, separator, body = response.partition(b"\r\n\r\n")
+        length = re.search(rb"(?i)content-length: *(\d+)", head)
+        if separator and (len(body) >= int(length[1]) if length else body.endswith(b"\r\n\r\n")):
+            return response, arrived

@@ -3,11 +3,12 @@
 import contextlib
 import io
 import unittest
+from collections import Counter
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import figures, page
-from .markdown import replace_block
+from . import figures, page, pauses
+from .markdown import find_block, replace_block
 from .plan import Plan
 from .results import (
     CAUSET,
@@ -64,6 +65,32 @@ class PageTest(unittest.TestCase):
         second = page.render(invented(1.1), first[page.PAGE], first[page.README])
         self.assertEqual(second, page.render(invented(1.1), PAGE, README))
         self.assertRegex(second[page.README], r"(?s)\Abefore\n.*\nafter\n\Z")
+
+    def test_some_sections_leave_the_others_and_their_origins(self) -> None:
+        whole = page.render(invented(5), PAGE, README)[page.PAGE]
+        section = invented(2)["memory"]
+        section["setup"]["date"] = "2001-01-01"
+        files = page.render({"memory": section}, whole, README)
+        self.assertEqual(list(files), [page.PAGE])
+        changed = [it for it in SECTIONS if find_block(files[page.PAGE], it)[1] != find_block(whole, it)[1]]
+        self.assertEqual(changed, ["memory"])
+        origins, _ = page.parse_setup(find_block(files[page.PAGE], "setup")[1])
+        self.assertEqual({it: origins[it][3:7] for it in SECTIONS}, dict.fromkeys(SECTIONS, "2000") | {"memory": "2001"})
+
+    def test_no_results_leave_the_page_as_it_is(self) -> None:
+        self.assertEqual(page.render({}, PAGE, README), {page.PAGE: PAGE})
+
+    def test_pauses_are_absolute_maxima_beside_the_broken_links(self) -> None:
+        run: Run = {pauses.EXPIRY: {"causet": [4, 900], "Redis": [25, 1], pauses.STEP: [3.2], pauses.BREAKS: [2]}}
+        text = page.section_text(Section(setup=setup({}), units=pauses.UNITS, runs=[run]))
+        self.assertIn("| mass expiry | 900 ms | 25.0 ms | 3.20 ms | 2 |", text)
+
+    def test_the_longest_step_is_bounded_by_the_highest_bucket_of_any_actor(self) -> None:
+        buckets = {"store": {"0.001": 7, "0.002": 8, "0.004": 8, "+Inf": 8}, "view": {"0.001": 3, "0.002": 3, "0.004": 3, "+Inf": 3}}
+        series = 'causet_actor_step_seconds_bucket{{actor="{}",le="{}"}}'
+        increases = Counter({series.format(actor, bound): count for actor, it in buckets.items() for bound, count in it.items()})
+        self.assertEqual(pauses.longest_step_ms(increases), 2)
+        self.assertIsNone(pauses.longest_step_ms(Counter()))
 
     def test_a_block_without_its_end_marker_is_refused(self) -> None:
         with self.assertRaises(ValueError):

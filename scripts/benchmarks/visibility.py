@@ -2,8 +2,6 @@
 
 import base64
 import contextlib
-import re
-import socket
 import statistics
 import time
 
@@ -12,7 +10,7 @@ from local_cluster import Violation
 from . import subjects
 from .plan import Plan, turns
 from .results import Run, Section, record
-from .sockets import connect, receive, request
+from .sockets import connect, exchange, request
 
 ACKNOWLEDGED, VISIBLE = "until the acknowledgement", "until a peer returns the value"
 ROUNDS, WRITES = 8, 100
@@ -34,19 +32,6 @@ def read_request(api: str, address: str) -> bytes:
     if api == "etcd":
         return request(address, "POST", "/v3/kv/range", {"key": ETCD_KEY, "serializable": True})
     return request(address, "GET", f"/GET/{KEY}" if api == "webdis" else f"/kvs/{KEY}")
-
-
-def exchange(connection: socket.socket, message: bytes) -> tuple[bytes, int]:
-    """The response to a request, and the time in nanoseconds at which the kernel received its end."""
-    connection.sendall(message)
-    response = b""
-    while True:
-        data, arrived = receive(connection)
-        response += data
-        head, separator, body = response.partition(b"\r\n\r\n")
-        length = re.search(rb"(?i)content-length: *(\d+)", head)
-        if separator and (len(body) >= int(length[1]) if length else body.endswith(b"\r\n\r\n")):
-            return response, arrived
 
 
 def time_writes(api: str, addresses: list[str], count: int) -> dict[str, list[float]]:
