@@ -486,10 +486,34 @@ impl Replica {
     /// Returns the resident memory of the process, in bytes.
     #[cfg(target_os = "linux")]
     pub(crate) fn memory(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        self.size_in_status("VmRSS:")
+    }
+
+    /// Returns the most resident memory that the process has had, in bytes.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn peak_memory(&self) -> u64 {
+        self.size_in_status("VmHWM:")
+    }
+
+    #[cfg(target_os = "linux")]
+    fn size_in_status(&self, label: &str) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(label));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-        kib.expect("a line VmRSS: NUMBER kB") << 10
+        kib.expect("a line LABEL: NUMBER kB") << 10
+    }
+
+    /// Returns the CPU time of the threads that the process has now. The figure of a running thread
+    /// lags by up to one tick of the scheduler.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn cpu_time(&self) -> Duration {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid())).unwrap();
+        let files = threads.flatten().map(|it| it.path().join("schedstat"));
+        let lines = files.filter_map(|file| fs::read_to_string(file).ok());
+        let nanos = lines.filter_map(|line| line.split(' ').next()?.parse::<u64>().ok());
+        let time = Duration::from_nanos(nanos.sum());
+        assert!(!time.is_zero(), "the kernel has no scheduler statistics");
+        time
     }
 
     /// Returns everything that the replica has printed, across restarts.

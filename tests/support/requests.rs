@@ -46,6 +46,22 @@ pub(crate) fn unordered_batch_write(writes: &Value, metadata: &Metadata) -> Requ
     )
 }
 
+/// Returns the JSON texts of `count` items, separated by commas. An unoptimized test builds a large
+/// body much faster in this way than as a [`Value`].
+pub(crate) fn joined(count: usize, item: impl FnMut(usize) -> String) -> String {
+    (0..count).map(item).collect::<Vec<_>>().join(",")
+}
+
+/// Returns a JSON array of `count` short strings, which are distinct and sorted.
+pub(crate) fn members(count: usize) -> String {
+    format!("[{}]", joined(count, |number| format!(r#""m{number:05}""#)))
+}
+
+/// Returns a JSON string of `bytes` bytes.
+pub(crate) fn string_of_size(bytes: usize) -> String {
+    format!(r#""{}""#, "x".repeat(bytes - 2))
+}
+
 fn batch(operation: &str, members: &str, metadata: &Metadata) -> Request {
     let body = format!(r#"{{{members},"causal-metadata":{}}}"#, metadata.text());
     Request::new("POST", &format!("/batch/{operation}")).body(body)

@@ -15,6 +15,8 @@ mod peer_reports;
 pub(crate) mod removal;
 pub(crate) mod reshard_data;
 mod reshard_requests;
+#[cfg(target_os = "linux")]
+mod resources;
 mod rolling_upgrade;
 mod shard_status;
 mod shutdown;

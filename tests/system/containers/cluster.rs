@@ -38,6 +38,8 @@ pub(super) struct ContainerCluster {
     name: String,
     size: usize,
     image: &'static str,
+    /// Further options of `docker create`, for every replica.
+    options: &'static [&'static str],
     /// The `N` of the subnet `10.231.N.0/24`.
     subnet: u8,
     /// The open tunnels into the containers, by replica index.
@@ -52,6 +54,20 @@ impl ContainerCluster {
 
     /// Like [`ContainerCluster::start`], with `size` replicas that have these variables.
     pub(super) fn start_with(size: usize, variables: &[(&str, &str)], test: &str) -> Option<Self> {
+        Self::launch(size, variables, &[], test)
+    }
+
+    /// Like [`ContainerCluster::start`], with `size` replicas that have 256 MiB each and no swap.
+    pub(super) fn start_small(size: usize, test: &str) -> Option<Self> {
+        Self::launch(size, &[], &["--memory=256m", "--memory-swap=256m"], test)
+    }
+
+    fn launch(
+        size: usize,
+        variables: &[(&str, &str)],
+        options: &'static [&'static str],
+        test: &str,
+    ) -> Option<Self> {
         let image = image::acquire()?;
         let name = docker::unique_name(test);
         let cluster = Self {
@@ -59,6 +75,7 @@ impl ContainerCluster {
             name,
             size,
             image,
+            options,
             tunnels: Mutex::default(),
         };
         for replica in cluster.all() {
@@ -109,6 +126,7 @@ impl ContainerCluster {
         arguments.extend(["--network", &self.name, "--ip", &ip]);
         arguments.extend(["--publish", "127.0.0.1::8090", &address, &view]);
         arguments.extend(variables.iter().map(String::as_str));
+        arguments.extend(self.options);
         // Docker starts a process for each health check, and many of them slow its other commands.
         arguments.extend((self.size > 3).then_some("--no-healthcheck"));
         arguments.push(self.image);

@@ -15,6 +15,7 @@ pub(crate) mod docker;
 pub(crate) mod image;
 mod lost_writes;
 mod membership;
+mod overload;
 mod partition;
 mod restart;
 mod secured;
@@ -25,3 +26,10 @@ mod tombstones;
 mod tunnel;
 mod verify;
 mod volumes;
+
+/// Returns the positive number in an environment variable, or `None` if it is unset or empty.
+fn number_from(variable: &str) -> Option<u32> {
+    let text = std::env::var(variable).ok().filter(|it| !it.is_empty())?;
+    let number = text.parse().ok().filter(|number| *number > 0);
+    Some(number.unwrap_or_else(|| panic!("{variable} is {text:?}, not a positive number")))
+}

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::cluster::{A, B, C, ContainerCluster, await_check};
+use super::number_from;
 use crate::support::metrics::Metrics;
 use crate::support::waiting::sleep;
 use crate::support::{Connection, Metadata, requests, timeouts};
@@ -24,7 +25,7 @@ fn tombstones_are_collected_once_all_members_have_them_and_kept_while_one_is_par
     let Some(cluster) = ContainerCluster::start("deletes") else {
         return;
     };
-    let keys = key_count();
+    let keys = number_from(KEYS_VARIABLE).unwrap_or(KEYS);
 
     write_all(&cluster, &[A, B, C], keys, "PUT");
     await_metric(&cluster, &[A, B, C], "causet_keys", keys);
@@ -48,16 +49,6 @@ fn tombstones_are_collected_once_all_members_have_them_and_kept_while_one_is_par
     await_collected(&cluster, 2 * keys);
     await_metric(&cluster, &[A, B], &held_back, 0);
     cluster.await_convergence();
-}
-
-fn key_count() -> u32 {
-    let text = std::env::var(KEYS_VARIABLE)
-        .ok()
-        .filter(|it| !it.is_empty());
-    text.map_or(KEYS, |text| {
-        let count = text.parse().ok().filter(|count| *count > 0);
-        count.unwrap_or_else(|| panic!("{KEYS_VARIABLE} is {text:?}, not a positive number"))
-    })
 }
 
 /// Waits until no replica has a key or a tombstone, and each replica has discarded `total`

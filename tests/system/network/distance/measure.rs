@@ -7,8 +7,8 @@
 
 use std::io::{self, Write};
 use std::net::TcpStream;
+use std::thread;
 use std::time::Duration;
-use std::{fs, thread};
 
 use super::fixtures::{
     BOOTSTRAP_BYTES, FAR_TIMEOUT, Regions, await_formed, await_value, filled_replica,
@@ -168,7 +168,7 @@ fn idle(nodes: usize, shards: usize) {
     let start = now();
     let cluster = start_many(nodes, shards);
     let formed = start.elapsed();
-    let cpu = || cluster.iter().map(cpu_time).sum::<Duration>();
+    let cpu = || cluster.iter().map(Replica::cpu_time).sum::<Duration>();
     let breaks = || -> u64 {
         let replicas = cluster.iter();
         replicas
@@ -197,15 +197,6 @@ fn idle(nodes: usize, shards: usize) {
     println!("  partial views: {} of {checks}", partial.len());
     println!("  failed PUTs: {} of {checks}", failed.len());
     assert_eq!((partial.first(), failed.first()), (None, None));
-}
-
-/// Returns the user and system time of all threads of the replica's process.
-fn cpu_time(replica: &Replica) -> Duration {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", replica.pid())).unwrap();
-    let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
-    let ticks = fields.skip(11).take(2).map(|it| it.parse::<u64>().unwrap());
-    // Linux reports these times in hundredths of a second.
-    Duration::from_millis(10 * ticks.sum::<u64>())
 }
 
 fn summary(mut times: Vec<Duration>) -> String {
