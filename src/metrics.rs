@@ -121,7 +121,7 @@ families! {
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
     /// Seconds that a request spends in the queues of the node, sampled once in 128 requests.
     queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
-    /// Seconds for which an actor held the actors' thread at a time, by actor.
+    /// CPU seconds for which an actor held the actors' thread at a time, by actor.
     actor_steps: HistogramVec("causet_actor_step_seconds", &["actor"], STEP_BUCKETS.into());
     /// Background jobs of the store that have work left, such as the removal of expired values.
     jobs_pending: IntGauge("causet_store_jobs");

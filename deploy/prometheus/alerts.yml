@@ -85,7 +85,7 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} keeps holding up all requests for over 100 ms. Its log names the
-            slow step. If it names none, give the node more CPU time.
+            slow step. Look for very large objects and sets, and split them.
 
       - alert: CausetWritesLost
         expr: increase(causet_answers_with_lost_writes_total[10m]) > 0

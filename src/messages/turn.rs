@@ -11,28 +11,20 @@ use tokio::time::Instant;
 /// The name of the work in a turn that no message has caused.
 const UNNAMED: &str = "a timer";
 
-/// A step, or a whole turn with the name of its longest step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Measured {
-    /// The path of a message's type, or the name of a job.
-    pub name: &'static str,
-    /// The wall time that it took.
-    pub duration: Duration,
-}
-
 #[derive(Debug, Clone, Copy)]
 struct Steps {
     current: &'static str,
     began: Instant,
-    longest: Measured,
+    longest: &'static str,
+    longest_duration: Duration,
 }
 
 impl Steps {
     fn end_current(&mut self, now: Instant) {
         let duration = now.saturating_duration_since(self.began);
-        if duration >= self.longest.duration {
-            let name = self.current;
-            self.longest = Measured { name, duration };
+        if duration >= self.longest_duration {
+            self.longest = self.current;
+            self.longest_duration = duration;
         }
         self.began = now;
     }
@@ -43,7 +35,8 @@ thread_local! {
     static STEPS: Cell<Option<Steps>> = const { Cell::new(None) };
 }
 
-/// Tells the turn in progress, if there is one, that its next step begins.
+/// Tells the turn in progress, if there is one, that its next step begins. `name` is the path of a
+/// message's type, or the name of a job.
 pub fn begin_step(name: &'static str) {
     if let Some(mut steps) = STEPS.get() {
         // Messages come first in a turn, so the first step began with it.
@@ -55,24 +48,20 @@ pub fn begin_step(name: &'static str) {
     }
 }
 
-/// Runs a turn. Returns its result, its duration with its longest step, and its end.
-pub fn measure<T>(turn: impl FnOnce() -> T) -> (T, Measured, Instant) {
-    let began = Instant::now();
-    let mut measured = Measured {
-        name: UNNAMED,
-        duration: Duration::ZERO,
-    };
+/// Runs a turn that begins at `began`. Returns its result, the name of its longest step, and its
+/// end.
+pub fn measure<T>(began: Instant, turn: impl FnOnce() -> T) -> (T, &'static str, Instant) {
     STEPS.set(Some(Steps {
         current: UNNAMED,
         began,
-        longest: measured,
+        longest: UNNAMED,
+        longest_duration: Duration::ZERO,
     }));
     let result = turn();
     let ended = Instant::now();
-    if let Some(mut steps) = STEPS.take() {
+    let longest = STEPS.take().map_or(UNNAMED, |mut steps| {
         steps.end_current(ended);
-        measured.name = steps.longest.name;
-    }
-    measured.duration = ended.saturating_duration_since(began);
-    (result, measured, ended)
+        steps.longest
+    });
+    (result, longest, ended)
 }

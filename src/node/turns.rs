@@ -1,4 +1,4 @@
-//! Runs the actors, records the duration of their turns, and warns of slow ones.
+//! Runs the actors, records the CPU time of their turns, and warns of slow ones.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -9,15 +9,16 @@ use prometheus::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
-use crate::messages::turn::{self, Measured};
+use crate::messages::turn;
 use crate::metrics::Metrics;
 
 /// A turn that takes this much CPU time gets a warning. Five such turns in a row break a link.
 const SLOW_TURN: Duration = Duration::from_millis(100);
 /// The least time between two warnings about one actor.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
-/// Reading the thread's CPU clock takes a system call, so a turn does it at most this often.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
+/// The most by which a turn's recorded time exceeds its CPU time. Reading the thread's CPU clock
+/// takes a system call, which would cost a short turn too much.
+const PRECISION: Duration = Duration::from_millis(1);
 
 /// Starts `actor` on the current thread, with `name` as its label in the metrics and the log.
 pub(super) fn start<A: Actor<Context = Context<A>>>(
@@ -29,12 +30,15 @@ pub(super) fn start<A: Actor<Context = Context<A>>>(
     let mut running = context.into_future(actor);
     let address = running.address();
     let durations: Histogram = metrics.actor_steps.with_label_values(&[name]);
-    let mut detector = SlowTurns::new(Instant::now(), cpu_time());
+    let mut timer = TurnTimer::new(Instant::now(), cpu_time());
     actix_rt::spawn(poll_fn(move |task| {
-        let (poll, turn, ended) = turn::measure(|| Pin::new(&mut running).poll(task));
-        durations.observe(turn.duration.as_secs_f64());
-        if let Some(warning) = detector.check(name, turn, ended, cpu_time) {
-            log::warn!("{warning}");
+        let began = Instant::now();
+        timer.begin(began, cpu_time);
+        let (poll, step, ended) = turn::measure(began, || Pin::new(&mut running).poll(task));
+        let duration = timer.end(began, ended, cpu_time);
+        durations.observe(duration.as_secs_f64());
+        if timer.needs_warning(duration, ended) {
+            log::warn!("{}", warning(name, step, duration));
         }
         poll
     }));
@@ -45,15 +49,23 @@ fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
-/// Tells a slow turn from one during which the process was paused or had no core.
+fn warning(actor: &str, step: &str, duration: Duration) -> String {
+    // A type's path may have parameters, which are paths too.
+    let path = step.split('<').next().unwrap_or_default();
+    let step = path.rsplit("::").next().unwrap_or_default();
+    let ms = duration.as_millis();
+    format!("the {actor} actor held up all requests for {ms} ms; its longest step was {step}")
+}
+
+/// Measures turns without the time in which the process was paused or had no core.
 #[derive(Debug)]
-struct SlowTurns {
+struct TurnTimer {
     sampled_at: Instant,
     sampled_cpu: Duration,
     warned_at: Option<Instant>,
 }
 
-impl SlowTurns {
+impl TurnTimer {
     fn new(now: Instant, cpu: Duration) -> Self {
         Self {
             sampled_at: now,
@@ -62,31 +74,29 @@ impl SlowTurns {
         }
     }
 
-    /// Returns the warning about a turn that has ended `now`, if it needs one.
-    fn check(
-        &mut self,
-        actor: &str,
-        turn: Measured,
-        now: Instant,
-        cpu_time: impl FnOnce() -> Duration,
-    ) -> Option<String> {
-        if now < self.sampled_at + SAMPLE_INTERVAL {
-            return None;
+    fn begin(&mut self, now: Instant, cpu_time: impl FnOnce() -> Duration) {
+        if now.saturating_duration_since(self.sampled_at) > PRECISION {
+            self.sampled_at = now;
+            self.sampled_cpu = cpu_time();
         }
-        let before = std::mem::replace(&mut self.sampled_cpu, cpu_time());
-        self.sampled_at = now;
-        let cpu = self.sampled_cpu.saturating_sub(before).min(turn.duration);
-        if cpu < SLOW_TURN || self.warned_at.is_some_and(|at| now < at + WARNING_INTERVAL) {
-            return None;
+    }
+
+    /// Returns the time of the turn.
+    fn end(&self, began: Instant, now: Instant, cpu_time: impl FnOnce() -> Duration) -> Duration {
+        let elapsed = now.saturating_duration_since(began);
+        if elapsed <= PRECISION {
+            return elapsed;
         }
-        self.warned_at = Some(now);
-        // A type's path may have parameters, which are paths too.
-        let path = turn.name.split('<').next().unwrap_or_default();
-        let step = path.rsplit("::").next().unwrap_or_default();
-        let ms = turn.duration.as_millis();
-        Some(format!(
-            "the {actor} actor held up all requests for {ms} ms; its longest step was {step}"
-        ))
+        elapsed.min(cpu_time().saturating_sub(self.sampled_cpu))
+    }
+
+    fn needs_warning(&mut self, duration: Duration, now: Instant) -> bool {
+        let is_due =
+            duration >= SLOW_TURN && self.warned_at.is_none_or(|at| now >= at + WARNING_INTERVAL);
+        if is_due {
+            self.warned_at = Some(now);
+        }
+        is_due
     }
 }
 
@@ -95,24 +105,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_turn_that_used_the_cpu_gets_a_warning_and_it_names_the_message() {
+    fn a_turn_counts_only_its_own_cpu_time_and_few_slow_ones_get_a_warning() {
         let ms = Duration::from_millis;
         let start = Instant::now();
-        let mut detector = SlowTurns::new(start, ms(0));
-        let mut check = |at_ms, duration_ms, cpu_ms| {
-            let turn = Measured {
-                name: "causet::core::gate::GateRequest<causet::messages::ClientChannel>",
-                duration: ms(duration_ms),
-            };
-            detector.check("causality", turn, start + ms(at_ms), || ms(cpu_ms))
+        let mut timer = TurnTimer::new(start, ms(0));
+        let mut run = |wall_ms: [u64; 2], cpu_ms: [u64; 2]| {
+            let [began, ended] = wall_ms.map(|it| start + ms(it));
+            timer.begin(began, || ms(cpu_ms[0]));
+            let duration = timer.end(began, ended, || ms(cpu_ms[1]));
+            (duration.as_millis(), timer.needs_warning(duration, ended))
         };
-        assert_eq!(check(1_000, 900, 5), None, "the process was paused");
-        assert_eq!(check(2_000, 1, 800), None, "other tasks used the CPU");
+        assert_eq!(run([100, 1_000], [0, 5]), (5, false), "a paused process");
+        assert_eq!(run([1_900, 2_000], [800, 803]), (3, false), "other tasks");
+        assert_eq!(run([2_850, 3_000], [810, 960]), (150, true));
+        assert_eq!(run([3_850, 4_000], [1_000, 1_150]), (150, false));
+        assert_eq!(run([13_850, 14_000], [1_200, 1_350]), (150, true));
+    }
+
+    #[test]
+    fn a_warning_names_the_type_of_the_message() {
+        let step = "causet::core::gate::GateRequest<causet::messages::ClientChannel>";
         assert_eq!(
-            check(3_000, 150, 960).unwrap(),
+            warning("causality", step, Duration::from_millis(150)),
             "the causality actor held up all requests for 150 ms; its longest step was GateRequest"
         );
-        assert_eq!(check(4_000, 150, 1_200), None, "the log is limited");
-        assert!(check(14_000, 150, 1_400).is_some());
     }
 }

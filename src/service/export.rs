@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
@@ -30,6 +31,8 @@ pub struct ShardExport {
     pub keys: u64,
     /// False if a key has a cause in this shard that the node lacks.
     pub is_consistent: bool,
+    /// Counts the snapshot's memory, so it must live as long.
+    pub permit: OwnedSemaphorePermit,
 }
 
 /// Returns the keys that this node owns.
@@ -37,12 +40,14 @@ pub struct ShardExport {
 /// # Errors
 /// [`ClientRefusal::Starting`] while the node is not serving, has an incomplete copy or is in the
 /// middle of a repair, and [`ClientRefusal::Moved`] if its shard map has just changed.
+/// [`ClientRefusal::Overloaded`] if other exports leave no room for the snapshot.
 pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> {
     let digest = handle.digest().await?;
     let mut uncopied = digest.range_states.iter().filter(|it| !it.bootstrapped);
     if uncopied.any(|it| it.slots.intersects(&digest.owned_slots)) {
         return Err(ServiceError::Refused(ClientRefusal::Starting));
     }
+    let permit = handle.permit_snapshot(digest.summary.bytes)?;
     // The clocks of a slot only grow, so a report from before the snapshot never claims too much.
     let report = report(handle).await?;
     let (snapshot, coverage) = handle.export().await?;
@@ -63,6 +68,7 @@ pub async fn snapshot(handle: &NodeHandle) -> Result<ShardExport, ServiceError> 
         keys: survey.keys,
         report,
         snapshot,
+        permit,
     })
 }
 

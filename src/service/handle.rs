@@ -16,6 +16,7 @@ use super::identity::IdentityCheck;
 use super::last_probe::LastProbe;
 use crate::config::Limits;
 use crate::core::id::Address;
+use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::{Distance, Topology};
 use crate::core::wire;
@@ -41,6 +42,9 @@ use crate::transport::{Call, LinkStream, PeerTransport};
 /// The number of exports whose readers may pause for any length of time. Each keeps its snapshot in
 /// memory meanwhile. Further exports are cut off like any client that does not read.
 const PAUSABLE_EXPORTS_MAX: usize = 4;
+
+/// The store limit in the units in which exports reserve it.
+const EXPORT_SHARES: u32 = 64;
 
 /// The channels that a [`NodeHandle`] uses to reach the actors, one for each message type.
 #[derive(Debug, Clone)]
@@ -105,6 +109,7 @@ pub struct NodeHandle {
     identity: IdentityCheck,
     last_probe: LastProbe,
     pausable_exports: Arc<Semaphore>,
+    export_shares: Arc<Semaphore>,
     watchers: Arc<Semaphore>,
 }
 
@@ -118,6 +123,7 @@ impl NodeHandle {
             identity: IdentityCheck::new(identity, metrics, parts.uptime),
             last_probe: LastProbe::default(),
             pausable_exports: Arc::new(Semaphore::new(PAUSABLE_EXPORTS_MAX)),
+            export_shares: Arc::new(Semaphore::new(EXPORT_SHARES as usize)),
             watchers: Arc::new(Semaphore::new(parts.limits.watchers())),
             parts,
         }
@@ -192,6 +198,22 @@ impl NodeHandle {
     /// Otherwise closes the connection and returns `None`.
     pub(crate) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
         self.identity.open_link(stream).await
+    }
+
+    /// Returns the permit for a snapshot of `bytes`, which keeps its values in memory after the
+    /// store has replaced them. All snapshots together may reach the store limit.
+    ///
+    /// # Errors
+    /// [`ClientRefusal::Overloaded`] if the other snapshots leave no room.
+    pub(super) fn permit_snapshot(&self, bytes: u64) -> Result<OwnedSemaphorePermit, ServiceError> {
+        let share_bytes = self.limits().store_max_bytes.div_ceil(EXPORT_SHARES.into());
+        let shares = u32::try_from(bytes.div_ceil(share_bytes)).unwrap_or(u32::MAX);
+        let shares = shares.clamp(1, EXPORT_SHARES);
+        let permit = self.export_shares.clone().try_acquire_many_owned(shares);
+        permit.map_err(|_| {
+            self.count_overload();
+            ServiceError::Refused(ClientRefusal::Overloaded)
+        })
     }
 
     /// Returns the permit that lets an export's reader pause, or `None` if all are in use.

@@ -110,12 +110,19 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
 
 fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp) {
     let key = serde_json::Value::from(key.as_str());
-    // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
-    let value = value.json().replace(['\n', '\r'], " ");
     let deadline_ms = (until < Timestamp::MAX).then(|| until.ms());
     let expires = deadline_ms.map_or_else(String::new, |ms| {
         format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
     });
     // Writing to a string cannot fail.
-    let _ = writeln!(lines, r#"{{"key":{key},"value":{value}{expires}}}"#);
+    let _ = write!(lines, r#"{{"key":{key},"value":"#);
+    lines.reserve(value.size() + expires.len() + 2);
+    // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
+    for (index, part) in value.json().split(['\n', '\r']).enumerate() {
+        if index > 0 {
+            lines.push(' ');
+        }
+        lines.push_str(part);
+    }
+    let _ = writeln!(lines, "{expires}}}");
 }

@@ -163,9 +163,12 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     let report = wants_report.then(|| format!("{head}\n"));
     let snapshot = export.snapshot;
     // The last line holds the key count, so that the reader can detect a truncated export.
-    let end = format!("{{\"end\":{}}}\n", export.keys);
+    let end = std::iter::once_with(move || {
+        drop(export.permit);
+        format!("{{\"end\":{}}}\n", export.keys)
+    });
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
-    let chunks = while_granted(request, lines.chain([end]));
+    let chunks = while_granted(request, lines.chain(end));
     Ok(HttpResponse::Ok()
         .content_type("application/jsonl")
         .streaming(stream::iter(chunks)))

@@ -91,3 +91,19 @@ fn reads_are_refused_while_unread_responses_fill_their_budget() {
     replica.await_gauge("causet_response_bytes", 0);
     replica.request(&get("d")).expect_status(200);
 }
+
+#[test]
+fn an_export_is_refused_while_unread_ones_could_keep_a_whole_store_in_memory() {
+    let replica = start(&[("store-max-bytes", "50000000")]);
+    for key in ["a", "b", "c"] {
+        replica.create(key, &string_of_size(VALUE_BYTES));
+    }
+    let export = Request::new("GET", "/internal/v1/export");
+    let unread = [(); 2].map(|()| leave_unread(&replica, &export));
+    assert_eq!([unread[0].1.status, unread[1].1.status], [200, 200]);
+    replica.request(&export).expect_error(503, OVERLOADED);
+    drop(unread);
+    until(TIMEOUT, "an export is served", || {
+        leave_unread(&replica, &export).1.status == 200
+    });
+}
