@@ -104,11 +104,11 @@ pub(super) fn run(node: &Endpoint, mix: &Mix, seed: u64, span: Duration) -> Tall
         is_aborted: AtomicBool::new(false),
     };
     thread::scope(|scope| {
-        let spawn = |number| {
+        let start = |number| {
             let client = Client::new(&round, seed, number);
             scope.spawn(move || client.run(number))
         };
-        let clients: Vec<_> = (0..CLIENTS).map(spawn).collect();
+        let clients: Vec<_> = (0..CLIENTS).map(start).collect();
         let mut tally = Tally::default();
         for client in clients {
             tally.merge(client.join().unwrap());
