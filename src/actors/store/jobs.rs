@@ -1,8 +1,8 @@
 //! Runs the store's background jobs in steps, which take turns with its messages (protocol §24).
 //!
 //! A step ends at the budget of the store's meter. The next one follows once the thread has served
-//! its sockets and the other actors. A stream of messages cannot starve the jobs: after each quarter
-//! of a budget, the store gives up the thread and then makes one step.
+//! its sockets and the other actors. A stream of messages cannot starve the jobs: after each
+//! quarter of a budget, the store gives up the thread and then makes one step.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -37,8 +37,8 @@ impl Watching {
 }
 
 impl Store {
-    /// Makes one step of [`update_feeds`](Self::update_feeds), and leaves the rest to a job. Call it
-    /// after every change.
+    /// Makes one step of [`update_feeds`](Self::update_feeds), and leaves the rest to a job. Call
+    /// it after every change.
     pub(super) fn serve_feeds(&mut self) {
         if !self.watching.is_active {
             return;

@@ -5,8 +5,8 @@
 //! lookup follows no pointer for the comparison.
 //!
 //! A record holds only the fields that differ from key to key. Records share their [`Origin`]. The
-//! dependencies lie in a second table until they are stable; see the `pruning` module. Deadlines and
-//! the times of tombstones lie in a vector of their own, which is quick to scan.
+//! dependencies lie in a second table until they are stable; see the `pruning` module. Deadlines
+//! and the times of tombstones lie in a vector of their own, which is quick to scan.
 //!
 //! The hash function is fixed, so the order of the records depends only on the order of the calls.
 

@@ -86,7 +86,8 @@ impl Store {
         collected
     }
 
-    /// Collects the tombstones of DELETEs up to `upto`, oldest first, while more than `kept` remain.
+    /// Collects the tombstones of DELETEs up to `upto`, oldest first, while more than `kept`
+    /// remain.
     fn drop_oldest_deletes(&mut self, upto: Timestamp, kept: u64) -> usize {
         let cleanup = Cleanup::CollectDeleted;
         let mut collected = 0;

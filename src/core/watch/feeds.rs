@@ -2,8 +2,8 @@
 //!
 //! The caller reports the replica's progress and a *pulse* every [`PULSE_MS`], and lets the feeds
 //! [catch up](Feeds::catch_up) after each change. It holds each reader's poll until
-//! [`Feeds::is_answer_due`]. A change costs one lookup for each distinct length of a watched prefix,
-//! and one for each feed that follows the key.
+//! [`Feeds::is_answer_due`]. A change costs one lookup for each distinct length of a watched
+//! prefix, and one for each feed that follows the key.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

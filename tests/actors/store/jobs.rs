@@ -12,8 +12,8 @@ use crate::support::{in_virtual_time, pass};
 
 const KEYS: i64 = 200;
 
-/// Returns a store with [`KEYS`] values that expire at 10 ms, and the key `a`. Its jobs handle about
-/// eight keys in a step.
+/// Returns a store with [`KEYS`] values that expire at 10 ms, and the key `a`. Its jobs handle
+/// about eight keys in a step.
 async fn with_backlog(pause_ms: u64) -> Fixture {
     let store = Fixture::start(Setup {
         pace: JobPace {
