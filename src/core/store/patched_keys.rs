@@ -14,7 +14,8 @@ use crate::core::id::timestamp::Timestamp;
 pub(super) struct PatchedKey {
     pub(super) key: Key,
     pub(super) cells: Arc<KeyCells>,
-    /// Whoever changes the cells must copy their [times](KeyCells::cleanup_times) here.
+    /// A copy of [`KeyCells::cleanup_times`], so that a scan of the slot reads no cells. Each
+    /// change of the cells must update it.
     pub(super) due: ByCleanup<Timestamp>,
 }
 

@@ -1,4 +1,4 @@
-//! The clients of the load, and the count of what happened to their requests.
+//! The clients of the load, and the tally of their requests' outcomes.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -20,7 +20,7 @@ const LINGER_MS_MAX: u64 = 4_000;
 /// The longest pause of a client between two requests.
 const PAUSE_MS_MAX: u64 = 100;
 
-/// What happened to a request.
+/// The outcome of one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Status(u16),
@@ -117,7 +117,7 @@ pub(super) fn run(node: &Endpoint, mix: &Mix, seed: u64, span: Duration) -> Tall
     })
 }
 
-/// What the clients of one round share.
+/// The state that the clients of one round share.
 struct Round<'a> {
     node: &'a Endpoint,
     mix: &'a Mix,
@@ -132,7 +132,7 @@ impl Round<'_> {
     }
 }
 
-/// How a client treats one request.
+/// A client's behaviour during one request.
 #[derive(Debug, Clone, Copy)]
 enum Manner {
     Reads,

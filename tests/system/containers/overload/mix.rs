@@ -37,7 +37,7 @@ const KEY_FULL: (u16, &str) = (507, "Key is full");
 #[derive(Debug)]
 pub(super) struct Kind {
     pub(super) name: &'static str,
-    /// How often the kind is picked, relative to the others.
+    /// The kind's frequency, relative to the others.
     weight: u32,
     method: &'static str,
     /// The target, in which a number below `targets` replaces `#`.
