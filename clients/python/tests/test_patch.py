@@ -1,4 +1,4 @@
-"""Patches against scripted nodes. The shared cases cover their retries."""
+"""Patches, touches and forced deletes against scripted nodes. The shared cases cover retries."""
 
 from __future__ import annotations
 
@@ -67,3 +67,65 @@ class Patches(unittest.TestCase):
                 with self.subTest(call=call, argument=argument), self.assertRaises((TypeError, ValueError)):
                     getattr(causet.Session(node.address), call)("a", argument)
         self.assertEqual(node.asked, [])
+
+
+def sent(node: Pretender) -> list[dict[str, Any]]:
+    """Returns the body of each request, without its metadata."""
+    return [{name: it for name, it in asked.body.items() if name != "causal-metadata"} for asked in node.asked]
+
+
+class Deadlines(unittest.TestCase):
+    def test_a_patch_has_only_the_options_that_were_given(self) -> None:
+        with scripted(reply(200, v={})) as node:
+            session = causet.Session(node.address)
+            session.add("a", [], expire=causet.KEEP, if_exists=False)
+            session.add("a", [], expire=None)
+            session.increment("a", 1, expire=1.5, if_exists=True)
+        expected = [{"add": []}, {"add": [], "expire": None}, {"increment": 1, "expire": 1.5, "if-exists": True}]
+        self.assertEqual(sent(node), expected)
+
+    def test_results_have_the_remaining_time(self) -> None:
+        batch = reply(200, complete=True, results=[{"key": "a", "status": 200, "ttl": 2.5}], v={})
+        with scripted(reply(200, ttl=1.5, v={}), batch) as node:
+            session = causet.Session(node.address)
+            self.assertEqual(session.update_fields("a", {}).ttl, 1.5)
+            self.assertEqual(session.write_many([causet.Touch("a", 2.5)])[0].ttl, 2.5)
+
+    def test_the_session_depends_on_the_absence_that_a_patch_has_found(self) -> None:
+        with scripted(reply(404, error="Key does not exist", v={"a": 9})) as node:
+            session = causet.Session(node.address)
+            with self.assertRaises(causet.KeyAbsent):
+                session.increment("a", 1, if_exists=True)
+        self.assertEqual(session.save(), '[{"a":9}]')
+
+
+class ForcedDeletes(unittest.TestCase):
+    def test_an_absent_key_has_the_result_of_a_plain_delete(self) -> None:
+        results = [{"key": "a", "status": 200, "result": "absent"}, {"key": "a", "status": 404}]
+        with scripted(reply(200, complete=True, results=results, v={})) as node:
+            writes = [causet.Delete("a", force=True), causet.Delete("a")]
+            forced, plain = causet.Session(node.address).write_many(writes)
+        self.assertEqual(forced, plain)
+
+    def test_a_refused_batch_loses_only_the_force_that_the_session_has_added(self) -> None:
+        refusal = reply(400, error="Batch is malformed", detail='writes[0]: unknown member "force"; expected key')
+        writes: list[Any] = [
+            causet.Delete("a"),
+            causet.Delete("b", force=True),
+            causet.Delete("c", force=False),
+            causet.Delete("d", None),
+            causet.Add("e", iter(["x"])),
+        ]
+        with scripted(refusal) as node, self.assertRaises(causet.NeedsUpgrade):
+            causet.Session(node.address, prefer_available=True).write_many(iter(writes))
+        first, second = (body["writes"] for body in sent(node))
+        self.assertEqual([write["key"] for write in first if "force" in write], ["a", "b"])
+        self.assertEqual(second, [{"key": "a", "delete": True}, *first[1:]])
+
+    def test_the_deletes_of_a_prefix_are_forced_like_others(self) -> None:
+        page, done = reply(200, keys=["a"], after=None, v={}), reply(200, complete=True, results=[], v={})
+        cases = [(False, None, None), (False, True, True), (True, None, True), (True, False, None)]
+        for prefers, force, expected in cases:
+            with self.subTest(prefers=prefers, force=force), scripted(page, done) as node:
+                causet.Session(node.address, prefer_available=prefers).delete_prefix("a", force=force)
+                self.assertEqual(sent(node)[1]["writes"][0].get("force"), expected)

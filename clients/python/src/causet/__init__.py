@@ -17,6 +17,7 @@ from .errors import (
     Denied,
     Error,
     Happened,
+    KeyAbsent,
     KeyChanged,
     KeyFull,
     NeedsUpgrade,
@@ -35,10 +36,11 @@ from .patch import Incremented
 from .report import Report, Written
 from .session import Session
 from .watch import Watch
-from .writes import ANYHOW, Add, Delete, Entry, Increment, Put, Remove, UpdateFields
+from .writes import ANYHOW, KEEP, Add, Delete, Entry, Increment, Put, Remove, Touch, UpdateFields
 
 __all__ = [
     "ANYHOW",
+    "KEEP",
     "Add",
     "Delete",
     "Denied",
@@ -49,6 +51,7 @@ __all__ = [
     "Incomplete",
     "Increment",
     "Incremented",
+    "KeyAbsent",
     "KeyChanged",
     "KeyFull",
     "Mirror",
@@ -61,6 +64,7 @@ __all__ = [
     "Report",
     "Session",
     "TlsError",
+    "Touch",
     "Unavailable",
     "Undecodable",
     "Unsatisfied",

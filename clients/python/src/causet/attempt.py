@@ -37,10 +37,23 @@ class Operation(NamedTuple):
     members: bytes = b""  # JSON fields of the body, each followed by a comma. There is no header for them.
     once: bool = False  # The operation must not be applied twice.
     replicas: int | None = None  # The write concern.
+    if_exists: bool = False  # A 404 rejects this patch.
+    # These members lack each `force` that only `prefer_available` has added. An attempt falls back
+    # on them after a refusal. None means that there is no such `force`.
+    unforced: bytes | None = None
 
     @property
     def is_read(self) -> bool:
         return self.method == "GET" or self.path == BATCH_GET
+
+    @property
+    def has_optional_body(self) -> bool:
+        """True for a delete that may lose its members on the way, so they need no probe."""
+        return self.unforced == b""
+
+    @property
+    def needs_body(self) -> bool:
+        return bool(self.members) and not self.has_optional_body
 
     def request(self, envelope: Envelope) -> Request:
         body = b""
@@ -96,6 +109,16 @@ class Attempt:
 
     async def run(self, operation: Operation) -> Answer:
         """Executes the operation, or raises `Failure`, `Rejected`, `Undeliverable` or `HandshakeFailed`."""
+        try:
+            return await self._run(operation)
+        except Rejected as rejected:
+            # A node of release 0.2.0 refuses `force` in a batch, and some proxies refuse the body
+            # of a DELETE. Nothing was applied in either case.
+            if operation.unforced is None or rejected.answer.status < 400 or rejected.answer.status == 401:
+                raise
+            return await self._run(operation._replace(members=operation.unforced, unforced=None))
+
+    async def _run(self, operation: Operation) -> Answer:
         while True:
             if self._loses_body(operation):
                 raise Undeliverable(self._route.obstacle())
@@ -103,7 +126,7 @@ class Attempt:
             if len(envelope.tokens) < len(self._needed.tokens):
                 await self._merge(operation)
             elif answer := await self._exchange(operation, envelope):
-                if str(answer.members.get("error")) in REJECTIONS:
+                if str(answer.members.get("error")) in REJECTIONS or (operation.if_exists and answer.status == 404):
                     raise Rejected(answer)
                 return answer
 
@@ -128,7 +151,7 @@ class Attempt:
             raise
 
     def _loses_body(self, operation: Operation) -> bool:
-        return bool(operation.members) and operation.method in self._route.bodiless
+        return operation.needs_body and operation.method in self._route.bodiless
 
     async def _exchange(self, operation: Operation, envelope: Envelope) -> Answer | None:
         """Returns None if nothing was applied, and more is now known about the route."""
@@ -136,7 +159,9 @@ class Attempt:
             return await self._probe_and_send(operation, envelope)
         except Rejected as rejected:
             status = rejected.answer.status
-            may_concern_header = status in (431, 494) or (status == 400 and rejected.answer.is_foreign)
+            # A proxy's 400 may also concern an optional body, which is given up first.
+            is_vague = status == 400 and rejected.answer.is_foreign and not operation.has_optional_body
+            may_concern_header = status in (431, 494) or is_vague
             if not (envelope.header and may_concern_header):
                 raise
             self._route.header_rejected(envelope, status)
@@ -144,7 +169,8 @@ class Attempt:
 
     async def _probe_and_send(self, operation: Operation, envelope: Envelope) -> Answer | None:
         request = operation.request(envelope)
-        if request.body and request.method not in WITH_BODY and not await self._body_arrives(operation):
+        uses_body = operation.needs_body or envelope.body
+        if uses_body and request.method not in WITH_BODY and not await self._body_arrives(operation):
             self._route.bodiless.append(request.method)
             return None
         is_read = operation.is_read
@@ -179,7 +205,7 @@ class Attempt:
             return await self._arrives(probe, "Request body is not a JSON object")
         except Rejected:
             # Some proxies reject a body that others would drop.
-            if self._route.prefers_body and not operation.members:
+            if self._route.prefers_body and not operation.needs_body:
                 return False
             raise
 

@@ -14,7 +14,7 @@ from .attempt import Needed, Operation
 from .cluster import Cluster
 from .context import Context
 from .credentials import Credentials
-from .encoding import compared, count, entry, path, pieces, utf8
+from .encoding import body_members, compared, count, entry, path, pieces
 from .errors import KeyChanged
 from .node import Answer
 from .patch import may_count_twice
@@ -22,7 +22,7 @@ from .report import Report
 from .runtime import Runtime
 from .waiver import Waiver
 from .watch_source import WatchSource
-from .writes import ANYHOW, Known, Patch, content_of
+from .writes import ANYHOW, Delete, Known, Patch, Touch, Write, content_of
 
 S = TypeVar("S", bound="BaseSession")
 
@@ -87,14 +87,33 @@ class BaseSession:
     def _watch_source(self, prefix: str, values: bool) -> WatchSource:
         return WatchSource(self._cluster, prefix, values, self.deadline)
 
-    async def _ask(self, method: str, target: str, replicas: int | None = None, **members: Any) -> Answer:
+    def _forces_by_default(self, write: Write) -> bool:
+        is_plain_delete = isinstance(write, Delete) and write.force is None and write.if_unchanged is ANYHOW
+        return is_plain_delete and self.prefer_available
+
+    async def _ask(
+        self,
+        method: str,
+        target: str,
+        replicas: int | None = None,
+        unforced: dict[str, Any] | None = None,
+        **members: Any,
+    ) -> Answer:
+        """`unforced` replaces the members at a node that refuses them; see `Operation.unforced`."""
         if not members:  # A read or a plain delete has nothing to encode or to inspect.
             operation = Operation(method, target, replicas=replicas)
             return await self._send(operation, self.prefer_available, self.deadline)
-        fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
         writes = members.get("writes", [members])
         is_conditional = any("if-unchanged" in write for write in writes)
-        operation = Operation(method, target, fields, is_conditional or any(map(may_count_twice, writes)), replicas)
+        operation = Operation(
+            method,
+            target,
+            body_members(members),
+            once=is_conditional or any(map(may_count_twice, writes)),
+            replicas=replicas,
+            if_exists="if-exists" in members,
+            unforced=None if unforced is None else body_members(unforced),
+        )
         return await self._send(operation, self.prefer_available and not is_conditional, self.deadline)
 
     async def _send(self, operation: Operation, may_waive: bool, deadline: float) -> Answer:
@@ -102,8 +121,14 @@ class BaseSession:
         waiver = Waiver(self._context, min(self._wait_s, deadline / 2), time.monotonic()) if may_waive else None
         return await self._cluster.ask(operation, self._needed(), deadline, waiver)
 
-    async def _patch(self, patch: Patch, replicas: int | None) -> Answer:
+    async def _patch(self, patch: Patch | Touch, replicas: int | None) -> Answer:
         return await self._write("PATCH", patch.key, content_of(patch), (patch.if_unchanged, replicas))
+
+    async def _delete(self, delete: Delete, replicas: int | None) -> Answer:
+        if self._forces_by_default(delete):
+            return await self._ask("DELETE", path(delete.key), count("replicas", replicas), unforced={}, force=True)
+        members = {"force": True} if delete.force else {}
+        return await self._write("DELETE", delete.key, members, (delete.if_unchanged, replicas))
 
     async def _write(self, method: str, key: str, members: dict[str, Any], options: tuple[Known, int | None]) -> Answer:
         known, replicas = options

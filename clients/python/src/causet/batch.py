@@ -14,12 +14,13 @@ class WriteResult:
     """The result of one write of `Session.write_many`."""
 
     key: str
-    status: int  # That of a single request. A delete with 404 has not failed.
+    status: int  # That of a single request. A write with 404 found no key, and has not failed.
     version: str | None = field(repr=False)  # The key's version afterwards, also after a failed condition.
     error: str | None  # The reason, if the write has failed.
     happened: Happened
     value: int | None = None  # The counter after an increment, if the token may read it.
     detail: str | None = None  # The node's explanation of `error`, if it gave one.
+    ttl: float | None = None  # This is `Written.ttl` of a patch or a touch.
 
     @property
     def rejection(self) -> type[PatchRejected] | None:
@@ -44,12 +45,17 @@ def version_of(result: dict[str, Any]) -> str:
     return json.dumps(result["version"], separators=(",", ":"))
 
 
+def status_of(status: int, members: dict[str, Any]) -> int:
+    """Gives a forced delete of an absent key the status of a plain one."""
+    return 404 if members.get("result") == "absent" else status
+
+
 def result_of(members: dict[str, Any]) -> WriteResult:
-    status, detail = members["status"], members.get("detail")
+    status, detail = status_of(members["status"], members), members.get("detail")
     happened = Happened.YES if status < 300 else Happened.MAYBE if status == 503 and detail else Happened.NO
     version = version_of(members) if "version" in members else None
     value = members.get("value") if status < 300 else None
-    return WriteResult(members["key"], status, version, members.get("error"), happened, value, detail)
+    return WriteResult(members["key"], status, version, members.get("error"), happened, value, detail, members.get("ttl"))
 
 
 def results_of(members: dict[str, Any]) -> list[WriteResult]:

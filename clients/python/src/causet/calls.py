@@ -11,19 +11,22 @@ from typing import Any
 
 from .attempt import BATCH_GET, BATCH_WRITE
 from .base_session import BaseSession
-from .batch import WriteResult, results_of, version_of
+from .batch import WriteResult, results_of, status_of, version_of
 from .encoding import count, entry, entry_of, members_of, path, written
 from .listing import PAGE, Pages
 from .patch import Incremented
 from .report import Written
 from .writes import (
     ANYHOW,
+    KEEP,
     Add,
     Delete,
     Entry,
+    Expire,
     Increment,
     Known,
     Remove,
+    Touch,
     UpdateFields,
     Write,
 )
@@ -56,9 +59,26 @@ class Calls(BaseSession):
         members = {"value": value} if ttl is None else {"value": value, "ttl": ttl}
         return written(await self._write("PUT", key, members, (if_unchanged, replicas)))
 
-    async def delete(self, key: str, *, if_unchanged: Known = ANYHOW, replicas: int | None = None) -> bool:
-        """Deletes a key, and returns whether there was one; `if_unchanged` and `replicas` as with `put`."""
-        return (await self._write("DELETE", key, {}, (if_unchanged, replicas))).status == 200
+    async def delete(
+        self, key: str, *, force: bool | None = None, if_unchanged: Known = ANYHOW, replicas: int | None = None
+    ) -> bool:
+        """Deletes a key, and returns whether there was one; `if_unchanged` and `replicas` as with `put`.
+
+        With `force`, the delete also wins over an earlier write that the replica has not received.
+        A session with `prefer_available` forces an unconditional delete unless `force` is False.
+        """
+        answer = await self._delete(Delete(key, if_unchanged, force), replicas)
+        return status_of(answer.status, answer.members) == 200
+
+    async def touch(
+        self, key: str, ttl: float | None, *, if_unchanged: Known = ANYHOW, replicas: int | None = None
+    ) -> Written | None:
+        """Makes a key of any type expire after `ttl` seconds, or never if `ttl` is None.
+
+        The result is None if there is no such key. `if_unchanged` and `replicas` are as with `put`.
+        """
+        answer = await self._patch(Touch(key, ttl, if_unchanged), replicas)
+        return None if answer.status == 404 else written(answer)
 
     async def increment(
         self,
@@ -67,6 +87,8 @@ class Calls(BaseSession):
         *,
         id: str | None = None,
         ttl: float | None = None,
+        expire: Expire = KEEP,
+        if_exists: bool = False,
         if_unchanged: Known = ANYHOW,
         replicas: int | None = None,
     ) -> Incremented:
@@ -75,9 +97,11 @@ class Calls(BaseSession):
         Increments of a key with the same `id` count once. Without one, an attempt whose outcome is unknown is not
         repeated: the call raises `Unavailable`.
 
-        `ttl` applies only if the call creates the key. `if_unchanged` and `replicas` are as with `put`.
+        `ttl` applies only if the call creates the key. In its place, `expire` sets or removes the
+        deadline in any case, as `touch` does. With `if_exists`, the call raises `KeyAbsent` instead
+        of creating the key. `if_unchanged` and `replicas` are as with `put`.
         """
-        answer = await self._patch(Increment(key, amount, id, ttl, if_unchanged), replicas)
+        answer = await self._patch(Increment(key, amount, id, ttl, if_unchanged, expire, if_exists), replicas)
         members = answer.members
         return Incremented(members.get("value"), members.get("ttl"), answer.token, members.get("replicas", 1))
 
@@ -87,6 +111,8 @@ class Calls(BaseSession):
         fields: Mapping[str, Any],
         *,
         ttl: float | None = None,
+        expire: Expire = KEEP,
+        if_exists: bool = False,
         if_unchanged: Known = ANYHOW,
         replicas: int | None = None,
     ) -> Written:
@@ -94,7 +120,7 @@ class Calls(BaseSession):
 
         The options are as with `increment`.
         """
-        return written(await self._patch(UpdateFields(key, fields, ttl, if_unchanged), replicas))
+        return written(await self._patch(UpdateFields(key, fields, ttl, if_unchanged, expire, if_exists), replicas))
 
     async def add(
         self,
@@ -102,6 +128,8 @@ class Calls(BaseSession):
         members: Iterable[str],
         *,
         ttl: float | None = None,
+        expire: Expire = KEEP,
+        if_exists: bool = False,
         if_unchanged: Known = ANYHOW,
         replicas: int | None = None,
     ) -> Written:
@@ -109,7 +137,7 @@ class Calls(BaseSession):
 
         The options are as with `increment`.
         """
-        return written(await self._patch(Add(key, members, ttl, if_unchanged), replicas))
+        return written(await self._patch(Add(key, members, ttl, if_unchanged, expire, if_exists), replicas))
 
     async def remove(
         self,
@@ -117,11 +145,13 @@ class Calls(BaseSession):
         members: Iterable[str],
         *,
         ttl: float | None = None,
+        expire: Expire = KEEP,
+        if_exists: bool = False,
         if_unchanged: Known = ANYHOW,
         replicas: int | None = None,
     ) -> Written:
         """Removes members from a set; see `add`. An absent member is no failure."""
-        return written(await self._patch(Remove(key, members, ttl, if_unchanged), replicas))
+        return written(await self._patch(Remove(key, members, ttl, if_unchanged, expire, if_exists), replicas))
 
     async def get_many(self, keys: Iterable[str]) -> dict[str, Entry | None]:
         """Reads up to 1,000 keys as a snapshot, which shows no effect without its causes among them."""
@@ -141,8 +171,14 @@ class Calls(BaseSession):
 
         A batch whose answer is lost is sent again, unless it has a condition or an increment without `id`.
         """
-        items = [*map(members_of, writes)]
-        answer = await self._ask("POST", BATCH_WRITE, count("replicas", replicas), writes=items, ordered=bool(ordered))
+        listed = [*writes]
+        items = [*map(members_of, listed)]
+        unforced = None
+        if any(forces := [*map(self._forces_by_default, listed)]):
+            unforced = {"writes": items, "ordered": bool(ordered)}
+            items = [{**item, "force": True} if force else item for item, force in zip(items, forces)]
+        replicas = count("replicas", replicas)
+        answer = await self._ask("POST", BATCH_WRITE, replicas, unforced, writes=items, ordered=bool(ordered))
         return results_of(answer.members)
 
     async def count(self, prefix: str = "") -> int:
@@ -152,17 +188,20 @@ class Calls(BaseSession):
             total += page.members["count"]
         return total
 
-    async def delete_prefix(self, prefix: str, progress: Callable[[int], object] | None = None) -> int:
+    async def delete_prefix(
+        self, prefix: str, progress: Callable[[int], object] | None = None, *, force: bool | None = None
+    ) -> int:
         """Deletes the keys that begin with `prefix`, and returns their number. Keys written meanwhile may remain.
 
-        `progress` gets the number so far after each batch.
+        `progress` gets the number so far after each batch. `force` is as with `delete`, and
+        concerns only the keys that the replicas list.
         """
         if not isinstance(prefix, str) or not prefix:
             raise ValueError(f"the prefix is a text that is not empty, not {prefix!r}")
         pages, deleted = Pages(self._ask, {"prefix": prefix, "limit": PAGE}), 0
         while page := await pages.next():
             if keys := page.members["keys"]:
-                results = await Calls.write_many(self, map(Delete, keys), ordered=False)
+                results = await Calls.write_many(self, [Delete(key, force=force) for key in keys], ordered=False)
                 deleted += sum(it.status == 200 for it in results)
                 if progress:
                     progress(deleted)

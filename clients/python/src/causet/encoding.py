@@ -40,6 +40,7 @@ def compared(known: Entry | str | None) -> Any:
 def written(answer: Answer) -> Written:
     version = Written(answer.token)
     version.replicas = answer.members.get("replicas", 1)
+    version.ttl = answer.members.get("ttl")
     return version
 
 
@@ -47,6 +48,11 @@ def members_of(write: Write) -> dict[str, Any]:
     content = content_of(write)
     condition = {} if write.if_unchanged is ANYHOW else {"if-unchanged": compared(write.if_unchanged)}
     return {"key": write.key, **content, **condition}
+
+
+def body_members(members: dict[str, Any]) -> bytes:
+    """Returns the JSON fields of a request body, each followed by a comma."""
+    return b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
 
 
 def utf8(value: Any) -> bytes:

@@ -83,6 +83,10 @@ class KeyFull(PatchRejected):
     """The key would exceed 8 MiB."""
 
 
+class KeyAbsent(PatchRejected):
+    """The key does not exist, and the patch has `if_exists`."""
+
+
 # By the `error` of a response.
 REJECTIONS = {"Key has another type": WrongType, "Counter would overflow": Overflow, "Key is full": KeyFull}
 
@@ -125,11 +129,11 @@ class Unsatisfied(Unavailable):
 
 
 class NeedsUpgrade(Error):
-    """Some nodes run a release without patches, or were down when the cluster was to allow its first one."""
+    """Some nodes run a release without this kind of write, or were down at its first use."""
 
     def __init__(self, nodes: List[str], status: int, happened: Happened) -> None:
         super().__init__(nodes, status, happened)
-        # After 503, the nodes that the cluster names. After 405, the session's nodes that do not know patches.
+        # After 503, the cluster has named these nodes. After 400 or 405, they have responded so.
         self.nodes = nodes
         self.status = status
         self.happened = happened  # By another attempt of the same call.

@@ -11,6 +11,7 @@ from .errors import (
     Denied,
     Error,
     Happened,
+    KeyAbsent,
     NeedsUpgrade,
     Refused,
     TlsError,
@@ -36,7 +37,7 @@ class Failures:
         self._full: Answer | None = None
         self.denials: dict[str, Answer] = {}
         self._handshakes: dict[str, str] = {}  # The cause of each failed TLS handshake.
-        self._outdated: list[str] = []  # The nodes that do not know patches.
+        self._outdated: dict[str, int] = {}  # These nodes are too old, and have these statuses.
         self.timeouts = 0
 
     @property
@@ -111,10 +112,13 @@ class Failures:
         self._suspect(answer)
         if not answer.is_foreign and (rejection := REJECTIONS.get(str(answer.members.get("error")))):
             raise self._refused(answer, rejection) from None
+        if answer.status == 404 and answer.token:
+            members = {**answer.members, "detail": "the patch applies only to an existing key"}
+            raise self._refused(answer._replace(members=members), KeyAbsent) from None
         if answer.status in (401, 403):
             self.denials[node] = answer
-        elif answer.status == 405 and self._operation.method == "PATCH":
-            self._outdated.append(node)
+        elif answer.names_unknown_member or (answer.status == 405 and self._operation.method == "PATCH"):
+            self._outdated[node] = answer.status
         elif answer.status == 404 and self._operation.method == "POST":
             detail = f"the release of {node} has no batches; upgrade it"
             self._full = self._full or answer._replace(members={**answer.members, "detail": detail})
@@ -159,7 +163,9 @@ class Failures:
         for answer in answers:
             if answer.needs_upgrade(self._operation.method):
                 return NeedsUpgrade(answer.members["nodes"], 503, self._happened)
-        return NeedsUpgrade(self._outdated, 405, self._happened) if self._outdated else None
+        if not self._outdated:
+            return None
+        return NeedsUpgrade([*self._outdated], next(iter(self._outdated.values())), self._happened)
 
     def _refused(self, answer: Answer, kind: type[Refused] = Refused) -> Refused:
         said = dict(answer.members)

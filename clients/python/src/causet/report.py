@@ -30,6 +30,9 @@ FIELDS = frozenset(["missing", "lost", "replicas", "replicas-requested", "snapsh
 
 
 class Written(str):
-    """The version that `Session.put`, `update_fields`, `add` and `remove` return."""
+    """The version that `Session.put`, `touch`, `update_fields`, `add` and `remove` return."""
 
     replicas = 1  # The replicas that are known to have the write. There may be fewer than requested.
+    # After a patch or a touch, the key expires in this many seconds. The value is None after a put,
+    # if the key does not expire, or if the token may not read it.
+    ttl: float | None = None

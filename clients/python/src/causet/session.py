@@ -41,6 +41,7 @@ class Session(BaseSession):
 
     With `prefer_available`, a call that no node can serve because it depends on a write of a node that is down is served
     without that write, and `report.missing` says so. Conditional writes and watches still wait.
+    Unconditional deletes are forced by default; see `delete`.
 
     Any number of threads may use a session at once. It needs no closing.
     """
@@ -50,6 +51,7 @@ class Session(BaseSession):
     get = blocking(Calls.get)
     put = blocking(Calls.put)
     delete = blocking(Calls.delete)
+    touch = blocking(Calls.touch)
     increment = blocking(Calls.increment)
     update_fields = blocking(Calls.update_fields)
     add = blocking(Calls.add)

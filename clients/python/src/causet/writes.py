@@ -19,6 +19,15 @@ class Anyhow(enum.Enum):
 ANYHOW = Anyhow.ANYHOW  # The default of `if_unchanged`: there is no condition.
 
 
+class Keep(enum.Enum):
+    """The type of `KEEP`."""
+
+    KEEP = "the deadline that the key has"
+
+
+KEEP = Keep.KEEP  # With this default of `expire`, a patch leaves the key's deadline as it is.
+
+
 @dataclass(frozen=True)
 class Entry:
     """What a key was when it was read."""
@@ -30,6 +39,7 @@ class Entry:
 
 # An alias is evaluated, and Python 3.9 has no `|` for types.
 Known = Union[Entry, str, None, Anyhow]  # noqa: UP007
+Expire = Union[float, None, Keep]  # noqa: UP007
 
 
 @dataclass(frozen=True)
@@ -48,6 +58,16 @@ class Delete:
 
     key: str
     if_unchanged: Known = ANYHOW
+    force: bool | None = None
+
+
+@dataclass(frozen=True)
+class Touch:
+    """A change of a deadline in `Session.write_many`. A key that does not exist is no failure."""
+
+    key: str
+    ttl: float | None
+    if_unchanged: Known = ANYHOW
 
 
 @dataclass(frozen=True)
@@ -59,6 +79,8 @@ class Increment:
     id: str | None = None
     ttl: float | None = None
     if_unchanged: Known = ANYHOW
+    expire: Expire = KEEP
+    if_exists: bool = False
 
 
 @dataclass(frozen=True)
@@ -69,6 +91,8 @@ class UpdateFields:
     fields: Mapping[str, Any]
     ttl: float | None = None
     if_unchanged: Known = ANYHOW
+    expire: Expire = KEEP
+    if_exists: bool = False
 
 
 @dataclass(frozen=True)
@@ -79,6 +103,8 @@ class Add:
     members: Iterable[str]
     ttl: float | None = None
     if_unchanged: Known = ANYHOW
+    expire: Expire = KEEP
+    if_exists: bool = False
 
 
 @dataclass(frozen=True)
@@ -89,22 +115,36 @@ class Remove:
     members: Iterable[str]
     ttl: float | None = None
     if_unchanged: Known = ANYHOW
+    expire: Expire = KEEP
+    if_exists: bool = False
 
 
 Patch = Union[Increment, UpdateFields, Add, Remove]  # noqa: UP007
-Write = Union[Put, Delete, Patch]  # noqa: UP007
+Write = Union[Put, Delete, Touch, Patch]  # noqa: UP007
 
 
 def content_of(write: Write) -> dict[str, Any]:
     if isinstance(write, Put):
         return {"value": write.value, "ttl": write.ttl}
     if isinstance(write, Delete):
-        return {"delete": True}
+        return {"delete": True, "force": True} if write.force else {"delete": True}
+    if isinstance(write, Touch):
+        return {"expire": write.ttl}
     if isinstance(write, Increment):
-        return {**increment_members(write.amount, write.id), "ttl": write.ttl}
+        return {**increment_members(write.amount, write.id), **options_of(write)}
     if isinstance(write, UpdateFields):
-        return {"fields": checked_fields(write.fields), "ttl": write.ttl}
+        return {"fields": checked_fields(write.fields), **options_of(write)}
     if isinstance(write, (Add, Remove)):
-        return {"add" if isinstance(write, Add) else "remove": checked_members(write.members), "ttl": write.ttl}
-    kinds = "causet.Put, Delete, Increment, UpdateFields, Add or Remove"
+        return {"add" if isinstance(write, Add) else "remove": checked_members(write.members), **options_of(write)}
+    kinds = "causet.Put, Delete, Touch, Increment, UpdateFields, Add or Remove"
     raise TypeError(f"a write is a {kinds}, not {type(write).__name__}")
+
+
+def options_of(patch: Patch) -> dict[str, Any]:
+    """Leaves out the defaults, because a node of release 0.2.0 refuses unknown members."""
+    options: dict[str, Any] = {} if patch.ttl is None else {"ttl": patch.ttl}
+    if patch.expire is not KEEP:
+        options["expire"] = patch.expire
+    if patch.if_exists:
+        options["if-exists"] = True
+    return options
