@@ -19,6 +19,7 @@ export interface SessionOptions {
   /**
    * Serves a call without a write that only a node which is down has, once no node can serve it
    * otherwise. `report.missing` then says so. Conditional writes and watches still wait.
+   * Unconditional deletes are forced by default.
    */
   preferAvailable?: boolean;
   /**
@@ -44,7 +45,7 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
-export interface DeleteOptions extends CallOptions {
+export interface WriteOptions extends CallOptions {
   /**
    * Applies the write only if the key still has this version, and otherwise throws `KeyChanged`.
    * `null` (`ABSENT`) means that the key does not exist. `undefined` means no condition.
@@ -54,14 +55,26 @@ export interface DeleteOptions extends CallOptions {
   replicas?: number;
 }
 
-export interface PutOptions extends DeleteOptions {
+export interface DeleteOptions extends WriteOptions {
+  /**
+   * Makes the delete also win over an earlier write that the replica has not received. A session
+   * with `preferAvailable` forces an unconditional delete unless this is false.
+   */
+  force?: boolean | null;
+}
+
+export interface PutOptions extends WriteOptions {
   /** The key expires after this time. Without it, or with `null`, the key does not expire. */
   ttl?: number | null;
 }
 
-export interface PatchOptions extends DeleteOptions {
+export interface PatchOptions extends WriteOptions {
   /** The key expires after this time, if the patch creates it. */
   ttl?: number | null;
+  /** In place of `ttl`, this sets the deadline in any case, as `touch` does. `null` removes it. */
+  expire?: number | null;
+  /** The call throws `KeyAbsent` instead of creating the key. In a batch, the status is 404. */
+  ifExists?: boolean;
 }
 
 export interface IncrementOptions extends PatchOptions {
@@ -106,18 +119,22 @@ export interface BatchOptions extends CallOptions {
 }
 
 export interface DeletePrefixOptions extends CallOptions {
+  /** Works as with `delete`, and concerns only the keys that the replicas list. */
+  force?: boolean | null;
   /** Gets the number of deleted keys so far, after each batch. */
   onProgress?: (deleted: number) => void;
 }
 
 /**
- * One write of a batch. It has one of: `value`; `delete` with true; `increment`, optionally with
- * `id`; `fields`; `add`, `remove` or both.
+ * One write of a batch. It has one of: `value`; `delete` with true, optionally with `force`;
+ * `increment`, optionally with `id`; `fields`; `add`, `remove` or both; or only `expire`, which is
+ * a touch.
  */
-export interface Write extends Pick<PutOptions, "ttl" | "ifUnchanged"> {
+export interface Write extends Pick<PatchOptions, "ttl" | "expire" | "ifExists" | "ifUnchanged"> {
   key: string;
   value?: unknown;
   delete?: boolean;
+  force?: boolean | null;
   increment?: number | bigint;
   id?: string | null;
   fields?: object;
@@ -127,7 +144,7 @@ export interface Write extends Pick<PutOptions, "ttl" | "ifUnchanged"> {
 
 export interface WriteResult {
   readonly key: string;
-  /** That of a single request. A delete with 404 has not failed. */
+  /** That of a single request. A write with 404 found no key, and has not failed. */
   readonly status: number;
   /** The key's version afterwards, also after a failed condition. */
   readonly version: string | null;
@@ -138,6 +155,8 @@ export interface WriteResult {
   readonly value: number | bigint | null;
   /** The node's explanation of `error`, if it gave one. */
   readonly detail: string | null;
+  /** This is the `ttl` of `Patched` after a patch or a touch, and otherwise null. */
+  readonly ttl: number | null;
 }
 
 /** The facts of a response besides its result. A field is null if the response lacked it. */
@@ -178,12 +197,16 @@ export interface Written {
   readonly replicas: number;
 }
 
+/** The result of a patch or a touch. */
+export interface Patched extends Written {
+  /** The time until the key expires. Null if it does not, or if the token may not read the key. */
+  readonly ttl: number | null;
+}
+
 /** The state of a counter after an increment, at the replica that took it. */
-export interface Incremented extends Written {
+export interface Incremented extends Patched {
   /** A `bigint` beyond `Number.MAX_SAFE_INTEGER`. Null if the token may not read the key. */
   readonly value: number | bigint | null;
-  /** The time until the key expires. Null if it does not, or if `value` is null. */
-  readonly ttl: number | null;
 }
 
 /** A listed key. It has `value` and `text` if the list has `values`. */
@@ -296,6 +319,11 @@ export class Session {
   /** Returns whether the key existed. */
   delete(key: string, options?: DeleteOptions): Promise<boolean>;
   /**
+   * Makes a key of any type expire after `ttl`, or never if `ttl` is null. The result is null if
+   * the key does not exist.
+   */
+  touch(key: string, ttl: number | null, options?: WriteOptions): Promise<Patched | null>;
+  /**
    * Adds to a counter, which is 0 if the key does not exist. Concurrent increments add up, at any
    * replicas. The amount is a safe integer, or a `bigint` of 64 bits.
    *
@@ -303,11 +331,11 @@ export class Session {
    */
   increment(key: string, amount: number | bigint, options?: IncrementOptions): Promise<Incremented>;
   /** Sets top-level fields of an object; `null` removes one. For each, the latest write wins. */
-  updateFields(key: string, fields: object, options?: PatchOptions): Promise<Written>;
+  updateFields(key: string, fields: object, options?: PatchOptions): Promise<Patched>;
   /** Adds members to a set, which reads as a sorted array. For each, the latest write wins. */
-  add(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Written>;
+  add(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Patched>;
   /** Removes members from a set. An absent member is no failure. */
-  remove(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Written>;
+  remove(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Patched>;
   /** Lists keys in the order of their UTF-8 bytes. It fetches one page at a time. */
   list(options?: ListOptions): AsyncIterableIterator<Item>;
   listPage(options?: ListOptions): Promise<Page>;
@@ -386,10 +414,13 @@ export class Overflow extends PatchRejected {}
 /** The key would exceed 8 MiB. */
 export class KeyFull extends PatchRejected {}
 
-/** Some nodes run a release without patches, or were down when the first patch was to be allowed. */
+/** The key does not exist, and the patch has `ifExists`. */
+export class KeyAbsent extends PatchRejected {}
+
+/** Some nodes run a release without this kind of write, or were down at its first use. */
 export class NeedsUpgrade extends CausetError {
   constructor(nodes: string[], facts: { status: number; happened: Happened });
-  /** After 503, the nodes that the cluster names. After 405, the session's nodes that responded so. */
+  /** After 503, the cluster has named these nodes. After 400 or 405, they have responded so. */
   readonly nodes: string[];
 }
 

@@ -99,6 +99,10 @@ class KeyFull extends PatchRejected {
   name = "KeyFull";
 }
 
+class KeyAbsent extends PatchRejected {
+  name = "KeyAbsent";
+}
+
 /** The errors of a key that cannot take a patch, by the `error` of the response. */
 const REJECTIONS = new Map([
   ["Key has another type", WrongType],
@@ -509,6 +513,9 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {string} [fields] JSON members of the body, each followed by a comma.
  * @property {boolean} [once] The operation must not be applied twice.
  * @property {boolean} [isConditional]
+ * @property {boolean} [ifExists] A 404 rejects this patch.
+ * @property {string} [unforced] These fields lack each `force` that only `preferAvailable` has
+ *   added. An attempt falls back on them after a refusal.
  * @property {number} [replicas]
  * @property {Waiver} [waiver] Present if the operation may be sent with `Prefer: available`.
  */
@@ -518,6 +525,19 @@ const BATCH_GET = "/batch/get";
 /** @param {Operation} operation */
 function isRead({ method, path }) {
   return method === "GET" || path === BATCH_GET;
+}
+
+/**
+ * True for a delete that may lose its fields on the way, so they need no probe.
+ * @param {Operation} operation
+ */
+function hasOptionalBody({ unforced }) {
+  return unforced === "";
+}
+
+/** @param {Operation} operation */
+function needsBody(operation) {
+  return Boolean(operation.fields) && !hasOptionalBody(operation);
 }
 
 /** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
@@ -575,6 +595,19 @@ class Attempt {
   /** @param {Operation} operation */
   async run(operation) {
     if (operation.once) await this.#node.checkConnection(this.#limits);
+    try {
+      return await this.#run(operation);
+    } catch (error) {
+      // A node of release 0.2.0 refuses `force` in a batch, and some proxies refuse the body of a
+      // DELETE. Nothing was applied in either case.
+      const status = error instanceof Rejected ? error.answer.status : 0;
+      if (operation.unforced === undefined || status < 400 || status === 401) throw error;
+      return this.#run({ ...operation, fields: operation.unforced, unforced: undefined });
+    }
+  }
+
+  /** @param {Operation} operation */
+  async #run(operation) {
     while (true) {
       const envelope = this.#pack(operation);
       if (envelope.body.length + envelope.header.length < this.#needed.tokens.size) {
@@ -582,14 +615,17 @@ class Attempt {
       } else {
         const answer = await this.#exchange(operation, envelope);
         if (answer && REJECTIONS.has(answer.reason)) throw new Rejected(answer);
+        if (answer?.status === 404 && operation.ifExists) throw new Rejected(answer);
         if (answer) return answer;
       }
     }
   }
 
   /** @param {Operation} operation */
-  #pack({ method, fields }) {
-    if (fields && !this.#route.carriesBody(method)) throw this.#route.obstacle(method);
+  #pack(operation) {
+    const { method } = operation;
+    const losesBody = needsBody(operation) && !this.#route.carriesBody(method);
+    if (losesBody) throw this.#route.obstacle(method);
     return this.#route.pack(method, this.#needed.tokens);
   }
 
@@ -627,7 +663,9 @@ class Attempt {
     } catch (error) {
       if (!(error instanceof Rejected) || envelope.header.length === 0) throw error;
       const { status, isForeign } = error.answer;
-      if (status !== 431 && status !== 494 && !(status === 400 && isForeign)) throw error;
+      // A proxy's 400 may also concern an optional body, which is given up first.
+      const isVague = status === 400 && isForeign && !hasOptionalBody(operation);
+      if (status !== 431 && status !== 494 && !isVague) throw error;
       this.#route.headerRejected(envelope, status);
       return null;
     }
@@ -636,7 +674,8 @@ class Attempt {
   /** @param {Operation} operation @param {Envelope} envelope */
   async #probeAndSend(operation, envelope) {
     const message = messageOf(operation, envelope);
-    const mayLoseBody = message.body && !WITH_BODY.includes(message.method);
+    const usesBody = needsBody(operation) || envelope.body.length > 0;
+    const mayLoseBody = usesBody && !WITH_BODY.includes(message.method);
     if (mayLoseBody && !(await this.#bodyArrives(operation))) {
       this.#route.bodiless.push(message.method);
       return null;
@@ -669,7 +708,8 @@ class Attempt {
   }
 
   /** @param {Operation} operation A GET or DELETE. */
-  async #bodyArrives({ method, path, fields }) {
+  async #bodyArrives(operation) {
+    const { method, path } = operation;
     // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
     const suffix = method === "DELETE" ? "-".repeat(KEY_MAX_CHARS) : "";
     const probe = { method, path: path + suffix, body: MALFORMED };
@@ -677,7 +717,8 @@ class Attempt {
       return await this.#arrives(probe, "Request body is not a JSON object");
     } catch (error) {
       // Some proxies reject a body that others would drop.
-      if (error instanceof Rejected && this.#route.prefersBody && !fields) return false;
+      const isOptional = this.#route.prefersBody && !needsBody(operation);
+      if (error instanceof Rejected && isOptional) return false;
       throw error;
     }
   }
@@ -754,16 +795,16 @@ function mayCountTwice({ increment, id = null }) {
 // Encodes the writes of a request, and decodes the results of a batch.
 // ------------------------------------------------------------------------------------------------
 
-/** The members of each kind of write, besides `key` and `ifUnchanged`. */
+/** The members of each kind of write, besides `key` and `ifUnchanged`. A touch has `expire`. */
 const WRITE_KINDS = [
   ["value", "ttl"],
-  ["delete"],
-  ["increment", "id", "ttl"],
-  ["fields", "ttl"],
-  ["add", "remove", "ttl"],
+  ["delete", "force"],
+  ["increment", "id", "ttl", "expire", "ifExists"],
+  ["fields", "ttl", "expire", "ifExists"],
+  ["add", "remove", "ttl", "expire", "ifExists"],
 ];
 
-/** @param {import("./causet.js").DeleteOptions["ifUnchanged"]} known */
+/** @param {import("./causet.js").WriteOptions["ifUnchanged"]} known */
 function conditionField(known) {
   if (known === undefined) return "";
   if (known === null) return '"if-unchanged":null,';
@@ -775,6 +816,25 @@ function conditionField(known) {
 /** @param {number | null} ttl */
 function ttlField(ttl = null) {
   return ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`;
+}
+
+/** @param {number | null} ttl */
+function expireField(ttl) {
+  return `"expire":${encode(ttl, "the time until expiry")},`;
+}
+
+/**
+ * Leaves out the defaults, because a node of release 0.2.0 refuses members that it does not know.
+ * @param {import("./causet.js").PatchOptions} options
+ */
+function patchOptionFields({ ttl, expire, ifExists }) {
+  const deadline = expire === undefined ? "" : expireField(expire);
+  return ttlField(ttl) + deadline + (ifExists ? '"if-exists":true,' : "");
+}
+
+/** @param {boolean | null | undefined} force */
+function forceField(force) {
+  return force ? '"force":true,' : "";
 }
 
 /** @param {unknown} value */
@@ -793,22 +853,25 @@ function hasOneKind(write) {
 }
 
 /** @param {import("./causet.js").Write} write */
-function contentFields({ value, delete: isDelete, increment, id, fields, add, remove }) {
-  if (isDelete) return '"delete":true,';
+function contentFields(write) {
+  const { value, increment, id, fields, add, remove } = write;
+  if (write.delete) return `"delete":true,${forceField(write.force)}`;
   if (increment !== undefined || id !== undefined) return incrementFields(increment, id);
   if (fields !== undefined) return objectFields(fields);
-  if (add === undefined && remove === undefined) return valueField(value);
-  return memberFields("add", add ?? []) + memberFields("remove", remove ?? []);
+  if (add !== undefined || remove !== undefined) {
+    return memberFields("add", add ?? []) + memberFields("remove", remove ?? []);
+  }
+  return write.expire === undefined ? valueField(value) : "";
 }
 
 /** @param {import("./causet.js").Write} write */
 function encodeWrite(write) {
   if (!isObject(write) || !hasOneKind(write)) {
-    const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, ifUnchanged }";
-    const patches = "increment and id, fields, or add and remove";
+    const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, force, ifUnchanged }";
+    const patches = "increment and id, fields, or add and remove, and may have expire and ifExists";
     throw new TypeError(`a write is ${forms}; in place of value, a patch has ${patches}`);
   }
-  const content = contentFields(write) + ttlField(write.ttl);
+  const content = contentFields(write) + patchOptionFields(write);
   const key = JSON.stringify(wellFormed(write.key, "a key"));
   return `{${content}${conditionField(write.ifUnchanged)}"key":${key}}`;
 }
@@ -824,6 +887,14 @@ function entriesOf({ texts, members }) {
   return entries;
 }
 
+/**
+ * Gives a forced delete of an absent key the status of a plain one.
+ * @param {number} status @param {{result?: unknown}} members
+ */
+function statusOf(status, { result }) {
+  return result === "absent" ? 404 : status;
+}
+
 /** @param {{status: number, detail?: string}} result @returns {import("./causet.js").Happened} */
 function happenedOf({ status, detail }) {
   if (status < 300) return "yes";
@@ -836,6 +907,7 @@ function happenedOf({ status, detail }) {
  */
 function resultsOf({ members, texts }) {
   const exact = /** @type {any[]} */ (decode(texts.get("results") ?? "[]"));
+  for (const result of exact) result.status = statusOf(result.status, result);
   const results = exact.map((it) => ({
     key: it.key,
     status: it.status,
@@ -844,6 +916,7 @@ function resultsOf({ members, texts }) {
     happened: happenedOf(it),
     value: it.status < 300 ? (it.value ?? null) : null,
     detail: it.detail ?? null,
+    ttl: it.ttl ?? null,
   }));
   if (!members.complete) throw new Incomplete(results);
   return results;
@@ -1078,8 +1151,8 @@ class Failures {
   #full;
   /** @type {string | undefined} */
   #handshake;
-  /** @type {string[]} The nodes that do not know patches. */
-  #outdated = [];
+  /** @type {Map<string, number>} The nodes at these URLs are too old, and have these statuses. */
+  #outdated = new Map();
   /** @type {Map<Peer, Answer>} */
   denials = new Map();
   /** @type {Set<Peer>} The nodes that the call need not try again. */
@@ -1212,8 +1285,9 @@ class Failures {
    */
   #neededUpgrade(answers) {
     const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
-    const facts = { status: blocked ? 503 : 405, happened: this.#happened };
-    const nodes = blocked?.members.nodes ?? this.#outdated;
+    const [status] = blocked ? [503] : this.#outdated.values();
+    const facts = { status, happened: this.#happened };
+    const nodes = blocked?.members.nodes ?? [...this.#outdated.keys()];
     return nodes.length > 0 ? new NeedsUpgrade(nodes, facts) : null;
   }
 
@@ -1227,9 +1301,13 @@ class Failures {
   #recordRejection(node, answer) {
     const Rejection = REJECTIONS.get(answer.reason);
     if (Rejection) throw this.#refused(answer, Rejection);
-    const isOutdated = answer.status === 405 && this.#operation.method === "PATCH";
+    if (answer.status === 404 && answer.token) {
+      answer.members.detail = "the patch applies only to an existing key";
+      throw this.#refused(answer, KeyAbsent);
+    }
+    const lacksPatches = answer.status === 405 && this.#operation.method === "PATCH";
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
-    else if (isOutdated) this.#outdated.push(node.url);
+    else if (lacksPatches || answer.namesUnknownMember) this.#outdated.set(node.url, answer.status);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
     else if (answer.status === 404 && this.#operation.method === "POST") {
       answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;
@@ -1279,6 +1357,11 @@ class Answer {
 
   get isUnsatisfied() {
     return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
+  }
+
+  /** True if the node's release is too old for a member of the patch or the batch. */
+  get namesUnknownMember() {
+    return this.status === 400 && /^(writes\[\d+\]: )?unknown member /.test(this.detail);
   }
 
   /**
@@ -2310,41 +2393,51 @@ class Mirror {
 /** Matches the names that people try for a condition, an expiry or a write concern. */
 const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
 
+const TOUCH_OPTIONS = ["ifUnchanged", "replicas", "signal"];
+const PATCH_OPTIONS = ["ifUnchanged", "ifExists", "ttl", "expire", "replicas", "signal"];
+
 const WRITE_FORMS = {
   put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
-  delete: "delete(key, { ifUnchanged, replicas, signal })",
-  increment: "increment(key, amount, { id, ifUnchanged, ttl, replicas, signal })",
-  updateFields: "updateFields(key, fields, { ifUnchanged, ttl, replicas, signal })",
-  add: "add(key, members, { ifUnchanged, ttl, replicas, signal })",
-  remove: "remove(key, members, { ifUnchanged, ttl, replicas, signal })",
+  delete: "delete(key, { ifUnchanged, force, replicas, signal })",
+  touch: `touch(key, ttl, { ${TOUCH_OPTIONS.join(", ")} })`,
+  increment: `increment(key, amount, { id, ${PATCH_OPTIONS.join(", ")} })`,
+  updateFields: `updateFields(key, fields, { ${PATCH_OPTIONS.join(", ")} })`,
+  add: `add(key, members, { ${PATCH_OPTIONS.join(", ")} })`,
+  remove: `remove(key, members, { ${PATCH_OPTIONS.join(", ")} })`,
   writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
 };
 
-/** @param {keyof WRITE_FORMS} call @param {import("./causet.js").PutOptions} options */
+/** @param {keyof WRITE_FORMS} call @param {import("./causet.js").WriteOptions} options */
 function checkWriteOptions(call, options) {
+  const known = call === "writeMany" ? ["replicas"] : ["ifUnchanged", "ttl", "replicas"];
+  checkOptions(call, options, (name) => MEANINGFUL_NAME.test(name) && !known.includes(name));
+}
+
+/**
+ * Refuses every unknown option, because an `id` by another name would count twice.
+ * @param {keyof WRITE_FORMS} call @param {import("./causet.js").WriteOptions} options
+ */
+function checkPatchOptions(call, options) {
+  const known = call === "touch" ? TOUCH_OPTIONS : [...PATCH_OPTIONS, call === "increment" && "id"];
+  checkOptions(call, options, (name) => !known.includes(name));
+}
+
+/**
+ * @param {keyof WRITE_FORMS} call @param {import("./causet.js").WriteOptions} options
+ * @param {(name: string) => boolean} isStray
+ */
+function checkOptions(call, options, isStray) {
   const form = WRITE_FORMS[call];
   if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
   if ("version" in options) {
     throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
   }
-  const known = call === "writeMany" ? ["replicas"] : ["ifUnchanged", "ttl", "replicas"];
-  const stray = Object.keys(options).find((it) => MEANINGFUL_NAME.test(it) && !known.includes(it));
+  const stray = Object.keys(options).find(isStray);
   if (stray) throw new TypeError(`there is no option ${stray}; write ${form}`);
   const { replicas } = options;
   if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
     throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
   }
-}
-
-/**
- * Refuses every unknown option, because an `id` by another name would count twice.
- * @param {keyof WRITE_FORMS} call @param {import("./causet.js").PutOptions} options
- */
-function checkPatchOptions(call, options) {
-  checkWriteOptions(call, options);
-  const known = ["ifUnchanged", "ttl", "replicas", "signal", call === "increment" && "id"];
-  const stray = Object.keys(options).find((it) => !known.includes(it));
-  if (stray) throw new TypeError(`there is no option ${stray}; write ${WRITE_FORMS[call]}`);
 }
 
 /**
@@ -2992,6 +3085,11 @@ function writtenOf({ token, status, members }) {
   return { version: token, created: status === 201, replicas: Number(members.replicas ?? 1) };
 }
 
+/** @param {Answer} answer @returns {import("./causet.js").Patched} */
+function patchedOf(answer) {
+  return { ...writtenOf(answer), ttl: answer.members.ttl ?? null };
+}
+
 /**
  * Returns the tokens of one `causal-metadata`, or of a list of them.
  * @param {unknown} metadata
@@ -3052,17 +3150,27 @@ class Session {
   }
 
   /**
+   * @param {string} key @param {number | null} ttl
+   * @param {import("./causet.js").WriteOptions} options
+   */
+  async touch(key, ttl, options = {}) {
+    checkPatchOptions("touch", options);
+    const answer = await this.#write(key, { method: "PATCH", fields: expireField(ttl) }, options);
+    return answer.status === 404 ? null : patchedOf(answer);
+  }
+
+  /**
    * @param {string} key @param {number | bigint} amount
    * @param {import("./causet.js").IncrementOptions} options
    */
   async increment(key, amount, options = {}) {
     checkPatchOptions("increment", options);
-    const fields = incrementFields(amount, options.id) + ttlField(options.ttl);
+    const fields = incrementFields(amount, options.id) + patchOptionFields(options);
     const once = mayCountTwice({ increment: amount, id: options.id });
     const answer = await this.#write(key, { method: "PATCH", fields, once }, options);
     const text = answer.texts.get("value");
     const value = text ? /** @type {number | bigint} */ (decode(text)) : null;
-    return { ...writtenOf(answer), value, ttl: answer.members.ttl ?? null };
+    return { ...patchedOf(answer), value };
   }
 
   /**
@@ -3095,7 +3203,11 @@ class Session {
   /** @param {string} key @param {import("./causet.js").DeleteOptions} options */
   async delete(key, options = {}) {
     checkWriteOptions("delete", options);
-    return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
+    const write = this.#forcesByDefault(options)
+      ? { method: "DELETE", fields: forceField(true), unforced: "" }
+      : { method: "DELETE", fields: forceField(options.force) };
+    const { status, members } = await this.#write(key, write, options);
+    return statusOf(status, members) === 200;
   }
 
   /** @param {Iterable<string>} keys @param {import("./causet.js").CallOptions} options */
@@ -3112,10 +3224,10 @@ class Session {
   async writeMany(writes, options = {}) {
     checkWriteOptions("writeMany", options);
     const [list, { ordered = true, replicas, signal }] = [[...writes], options];
-    const fields = `"writes":[${list.map(encodeWrite)}],"ordered":${Boolean(ordered)},`;
+    const body = this.#batchBody(list, Boolean(ordered));
     const isConditional = list.some((write) => write.ifUnchanged !== undefined);
     const once = isConditional || list.some(mayCountTwice);
-    const operation = { method: "POST", path: "/batch/write", fields, once, replicas };
+    const operation = { method: "POST", path: "/batch/write", ...body, once, replicas };
     return resultsOf(await this.#ask({ ...operation, isConditional }, signal));
   }
 
@@ -3131,14 +3243,14 @@ class Session {
   }
 
   /** @param {string} prefix @param {import("./causet.js").DeletePrefixOptions} options */
-  async deletePrefix(prefix, { onProgress, signal } = {}) {
+  async deletePrefix(prefix, { force, onProgress, signal } = {}) {
     if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
     let [deleted, after] = [0, ""];
     do {
       const page = await this.listPage({ prefix, after, signal });
       after = page.after ?? "";
       if (page.items.length === 0) continue;
-      const deletes = page.items.map(({ key }) => ({ key, delete: true }));
+      const deletes = page.items.map(({ key }) => ({ key, delete: true, force }));
       const results = await this.writeMany(deletes, { ordered: false, signal });
       deleted += results.filter(({ status }) => status === 200).length;
       onProgress?.(deleted);
@@ -3233,6 +3345,21 @@ class Session {
     for (const token of tokensOf(metadata)) this.#context.add(token);
   }
 
+  /** @param {import("./causet.js").DeleteOptions} options */
+  #forcesByDefault({ force = null, ifUnchanged }) {
+    return this.preferAvailable && force === null && ifUnchanged === undefined;
+  }
+
+  /** @param {import("./causet.js").Write[]} writes @param {boolean} ordered */
+  #batchBody(writes, ordered) {
+    const fieldsOf = (/** @type {string[]} */ items) => `"writes":[${items}],"ordered":${ordered},`;
+    const given = writes.map(encodeWrite);
+    const forces = writes.map((write) => write.delete && this.#forcesByDefault(write));
+    if (!forces.some(Boolean)) return { fields: fieldsOf(given) };
+    const forced = given.map((it, at) => `{${forceField(forces[at])}${it.slice(1)}`);
+    return { fields: fieldsOf(forced), unforced: fieldsOf(given) };
+  }
+
   #needed() {
     return new Needed(this.#context.tokens, this.#context);
   }
@@ -3252,20 +3379,22 @@ class Session {
    * @param {import("./causet.js").PatchOptions} options
    */
   async #patch(key, change, options) {
-    const fields = change + ttlField(options.ttl);
-    return writtenOf(await this.#write(key, { method: "PATCH", fields }, options));
+    const fields = change + patchOptionFields(options);
+    return patchedOf(await this.#write(key, { method: "PATCH", fields }, options));
   }
 
   /**
    * @param {string} key
-   * @param {{method: string, fields: string, once?: boolean}} write
-   * @param {import("./causet.js").DeleteOptions} options
+   * @param {{method: string, fields: string, once?: boolean, unforced?: string}} write
+   * @param {import("./causet.js").PatchOptions} options
    */
-  async #write(key, { method, fields, once }, { ifUnchanged, replicas, signal }) {
+  async #write(key, write, { ifUnchanged, ifExists, replicas, signal }) {
     const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
     const isConditional = condition !== "";
-    const operation = { method, path, fields: fields + condition, isConditional, replicas };
-    const answer = await this.#ask({ ...operation, once: once || isConditional }, signal);
+    const fields = write.fields + condition;
+    const once = write.once || isConditional;
+    const operation = { ...write, path, fields, once, isConditional, ifExists, replicas };
+    const answer = await this.#ask(operation, signal);
     if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
     return answer;
   }
@@ -3276,6 +3405,7 @@ export {
   CausetError,
   Denied,
   Incomplete,
+  KeyAbsent,
   KeyChanged,
   KeyFull,
   NeedsUpgrade,

@@ -31,6 +31,11 @@ export class Answer {
     return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
   }
 
+  /** True if the node's release is too old for a member of the patch or the batch. */
+  get namesUnknownMember() {
+    return this.status === 400 && /^(writes\[\d+\]: )?unknown member /.test(this.detail);
+  }
+
   /**
    * True for a 503 whose `nodes` keep a patch from being served. Nothing was written.
    * @param {string} method

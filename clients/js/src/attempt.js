@@ -38,6 +38,9 @@ const NO_VERSION = '{"stamp":1,"clocks":{}}';
  * @property {string} [fields] JSON members of the body, each followed by a comma.
  * @property {boolean} [once] The operation must not be applied twice.
  * @property {boolean} [isConditional]
+ * @property {boolean} [ifExists] A 404 rejects this patch.
+ * @property {string} [unforced] These fields lack each `force` that only `preferAvailable` has
+ *   added. An attempt falls back on them after a refusal.
  * @property {number} [replicas]
  * @property {Waiver} [waiver] Present if the operation may be sent with `Prefer: available`.
  */
@@ -47,6 +50,19 @@ export const BATCH_GET = "/batch/get";
 /** @param {Operation} operation */
 export function isRead({ method, path }) {
   return method === "GET" || path === BATCH_GET;
+}
+
+/**
+ * True for a delete that may lose its fields on the way, so they need no probe.
+ * @param {Operation} operation
+ */
+function hasOptionalBody({ unforced }) {
+  return unforced === "";
+}
+
+/** @param {Operation} operation */
+function needsBody(operation) {
+  return Boolean(operation.fields) && !hasOptionalBody(operation);
 }
 
 /** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
@@ -104,6 +120,19 @@ export class Attempt {
   /** @param {Operation} operation */
   async run(operation) {
     if (operation.once) await this.#node.checkConnection(this.#limits);
+    try {
+      return await this.#run(operation);
+    } catch (error) {
+      // A node of release 0.2.0 refuses `force` in a batch, and some proxies refuse the body of a
+      // DELETE. Nothing was applied in either case.
+      const status = error instanceof Rejected ? error.answer.status : 0;
+      if (operation.unforced === undefined || status < 400 || status === 401) throw error;
+      return this.#run({ ...operation, fields: operation.unforced, unforced: undefined });
+    }
+  }
+
+  /** @param {Operation} operation */
+  async #run(operation) {
     while (true) {
       const envelope = this.#pack(operation);
       if (envelope.body.length + envelope.header.length < this.#needed.tokens.size) {
@@ -111,14 +140,17 @@ export class Attempt {
       } else {
         const answer = await this.#exchange(operation, envelope);
         if (answer && REJECTIONS.has(answer.reason)) throw new Rejected(answer);
+        if (answer?.status === 404 && operation.ifExists) throw new Rejected(answer);
         if (answer) return answer;
       }
     }
   }
 
   /** @param {Operation} operation */
-  #pack({ method, fields }) {
-    if (fields && !this.#route.carriesBody(method)) throw this.#route.obstacle(method);
+  #pack(operation) {
+    const { method } = operation;
+    const losesBody = needsBody(operation) && !this.#route.carriesBody(method);
+    if (losesBody) throw this.#route.obstacle(method);
     return this.#route.pack(method, this.#needed.tokens);
   }
 
@@ -156,7 +188,9 @@ export class Attempt {
     } catch (error) {
       if (!(error instanceof Rejected) || envelope.header.length === 0) throw error;
       const { status, isForeign } = error.answer;
-      if (status !== 431 && status !== 494 && !(status === 400 && isForeign)) throw error;
+      // A proxy's 400 may also concern an optional body, which is given up first.
+      const isVague = status === 400 && isForeign && !hasOptionalBody(operation);
+      if (status !== 431 && status !== 494 && !isVague) throw error;
       this.#route.headerRejected(envelope, status);
       return null;
     }
@@ -165,7 +199,8 @@ export class Attempt {
   /** @param {Operation} operation @param {Envelope} envelope */
   async #probeAndSend(operation, envelope) {
     const message = messageOf(operation, envelope);
-    const mayLoseBody = message.body && !WITH_BODY.includes(message.method);
+    const usesBody = needsBody(operation) || envelope.body.length > 0;
+    const mayLoseBody = usesBody && !WITH_BODY.includes(message.method);
     if (mayLoseBody && !(await this.#bodyArrives(operation))) {
       this.#route.bodiless.push(message.method);
       return null;
@@ -198,7 +233,8 @@ export class Attempt {
   }
 
   /** @param {Operation} operation A GET or DELETE. */
-  async #bodyArrives({ method, path, fields }) {
+  async #bodyArrives(operation) {
+    const { method, path } = operation;
     // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
     const suffix = method === "DELETE" ? "-".repeat(KEY_MAX_CHARS) : "";
     const probe = { method, path: path + suffix, body: MALFORMED };
@@ -206,7 +242,8 @@ export class Attempt {
       return await this.#arrives(probe, "Request body is not a JSON object");
     } catch (error) {
       // Some proxies reject a body that others would drop.
-      if (error instanceof Rejected && this.#route.prefersBody && !fields) return false;
+      const isOptional = this.#route.prefersBody && !needsBody(operation);
+      if (error instanceof Rejected && isOptional) return false;
       throw error;
     }
   }

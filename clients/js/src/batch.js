@@ -7,16 +7,16 @@ import { incrementFields, memberFields, objectFields } from "./patch.js";
 
 /** @typedef {import("./answer.js").Answer} Answer */
 
-/** The members of each kind of write, besides `key` and `ifUnchanged`. */
+/** The members of each kind of write, besides `key` and `ifUnchanged`. A touch has `expire`. */
 const WRITE_KINDS = [
   ["value", "ttl"],
-  ["delete"],
-  ["increment", "id", "ttl"],
-  ["fields", "ttl"],
-  ["add", "remove", "ttl"],
+  ["delete", "force"],
+  ["increment", "id", "ttl", "expire", "ifExists"],
+  ["fields", "ttl", "expire", "ifExists"],
+  ["add", "remove", "ttl", "expire", "ifExists"],
 ];
 
-/** @param {import("../causet.js").DeleteOptions["ifUnchanged"]} known */
+/** @param {import("../causet.js").WriteOptions["ifUnchanged"]} known */
 export function conditionField(known) {
   if (known === undefined) return "";
   if (known === null) return '"if-unchanged":null,';
@@ -28,6 +28,25 @@ export function conditionField(known) {
 /** @param {number | null} ttl */
 export function ttlField(ttl = null) {
   return ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`;
+}
+
+/** @param {number | null} ttl */
+export function expireField(ttl) {
+  return `"expire":${encode(ttl, "the time until expiry")},`;
+}
+
+/**
+ * Leaves out the defaults, because a node of release 0.2.0 refuses members that it does not know.
+ * @param {import("../causet.js").PatchOptions} options
+ */
+export function patchOptionFields({ ttl, expire, ifExists }) {
+  const deadline = expire === undefined ? "" : expireField(expire);
+  return ttlField(ttl) + deadline + (ifExists ? '"if-exists":true,' : "");
+}
+
+/** @param {boolean | null | undefined} force */
+export function forceField(force) {
+  return force ? '"force":true,' : "";
 }
 
 /** @param {unknown} value */
@@ -46,22 +65,25 @@ function hasOneKind(write) {
 }
 
 /** @param {import("../causet.js").Write} write */
-function contentFields({ value, delete: isDelete, increment, id, fields, add, remove }) {
-  if (isDelete) return '"delete":true,';
+function contentFields(write) {
+  const { value, increment, id, fields, add, remove } = write;
+  if (write.delete) return `"delete":true,${forceField(write.force)}`;
   if (increment !== undefined || id !== undefined) return incrementFields(increment, id);
   if (fields !== undefined) return objectFields(fields);
-  if (add === undefined && remove === undefined) return valueField(value);
-  return memberFields("add", add ?? []) + memberFields("remove", remove ?? []);
+  if (add !== undefined || remove !== undefined) {
+    return memberFields("add", add ?? []) + memberFields("remove", remove ?? []);
+  }
+  return write.expire === undefined ? valueField(value) : "";
 }
 
 /** @param {import("../causet.js").Write} write */
 export function encodeWrite(write) {
   if (!isObject(write) || !hasOneKind(write)) {
-    const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, ifUnchanged }";
-    const patches = "increment and id, fields, or add and remove";
+    const forms = "{ key, value, ttl, ifUnchanged } or { key, delete: true, force, ifUnchanged }";
+    const patches = "increment and id, fields, or add and remove, and may have expire and ifExists";
     throw new TypeError(`a write is ${forms}; in place of value, a patch has ${patches}`);
   }
-  const content = contentFields(write) + ttlField(write.ttl);
+  const content = contentFields(write) + patchOptionFields(write);
   const key = JSON.stringify(wellFormed(write.key, "a key"));
   return `{${content}${conditionField(write.ifUnchanged)}"key":${key}}`;
 }
@@ -77,6 +99,14 @@ export function entriesOf({ texts, members }) {
   return entries;
 }
 
+/**
+ * Gives a forced delete of an absent key the status of a plain one.
+ * @param {number} status @param {{result?: unknown}} members
+ */
+export function statusOf(status, { result }) {
+  return result === "absent" ? 404 : status;
+}
+
 /** @param {{status: number, detail?: string}} result @returns {import("../causet.js").Happened} */
 function happenedOf({ status, detail }) {
   if (status < 300) return "yes";
@@ -89,6 +119,7 @@ function happenedOf({ status, detail }) {
  */
 export function resultsOf({ members, texts }) {
   const exact = /** @type {any[]} */ (decode(texts.get("results") ?? "[]"));
+  for (const result of exact) result.status = statusOf(result.status, result);
   const results = exact.map((it) => ({
     key: it.key,
     status: it.status,
@@ -97,6 +128,7 @@ export function resultsOf({ members, texts }) {
     happened: happenedOf(it),
     value: it.status < 300 ? (it.value ?? null) : null,
     detail: it.detail ?? null,
+    ttl: it.ttl ?? null,
   }));
   if (!members.complete) throw new Incomplete(results);
   return results;

@@ -71,6 +71,10 @@ export class KeyFull extends PatchRejected {
   name = "KeyFull";
 }
 
+export class KeyAbsent extends PatchRejected {
+  name = "KeyAbsent";
+}
+
 /** The errors of a key that cannot take a patch, by the `error` of the response. */
 export const REJECTIONS = new Map([
   ["Key has another type", WrongType],

@@ -3,7 +3,7 @@
 import { Failure, HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
 import { isRead } from "./attempt.js";
 import { newestTimestamp } from "./context.js";
-import { Denied, NeedsUpgrade, REJECTIONS, Refused, TlsError } from "./errors.js";
+import { Denied, KeyAbsent, NeedsUpgrade, REJECTIONS, Refused, TlsError } from "./errors.js";
 import { Unavailable, Unsatisfied, earlierAttempt } from "./errors.js";
 
 /** @typedef {import("../causet.js").Happened} Happened */
@@ -34,8 +34,8 @@ export class Failures {
   #full;
   /** @type {string | undefined} */
   #handshake;
-  /** @type {string[]} The nodes that do not know patches. */
-  #outdated = [];
+  /** @type {Map<string, number>} The nodes at these URLs are too old, and have these statuses. */
+  #outdated = new Map();
   /** @type {Map<Peer, Answer>} */
   denials = new Map();
   /** @type {Set<Peer>} The nodes that the call need not try again. */
@@ -168,8 +168,9 @@ export class Failures {
    */
   #neededUpgrade(answers) {
     const blocked = answers.find((it) => it.needsUpgrade(this.#operation.method));
-    const facts = { status: blocked ? 503 : 405, happened: this.#happened };
-    const nodes = blocked?.members.nodes ?? this.#outdated;
+    const [status] = blocked ? [503] : this.#outdated.values();
+    const facts = { status, happened: this.#happened };
+    const nodes = blocked?.members.nodes ?? [...this.#outdated.keys()];
     return nodes.length > 0 ? new NeedsUpgrade(nodes, facts) : null;
   }
 
@@ -183,9 +184,13 @@ export class Failures {
   #recordRejection(node, answer) {
     const Rejection = REJECTIONS.get(answer.reason);
     if (Rejection) throw this.#refused(answer, Rejection);
-    const isOutdated = answer.status === 405 && this.#operation.method === "PATCH";
+    if (answer.status === 404 && answer.token) {
+      answer.members.detail = "the patch applies only to an existing key";
+      throw this.#refused(answer, KeyAbsent);
+    }
+    const lacksPatches = answer.status === 405 && this.#operation.method === "PATCH";
     if ([401, 403].includes(answer.status)) this.denials.set(node, answer);
-    else if (isOutdated) this.#outdated.push(node.url);
+    else if (lacksPatches || answer.namesUnknownMember) this.#outdated.set(node.url, answer.status);
     else if (answer.status === 507 || answer.isForeign) this.#full ??= answer;
     else if (answer.status === 404 && this.#operation.method === "POST") {
       answer.members.detail = `the release of ${node.url} has no batches; upgrade it`;

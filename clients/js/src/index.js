@@ -17,6 +17,6 @@
 
 export { CausetError, Denied, Incomplete, KeyChanged, Refused } from "./errors.js";
 export { TlsError, Unavailable, Undecodable, Unsatisfied } from "./errors.js";
-export { KeyFull, NeedsUpgrade, Overflow, PatchRejected, WrongType } from "./errors.js";
+export { KeyAbsent, KeyFull, NeedsUpgrade, Overflow, PatchRejected, WrongType } from "./errors.js";
 export { RawJson } from "./json.js";
 export { ABSENT, Session } from "./session.js";

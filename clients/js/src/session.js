@@ -1,8 +1,8 @@
 // The interface: a session's reads, writes, lists and watches, and the metadata that orders them.
 
 import { BATCH_GET, Needed } from "./attempt.js";
-import { conditionField, encodeWrite, entriesOf, resultsOf } from "./batch.js";
-import { ttlField, valueField } from "./batch.js";
+import { conditionField, encodeWrite, entriesOf, resultsOf, valueField } from "./batch.js";
+import { expireField, forceField, patchOptionFields, statusOf, ttlField } from "./batch.js";
 import { Cluster } from "./cluster.js";
 import { Context } from "./context.js";
 import { KeyChanged } from "./errors.js";
@@ -43,6 +43,11 @@ function entryOf(key, { texts, members, token }) {
 /** @param {Answer} answer @returns {import("../causet.js").Written} */
 function writtenOf({ token, status, members }) {
   return { version: token, created: status === 201, replicas: Number(members.replicas ?? 1) };
+}
+
+/** @param {Answer} answer @returns {import("../causet.js").Patched} */
+function patchedOf(answer) {
+  return { ...writtenOf(answer), ttl: answer.members.ttl ?? null };
 }
 
 /**
@@ -105,17 +110,27 @@ export class Session {
   }
 
   /**
+   * @param {string} key @param {number | null} ttl
+   * @param {import("../causet.js").WriteOptions} options
+   */
+  async touch(key, ttl, options = {}) {
+    checkPatchOptions("touch", options);
+    const answer = await this.#write(key, { method: "PATCH", fields: expireField(ttl) }, options);
+    return answer.status === 404 ? null : patchedOf(answer);
+  }
+
+  /**
    * @param {string} key @param {number | bigint} amount
    * @param {import("../causet.js").IncrementOptions} options
    */
   async increment(key, amount, options = {}) {
     checkPatchOptions("increment", options);
-    const fields = incrementFields(amount, options.id) + ttlField(options.ttl);
+    const fields = incrementFields(amount, options.id) + patchOptionFields(options);
     const once = mayCountTwice({ increment: amount, id: options.id });
     const answer = await this.#write(key, { method: "PATCH", fields, once }, options);
     const text = answer.texts.get("value");
     const value = text ? /** @type {number | bigint} */ (decode(text)) : null;
-    return { ...writtenOf(answer), value, ttl: answer.members.ttl ?? null };
+    return { ...patchedOf(answer), value };
   }
 
   /**
@@ -148,7 +163,11 @@ export class Session {
   /** @param {string} key @param {import("../causet.js").DeleteOptions} options */
   async delete(key, options = {}) {
     checkWriteOptions("delete", options);
-    return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
+    const write = this.#forcesByDefault(options)
+      ? { method: "DELETE", fields: forceField(true), unforced: "" }
+      : { method: "DELETE", fields: forceField(options.force) };
+    const { status, members } = await this.#write(key, write, options);
+    return statusOf(status, members) === 200;
   }
 
   /** @param {Iterable<string>} keys @param {import("../causet.js").CallOptions} options */
@@ -165,10 +184,10 @@ export class Session {
   async writeMany(writes, options = {}) {
     checkWriteOptions("writeMany", options);
     const [list, { ordered = true, replicas, signal }] = [[...writes], options];
-    const fields = `"writes":[${list.map(encodeWrite)}],"ordered":${Boolean(ordered)},`;
+    const body = this.#batchBody(list, Boolean(ordered));
     const isConditional = list.some((write) => write.ifUnchanged !== undefined);
     const once = isConditional || list.some(mayCountTwice);
-    const operation = { method: "POST", path: "/batch/write", fields, once, replicas };
+    const operation = { method: "POST", path: "/batch/write", ...body, once, replicas };
     return resultsOf(await this.#ask({ ...operation, isConditional }, signal));
   }
 
@@ -184,14 +203,14 @@ export class Session {
   }
 
   /** @param {string} prefix @param {import("../causet.js").DeletePrefixOptions} options */
-  async deletePrefix(prefix, { onProgress, signal } = {}) {
+  async deletePrefix(prefix, { force, onProgress, signal } = {}) {
     if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
     let [deleted, after] = [0, ""];
     do {
       const page = await this.listPage({ prefix, after, signal });
       after = page.after ?? "";
       if (page.items.length === 0) continue;
-      const deletes = page.items.map(({ key }) => ({ key, delete: true }));
+      const deletes = page.items.map(({ key }) => ({ key, delete: true, force }));
       const results = await this.writeMany(deletes, { ordered: false, signal });
       deleted += results.filter(({ status }) => status === 200).length;
       onProgress?.(deleted);
@@ -286,6 +305,21 @@ export class Session {
     for (const token of tokensOf(metadata)) this.#context.add(token);
   }
 
+  /** @param {import("../causet.js").DeleteOptions} options */
+  #forcesByDefault({ force = null, ifUnchanged }) {
+    return this.preferAvailable && force === null && ifUnchanged === undefined;
+  }
+
+  /** @param {import("../causet.js").Write[]} writes @param {boolean} ordered */
+  #batchBody(writes, ordered) {
+    const fieldsOf = (/** @type {string[]} */ items) => `"writes":[${items}],"ordered":${ordered},`;
+    const given = writes.map(encodeWrite);
+    const forces = writes.map((write) => write.delete && this.#forcesByDefault(write));
+    if (!forces.some(Boolean)) return { fields: fieldsOf(given) };
+    const forced = given.map((it, at) => `{${forceField(forces[at])}${it.slice(1)}`);
+    return { fields: fieldsOf(forced), unforced: fieldsOf(given) };
+  }
+
   #needed() {
     return new Needed(this.#context.tokens, this.#context);
   }
@@ -305,20 +339,22 @@ export class Session {
    * @param {import("../causet.js").PatchOptions} options
    */
   async #patch(key, change, options) {
-    const fields = change + ttlField(options.ttl);
-    return writtenOf(await this.#write(key, { method: "PATCH", fields }, options));
+    const fields = change + patchOptionFields(options);
+    return patchedOf(await this.#write(key, { method: "PATCH", fields }, options));
   }
 
   /**
    * @param {string} key
-   * @param {{method: string, fields: string, once?: boolean}} write
-   * @param {import("../causet.js").DeleteOptions} options
+   * @param {{method: string, fields: string, once?: boolean, unforced?: string}} write
+   * @param {import("../causet.js").PatchOptions} options
    */
-  async #write(key, { method, fields, once }, { ifUnchanged, replicas, signal }) {
+  async #write(key, write, { ifUnchanged, ifExists, replicas, signal }) {
     const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
     const isConditional = condition !== "";
-    const operation = { method, path, fields: fields + condition, isConditional, replicas };
-    const answer = await this.#ask({ ...operation, once: once || isConditional }, signal);
+    const fields = write.fields + condition;
+    const once = write.once || isConditional;
+    const operation = { ...write, path, fields, once, isConditional, ifExists, replicas };
+    const answer = await this.#ask(operation, signal);
     if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
     return answer;
   }

@@ -1,4 +1,5 @@
-// Patches against scripted servers. The shared cases cover their retries.
+// Patches, touches and forced deletes against scripted servers. The shared cases cover their
+// retries.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +8,7 @@ import { patientClient } from "./client.js";
 import { hangUp, metadata, pretender, refusal, served } from "./pretender.js";
 import { VirtualWorld } from "./virtual.js";
 
-const { KeyFull, Session, WrongType } = patientClient();
+const { KeyAbsent, KeyFull, Session, WrongType } = patientClient();
 
 const oldRelease = refusal(405, "Method not allowed");
 
@@ -87,8 +88,91 @@ test("a patch that would be misread is not sent", async (t) => {
     () => session.writeMany([{ key: "k", increment: 1, value: 1 }]),
     () => session.writeMany([{ key: "k", fields: {}, add: [] }]),
     () => session.writeMany([{ key: "k", id: "x" }]),
+    () => session.touch("k"),
+    () => session.touch("k", 1, { ttl: 1 }),
+    () => session.add("k", ["x"], { if_exists: true }),
+    () => session.put("k", 1, { expire: 1 }),
+    () => session.put("k", 1, { ifExists: true }),
+    () => session.delete("k", { ifExists: true }),
+    () => session.writeMany([{ key: "k", value: 1, expire: 1 }]),
+    () => session.writeMany([{ key: "k", ifExists: true }]),
+    () => session.writeMany([{ key: "k", force: true }]),
+    () => session.writeMany([{ key: "k", increment: 1, force: true }]),
   ]) {
     await assert.rejects(call, TypeError, String(call));
   }
   assert.deepEqual(requests, []);
+});
+
+/** Returns the body of a request, without its metadata. */
+const sent = ({ body }) =>
+  JSON.parse(body, (name, value) => (name === "causal-metadata" ? undefined : value));
+
+const batchOf = (...results) => served(1, `"complete":true,"results":${JSON.stringify(results)}`);
+
+test("a patch has only the options that were given", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  const session = new Session(url);
+  await session.add("k", [], { expire: undefined, ifExists: false });
+  await session.add("k", [], { expire: null });
+  await session.increment("k", 1, { expire: 1.5, ifExists: true });
+  assert.deepEqual(requests.map(sent), [
+    { add: [] },
+    { add: [], expire: null },
+    { increment: 1, expire: 1.5, "if-exists": true },
+  ]);
+});
+
+test("results have the remaining time", async (t) => {
+  const batch = batchOf({ key: "k", status: 200, ttl: 2.5 });
+  const session = new Session((await pretender(t, served(1, '"ttl":1.5'), batch)).url);
+  assert.equal((await session.updateFields("k", {})).ttl, 1.5);
+  assert.equal((await session.writeMany([{ key: "k", expire: 2.5 }]))[0].ttl, 2.5);
+});
+
+test("the session depends on the absence that a patch has found", async (t) => {
+  const { url } = await pretender(t, served(9, '"error":"Key does not exist"', 404));
+  const session = new Session(url);
+  await assert.rejects(session.increment("k", 1, { ifExists: true }), KeyAbsent);
+  assert.deepEqual(session.metadata, [metadata(9)]);
+});
+
+test("a forced delete of an absent key has the result of a plain one", async (t) => {
+  const batch = batchOf({ key: "k", status: 200, result: "absent" }, { key: "k", status: 404 });
+  const session = new Session((await pretender(t, batch)).url);
+  const writes = [true, false].map((force) => ({ key: "k", delete: true, force }));
+  const [forced, plain] = await session.writeMany(writes);
+  assert.deepEqual(forced, plain);
+});
+
+test("a refused batch loses only the force that the session has added", async (t) => {
+  const detail = 'writes[0]: unknown member "force"; expected key';
+  const { url, requests } = await pretender(t, (_, response) =>
+    response.writeHead(400).end(JSON.stringify({ error: "Batch is malformed", detail })),
+  );
+  const writes = [
+    { key: "a", delete: true },
+    { key: "b", delete: true, force: true },
+    { key: "c", delete: true, force: false },
+    { key: "d", delete: true, ifUnchanged: null },
+    { key: "e", add: ["x"].values() },
+  ];
+  const session = new Session(url, { preferAvailable: true });
+  await assert.rejects(session.writeMany(writes.values()), { name: "NeedsUpgrade" });
+  const [first, second] = requests.map((request) => sent(request).writes);
+  assert.deepEqual(first.filter((it) => "force" in it).map(({ key }) => key), ["a", "b"]);
+  assert.deepEqual(second, [{ key: "a", delete: true }, ...first.slice(1)]);
+});
+
+test("the deletes of a prefix are forced like others", async (t) => {
+  for (const [preferAvailable, force, expected] of [
+    [false, undefined, undefined],
+    [false, true, true],
+    [true, undefined, true],
+    [true, false, undefined],
+  ]) {
+    const { url, requests } = await pretender(t, served(1, '"keys":["k"]'), batchOf());
+    await new Session(url, { preferAvailable }).deletePrefix("k", { force });
+    assert.equal(sent(requests[1]).writes[0].force, expected);
+  }
 });
