@@ -26,6 +26,7 @@ use crate::context::{CausalContext, Token};
 use crate::error::Fate;
 use crate::lock::lock;
 use crate::patience::Limits;
+use crate::rejection::Rejection;
 use crate::report::Report;
 use crate::request::{IfMissing, Operation, OperationKind, Probe, address};
 use crate::response::{Reply, Setback, classify, needed_upgrade};
@@ -67,6 +68,11 @@ impl Job for Operation {
             attempt.limits.step += REPLICATION_WAIT;
         }
         let mut result = attempt.run(self).await;
+        if result.as_ref().is_err_and(Setback::may_concern_force)
+            && let Some(unforced) = self.unforced()
+        {
+            result = attempt.run(&unforced).await;
+        }
         if let Err(Setback::Refused(refusal)) = &mut result
             && refusal.reason == "Key is too long"
             && let Some(key) = self.decoded_key()
@@ -82,6 +88,13 @@ impl Job for Operation {
             {
                 refusal.reason += ": its release has no batches; upgrade it";
                 Err(Setback::Full(refusal))
+            }
+            Ok(reply) if self.needs_key && reply.status == StatusCode::NOT_FOUND => {
+                Err(Setback::Rejected {
+                    key: self.decoded_key().unwrap_or_default(),
+                    cause: Rejection::KeyAbsent,
+                    detail: "the patch applies only to an existing key".to_owned(),
+                })
             }
             Ok(reply) => match reply.body.rejection().zip(self.decoded_key()) {
                 Some((cause, key)) => Err(Setback::Rejected {
@@ -220,6 +233,12 @@ impl Attempt<'_> {
         envelope: &Envelope,
     ) -> Result<Option<Reply>, Setback> {
         match self.probe_and_send(operation, envelope).await {
+            // A proxy's 400 may also concern an optional body, which is given up first.
+            Err(Setback::Refused(refusal))
+                if refusal.status == 400 && operation.has_optional_body() =>
+            {
+                Err(Setback::Refused(refusal))
+            }
             Err(Setback::Refused(refusal))
                 if refusal.may_concern_header() && !envelope.header.is_empty() =>
             {

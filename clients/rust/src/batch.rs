@@ -14,6 +14,7 @@ use crate::patch::{fields_json, members_json};
 use crate::request::{Operation, OperationKind};
 use crate::response::ResponseBody;
 use crate::version::Version;
+use crate::write::expire_json;
 use crate::write_result::WriteResult;
 
 pub(crate) async fn get_many<T: DeserializeOwned>(
@@ -48,12 +49,33 @@ pub(crate) async fn get_many<T: DeserializeOwned>(
 #[must_use = "nothing is written before this is awaited"]
 pub struct Batch<'a> {
     caller: &'a Caller,
-    /// The kind and the JSON members of each write.
-    writes: Vec<(OperationKind, String)>,
+    writes: Vec<BatchWrite>,
     is_ordered: bool,
     replicas: Option<usize>,
     /// The first mistake in building the batch.
     mistake: Option<Error>,
+}
+
+#[derive(Debug)]
+struct BatchWrite {
+    kind: OperationKind,
+    /// The JSON members apart from `force`, separated by commas.
+    members: String,
+    is_delete: bool,
+    /// `None` leaves the choice to the session.
+    force: Option<bool>,
+}
+
+impl BatchWrite {
+    fn is_forced_by_default(&self, caller: &Caller) -> bool {
+        self.is_delete && self.force.is_none() && caller.forces_by_default(self.kind)
+    }
+
+    fn json(&self, is_forced_by_default: bool) -> String {
+        let is_forced = self.force.unwrap_or(is_forced_by_default);
+        let force = if is_forced { r#","force":true"# } else { "" };
+        format!("{{{}{force}}}", self.members)
+    }
 }
 
 impl<'a> Batch<'a> {
@@ -78,8 +100,15 @@ impl<'a> Batch<'a> {
 
     /// Adds a delete. A key that does not exist is no failure.
     pub fn delete(mut self, key: &str) -> Self {
-        self.begin(OperationKind::Write, key);
+        self.begin(OperationKind::Write, key).is_delete = true;
         self.with("delete", "true")
+    }
+
+    /// Adds a touch, like [`Session::touch`](crate::Session::touch). A key that does not exist is
+    /// no failure.
+    pub fn touch(mut self, key: &str, ttl: impl Into<Option<Duration>>) -> Self {
+        self.begin(OperationKind::Write, key);
+        self.expire(ttl)
     }
 
     /// Adds an increment, like [`Session::increment`](crate::Session::increment).
@@ -111,8 +140,8 @@ impl<'a> Batch<'a> {
 
     /// Names the increment that was added last, like [`Increment`](crate::Increment::id).
     pub fn id(mut self, id: &str) -> Self {
-        if let Some((kind, _)) = self.writes.last_mut() {
-            *kind = kind.with_id();
+        if let Some(write) = self.writes.last_mut() {
+            write.kind = write.kind.with_id();
         }
         self.with("id", &json!(id).to_string())
     }
@@ -123,10 +152,32 @@ impl<'a> Batch<'a> {
         self.with("ttl", &ttl.as_secs_f64().to_string())
     }
 
+    /// Sets or removes the deadline with the patch that was added last, like
+    /// [`Patch`](crate::Patch::expire).
+    pub fn expire(self, ttl: impl Into<Option<Duration>>) -> Self {
+        self.with("expire", &expire_json(ttl.into()))
+    }
+
+    /// Keeps the patch that was added last from creating its key. An absent key is no failure, and
+    /// its result has the status 404.
+    pub fn if_exists(self) -> Self {
+        self.with("if-exists", "true")
+    }
+
+    /// Sets whether the delete that was added last is forced, like
+    /// [`Delete`](crate::Delete::force).
+    pub fn force(mut self, force: bool) -> Self {
+        let Some(delete) = self.writes.last_mut().filter(|write| write.is_delete) else {
+            return self.mistaken("force must follow the delete that it concerns".to_owned());
+        };
+        delete.force = Some(force);
+        self
+    }
+
     /// Makes the write that was added last conditional, like [`Put`](crate::Put::if_unchanged).
     pub fn if_unchanged(mut self, version: &Version) -> Self {
-        if let Some((kind, _)) = self.writes.last_mut() {
-            *kind = OperationKind::ConditionalWrite;
+        if let Some(write) = self.writes.last_mut() {
+            write.kind = OperationKind::ConditionalWrite;
         }
         self.with("if-unchanged", version.as_str())
     }
@@ -145,15 +196,22 @@ impl<'a> Batch<'a> {
         self
     }
 
-    fn begin(&mut self, kind: OperationKind, key: &str) {
-        self.writes.push((kind, format!(r#""key":{}"#, json!(key))));
+    fn begin(&mut self, kind: OperationKind, key: &str) -> &mut BatchWrite {
+        let index = self.writes.len();
+        self.writes.push(BatchWrite {
+            kind,
+            members: format!(r#""key":{}"#, json!(key)),
+            is_delete: false,
+            force: None,
+        });
+        &mut self.writes[index]
     }
 
     fn with(mut self, name: &str, json: &str) -> Self {
-        let Some((_, write)) = self.writes.last_mut() else {
+        let Some(write) = self.writes.last_mut() else {
             return self.mistaken(format!("{name} must follow the write that it concerns"));
         };
-        write.extend([",\"", name, "\":", json]);
+        write.members.extend([",\"", name, "\":", json]);
         self
     }
 
@@ -162,22 +220,34 @@ impl<'a> Batch<'a> {
         self
     }
 
-    async fn execute(self) -> Result<Vec<WriteResult>, Error> {
-        self.mistake.map_or(Ok(()), Err)?;
-        let kinds = self.writes.iter().map(|(kind, _)| *kind);
+    fn operation(&self, is_forced_by_default: impl Fn(&BatchWrite) -> bool) -> Operation {
+        let kinds = self.writes.iter().map(|write| write.kind);
         let kind = kinds.max().unwrap_or(OperationKind::Write);
-        let writes = self.writes.iter().map(|(_, it)| format!("{{{it}}}"));
+        let writes = self
+            .writes
+            .iter()
+            .map(|it| it.json(is_forced_by_default(it)));
         let mut operation = Operation::batch(kind, &writes.collect::<Vec<_>>());
         operation.replicas = self.replicas;
-        let operation = operation.with("ordered", &self.is_ordered.to_string());
+        operation.with("ordered", &self.is_ordered.to_string())
+    }
+
+    async fn execute(mut self) -> Result<Vec<WriteResult>, Error> {
+        self.mistake.take().map_or(Ok(()), Err)?;
+        let is_forced_by_default = |write: &BatchWrite| write.is_forced_by_default(self.caller);
+        let mut operation = self.operation(is_forced_by_default);
+        if self.writes.iter().any(is_forced_by_default) {
+            operation = operation.or_unforced(self.operation(|_| false));
+        }
         let body = self.caller.call(&operation).await?.body;
         let result = |it: ResponseBody| WriteResult {
             version: it.version.as_deref().map(Version::new),
             is_in_doubt: it.status == 503 && it.detail.is_some(),
             value: it.counter().filter(|_| it.status < 300),
             rejection: it.rejection(),
+            expires_in: it.expires_in(),
+            status: if it.is_absent() { 404 } else { it.status },
             key: it.key,
-            status: it.status,
             error: it.error,
             detail: it.detail,
         };

@@ -14,7 +14,7 @@ use crate::failures::Failures;
 use crate::lock::lock;
 use crate::patience::Limits;
 use crate::report::Report;
-use crate::request::IfMissing;
+use crate::request::{IfMissing, OperationKind};
 use crate::route::Route;
 
 /// The maximum number of concurrent calls per session; further calls wait.
@@ -64,6 +64,11 @@ impl Caller {
             prefers_available: self.prefers_available,
             ..Self::new(Arc::clone(&self.cluster), self.deadline)
         }
+    }
+
+    /// True if a delete of this kind is forced unless the program has chosen otherwise.
+    pub(crate) fn forces_by_default(&self, kind: OperationKind) -> bool {
+        self.prefers_available && kind != OperationKind::ConditionalWrite
     }
 
     pub(crate) fn report(&self) -> Report {

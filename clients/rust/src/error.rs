@@ -68,16 +68,16 @@ pub enum Error {
         write: Fate,
     },
 
-    /// No node has served a patch, because some nodes run a release without patches, or were down
-    /// when the cluster was to allow its first one.
+    /// No node has served the call, because some nodes run a release without this kind of write,
+    /// or were down at its first use.
     #[error(
         "patches need these nodes to be up and upgraded{}: {}",
         fate_suffix(Some(*write)),
         nodes.join(" ")
     )]
     NeedsUpgrade {
-        /// After 503, the nodes that the cluster names, as `IP:PORT`. After 405, the session's nodes
-        /// that do not know patches, as URLs.
+        /// After 503, the nodes that the cluster names, as `IP:PORT`. After 400 or 405, the
+        /// session's nodes that have responded so, as URLs.
         nodes: Vec<String>,
         /// The HTTP status.
         status: u16,

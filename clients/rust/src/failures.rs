@@ -73,9 +73,9 @@ impl NodeFailures {
     /// Records a response that asks for an upgrade, and returns its description.
     fn record_upgrade(&mut self, upgrade: Upgrade) -> String {
         match self.upgrade.insert(upgrade) {
-            Upgrade::Responder => {
+            Upgrade::Responder { status, error } => {
                 self.exclusion = Some(Exclusion::Outdated);
-                "405 Method not allowed".to_owned()
+                format!("{status} {error}")
             }
             Upgrade::Others { error, nodes } => format!("503 {error}: {}", nodes.join(" ")),
         }
@@ -292,13 +292,16 @@ impl<'a> Failures<'a> {
 
     /// Prefers the nodes that a 503 names, because they include those that the session lacks.
     fn needs_upgrade(&self) -> Option<Error> {
-        let mut status = 405;
+        let mut status = None;
         let mut nodes = Vec::new();
         for (node, failures) in self.nodes.iter().enumerate() {
             match &failures.upgrade {
-                Some(Upgrade::Responder) => nodes.push(self.cluster.address(node).to_string()),
+                Some(Upgrade::Responder { status: own, .. }) => {
+                    status.get_or_insert(*own);
+                    nodes.push(self.cluster.address(node).to_string());
+                }
                 Some(Upgrade::Others { nodes: named, .. }) => {
-                    status = 503;
+                    status = Some(503);
                     nodes.clone_from(named);
                     break;
                 }
@@ -307,7 +310,7 @@ impl<'a> Failures<'a> {
         }
         (!nodes.is_empty()).then_some(Error::NeedsUpgrade {
             nodes,
-            status,
+            status: status?,
             write: self.write,
         })
     }

@@ -123,6 +123,7 @@ mod session;
 mod stream;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
+mod touch;
 mod version;
 mod watch;
 mod write;
@@ -138,6 +139,7 @@ pub use patch::{Increment, Incremented, Patch};
 pub use rejection::Rejection;
 pub use report::Report;
 pub use session::Session;
+pub use touch::{Touch, Touched};
 pub use version::Version;
 pub use watch::{Event, Update, Watch};
 pub use write::{Counted, Delete, Put};

@@ -69,6 +69,18 @@ impl<'a> Increment<'a> {
         Self(self.0.ttl(ttl))
     }
 
+    /// Makes the key expire after `ttl` whether or not it existed, or never if `ttl` is `None`. A
+    /// node refuses this together with [`ttl`](Self::ttl).
+    pub fn expire(self, ttl: impl Into<Option<Duration>>) -> Self {
+        Self(self.0.expire(ttl.into()))
+    }
+
+    /// Fails with [`Rejection::KeyAbsent`](crate::Rejection::KeyAbsent) instead of creating the
+    /// key.
+    pub fn if_exists(self) -> Self {
+        Self(self.0.map(Operation::if_exists))
+    }
+
     /// Counts only if the key still has this version; see [`Put`](crate::Put::if_unchanged).
     pub fn if_unchanged(self, version: &Version) -> Self {
         Self(self.0.map(|operation| operation.if_unchanged(version)))
@@ -105,6 +117,18 @@ impl<'a> Patch<'a> {
     /// Makes the key expire after `ttl`, if this patch creates it.
     pub fn ttl(self, ttl: Duration) -> Self {
         Self(self.0.ttl(ttl))
+    }
+
+    /// Makes the key expire after `ttl` whether or not it existed, or never if `ttl` is `None`. A
+    /// node refuses this together with [`ttl`](Self::ttl).
+    pub fn expire(self, ttl: impl Into<Option<Duration>>) -> Self {
+        Self(self.0.expire(ttl.into()))
+    }
+
+    /// Fails with [`Rejection::KeyAbsent`](crate::Rejection::KeyAbsent) instead of creating the
+    /// key.
+    pub fn if_exists(self) -> Self {
+        Self(self.0.map(Operation::if_exists))
     }
 
     /// Writes only if the key still has this version; see [`Put`](crate::Put::if_unchanged).

@@ -12,10 +12,13 @@ pub enum Rejection {
     Overflow,
     /// The key would exceed 8 MiB.
     KeyFull,
+    /// The key does not exist, and the patch has `if_exists`.
+    KeyAbsent,
 }
 
 impl Rejection {
-    /// Recognizes the `error` of a response.
+    /// Recognizes the `error` of a response. That of an absent key is left out, because it also
+    /// answers requests that have succeeded.
     pub(crate) fn from_error(error: &str) -> Option<Self> {
         let all = [Self::WrongType, Self::Overflow, Self::KeyFull];
         all.into_iter().find(|it| it.error() == error)
@@ -25,6 +28,7 @@ impl Rejection {
         match self {
             Self::WrongType | Self::Overflow => 409,
             Self::KeyFull => 507,
+            Self::KeyAbsent => 404,
         }
     }
 
@@ -33,6 +37,7 @@ impl Rejection {
             Self::WrongType => "Key has another type",
             Self::Overflow => "Counter would overflow",
             Self::KeyFull => "Key is full",
+            Self::KeyAbsent => "Key does not exist",
         }
     }
 }

@@ -109,6 +109,11 @@ pub(crate) struct Operation {
     members: String,
     /// The write concern.
     pub(crate) replicas: Option<usize>,
+    /// True for a patch that a 404 rejects.
+    pub(crate) needs_key: bool,
+    /// These members lack each `force` that only `prefer_available` has added. An attempt falls
+    /// back on them after a refusal. The field is `None` if there is no such `force`.
+    unforced: Option<String>,
 }
 
 impl Operation {
@@ -179,6 +184,8 @@ impl Operation {
             target,
             members: String::new(),
             replicas: None,
+            needs_key: false,
+            unforced: None,
         }
     }
 
@@ -194,6 +201,27 @@ impl Operation {
         self.with("if-unchanged", version.as_str())
     }
 
+    /// Keeps the patch from creating its key.
+    pub(crate) fn if_exists(mut self) -> Self {
+        self.needs_key = true;
+        self.with("if-exists", "true")
+    }
+
+    /// Lets an attempt fall back on the body of `unforced`. No member may be added afterwards.
+    pub(crate) fn or_unforced(mut self, unforced: Self) -> Self {
+        self.unforced = Some(unforced.members);
+        self
+    }
+
+    /// Returns the operation to send after a refusal of this one, if there is any.
+    pub(crate) fn unforced(&self) -> Option<Self> {
+        Some(Self {
+            members: self.unforced.clone()?,
+            unforced: None,
+            ..self.clone()
+        })
+    }
+
     /// Returns the key, or `None` if the operation is not on one key.
     pub(crate) fn decoded_key(&self) -> Option<String> {
         let key = percent_decode_str(self.target.strip_prefix("/kvs/")?);
@@ -202,7 +230,12 @@ impl Operation {
 
     /// True if the request has a value or a condition, for which there is no header.
     pub(crate) fn needs_body(&self) -> bool {
-        !self.members.is_empty()
+        !self.members.is_empty() && !self.has_optional_body()
+    }
+
+    /// True for a delete that may lose its members on the way, so they need no probe.
+    pub(crate) fn has_optional_body(&self) -> bool {
+        self.unforced.as_deref() == Some("")
     }
 
     /// Builds the HTTP request. It has a body only if it needs one.
@@ -217,7 +250,7 @@ impl Operation {
             request = request.header(PREFER, format!("replicas={replicas}"));
         }
         let body = match envelope.body.as_deref() {
-            None if !self.needs_body() => String::new(),
+            None if self.members.is_empty() => String::new(),
             token => {
                 let token = token.unwrap_or("null");
                 format!(r#"{{{}"causal-metadata":{token}}}"#, self.members)

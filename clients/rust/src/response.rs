@@ -27,6 +27,7 @@ pub(crate) struct ResponseBody {
     #[serde(deserialize_with = "present_even_if_null")]
     pub(crate) value: Option<Box<RawValue>>,
     pub(crate) ttl: Option<f64>,
+    result: Option<String>,
     pub(crate) keys: Vec<String>,
     pub(crate) values: Vec<Box<RawValue>>,
     pub(crate) after: Option<String>,
@@ -57,6 +58,20 @@ impl ResponseBody {
         self.value.as_ref()?.get().parse().ok()
     }
 
+    /// True if a forced delete has found no key. A plain one gets 404 instead.
+    pub(crate) fn is_absent(&self) -> bool {
+        self.result.as_deref() == Some("absent")
+    }
+
+    /// True if the node's release is too old for a member of the patch or the batch.
+    fn names_unknown_member(&self) -> bool {
+        let detail = self.detail.as_deref().unwrap_or_default();
+        let in_batch = detail.strip_prefix("writes[");
+        let in_batch = in_batch.and_then(|rest| rest.split_once("]: "));
+        let defect = in_batch.map_or(detail, |(_index, defect)| defect);
+        defect.starts_with("unknown member ")
+    }
+
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         Rejection::from_error(self.error.as_ref()?)
     }
@@ -83,6 +98,11 @@ pub(crate) struct Reply {
 impl Reply {
     pub(crate) fn version(&self) -> Version {
         Version::new(&self.metadata)
+    }
+
+    /// True if the key of a delete or a touch existed.
+    pub(crate) fn has_found_key(&self) -> bool {
+        self.status.is_success() && !self.body.is_absent()
     }
 }
 
@@ -127,6 +147,18 @@ impl Setback {
             | Self::Rejected { .. }
             | Self::Outdated(_)
             | Self::Unsendable(_) => Fate::DidNotHappen,
+        }
+    }
+
+    /// True if the same node may take the request without `force`. A node of release 0.2.0 refuses
+    /// that member in a batch, and some proxies refuse the body of a DELETE. Nothing was applied.
+    pub(crate) fn may_concern_force(&self) -> bool {
+        match self {
+            Self::Refused(refusal) | Self::Denied(refusal) | Self::Full(refusal) => {
+                refusal.status >= 400 && refusal.status != 401
+            }
+            Self::Outdated(Upgrade::Responder { .. }) => true,
+            _ => false,
         }
     }
 
@@ -176,8 +208,8 @@ impl Refusal {
 /// The nodes that keep a patch from being served.
 #[derive(Debug)]
 pub(crate) enum Upgrade {
-    /// The node that has responded, with 405.
-    Responder,
+    /// The node that has responded, with 400 or 405.
+    Responder { status: u16, error: String },
     /// The nodes that a 503 names. They may only be down for a moment.
     Others { error: String, nodes: Vec<String> },
 }
@@ -185,14 +217,16 @@ pub(crate) enum Upgrade {
 /// Recognizes the responses to a patch that ask for an upgrade.
 pub(crate) fn needed_upgrade(received: &RawResponse, method: &Method) -> Option<Upgrade> {
     let status = received.status.as_u16();
-    if !matches!(status, 405 | 503) {
+    if !matches!(status, 400 | 405 | 503) {
         return None;
     }
     let body: ResponseBody = serde_json::from_slice(&received.body).ok()?;
+    let is_too_old = body.names_unknown_member();
     let error = body.error?;
     let nodes = body.nodes;
     match (error.as_str(), method == Method::PATCH) {
-        ("Method not allowed", true) => Some(Upgrade::Responder),
+        _ if status == 400 => is_too_old.then_some(Upgrade::Responder { status, error }),
+        ("Method not allowed", true) => Some(Upgrade::Responder { status, error }),
         (LEVEL_BLOCKED, _) | (OWNERS_OUTDATED, true) => Some(Upgrade::Others { error, nodes }),
         _ => None,
     }

@@ -14,7 +14,7 @@ use crate::error::parse_value;
 use crate::overrides::Overrides;
 use crate::patch::{Increment, Patch, fields_json, members_json};
 use crate::request::{Operation, OperationKind};
-use crate::{Batch, Delete, Entry, Error, Keys, Mirror, Put, Report, Watch, batch, list};
+use crate::{Batch, Delete, Entry, Error, Keys, Mirror, Put, Report, Touch, Watch, batch, list};
 
 /// The most keys in a page, and in an unordered batch.
 const BATCH_MAX: usize = 1_000;
@@ -54,6 +54,7 @@ impl Session {
 
     /// Lets a call do without a write that only a node which is down has, once no node can serve it
     /// otherwise. [`Report::missing`] then says so. Conditional writes and watches still wait.
+    /// Unconditional deletes are [forced](Delete::force) by default.
     #[must_use]
     pub fn prefer_available(mut self, prefers: bool) -> Self {
         self.0.prefers_available = prefers;
@@ -94,6 +95,13 @@ impl Session {
     /// Prepares a delete. Awaiting it deletes the key and returns whether the key existed.
     pub fn delete(&self, key: &str) -> Delete<'_> {
         Delete::new(&self.0, key)
+    }
+
+    /// Prepares a touch, which makes a key of any type expire after `ttl`, or never if `ttl` is
+    /// `None`. Awaiting it returns the [key's state](crate::Touched), or `None` if the key does not
+    /// exist.
+    pub fn touch(&self, key: &str, ttl: impl Into<Option<Duration>>) -> Touch<'_> {
+        Touch::new(&self.0, key, ttl.into())
     }
 
     /// Prepares an increment of a counter, which is 0 if the key does not exist. Concurrent
@@ -206,6 +214,29 @@ impl Session {
     pub async fn delete_prefix(
         &self,
         prefix: &str,
+        progress: impl FnMut(u64),
+    ) -> Result<u64, Error> {
+        self.delete_listed(prefix, None, progress).await
+    }
+
+    /// Works like [`Session::delete_prefix`], with [`Delete::force`] for each key that the replicas
+    /// list.
+    ///
+    /// # Errors
+    /// Those of [`Session::delete_prefix`].
+    pub async fn delete_prefix_with_force(
+        &self,
+        prefix: &str,
+        force: bool,
+        progress: impl FnMut(u64),
+    ) -> Result<u64, Error> {
+        self.delete_listed(prefix, Some(force), progress).await
+    }
+
+    async fn delete_listed(
+        &self,
+        prefix: &str,
+        force: Option<bool>,
         mut progress: impl FnMut(u64),
     ) -> Result<u64, Error> {
         if prefix.is_empty() {
@@ -222,6 +253,9 @@ impl Session {
                 && let Some(key) = keys.next().await?
             {
                 batch = batch.delete(&key);
+                if let Some(force) = force {
+                    batch = batch.force(force);
+                }
                 size += 1;
             }
             if size == 0 {

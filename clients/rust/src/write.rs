@@ -23,7 +23,11 @@ pub struct Put<'a>(Write<'a>);
 /// A pending delete. Nothing is sent until it is awaited.
 #[derive(Debug)]
 #[must_use = "nothing is deleted before this is awaited"]
-pub struct Delete<'a>(Write<'a>);
+pub struct Delete<'a> {
+    write: Write<'a>,
+    /// `None` leaves the choice to the session.
+    force: Option<bool>,
+}
 
 /// A pending write that waits for other replicas. Awaiting it returns the result of the write, and
 /// the number of replicas that are known to have it, which may be below the requested one.
@@ -54,6 +58,10 @@ impl<'a> Write<'a> {
 
     pub(crate) fn ttl(self, ttl: Duration) -> Self {
         self.map(|operation| operation.with("ttl", &ttl.as_secs_f64().to_string()))
+    }
+
+    pub(crate) fn expire(self, ttl: Option<Duration>) -> Self {
+        self.map(|operation| operation.with("expire", &expire_json(ttl)))
     }
 
     pub(crate) fn counted<T>(mut self, replicas: usize, result: fn(&Reply) -> T) -> Counted<'a, T> {
@@ -124,17 +132,41 @@ impl<'a> IntoFuture for Put<'a> {
 impl<'a> Delete<'a> {
     pub(crate) fn new(caller: &'a Caller, key: &str) -> Self {
         let operation = Operation::key(OperationKind::Write, Method::DELETE, key);
-        Self(Write::new(caller, key, operation))
+        Self {
+            write: Write::new(caller, key, operation),
+            force: None,
+        }
+    }
+
+    /// Sets whether the delete also wins over an earlier write that the replica has not received.
+    /// By default, only a session that [prefers availability](crate::Session::prefer_available)
+    /// forces its unconditional deletes.
+    pub fn force(mut self, force: bool) -> Self {
+        self.force = Some(force);
+        self
     }
 
     /// Deletes only if the key still has this version; see [`Put::if_unchanged`].
-    pub fn if_unchanged(self, version: &Version) -> Self {
-        Self(self.0.map(|operation| operation.if_unchanged(version)))
+    pub fn if_unchanged(mut self, version: &Version) -> Self {
+        self.write = self.write.map(|operation| operation.if_unchanged(version));
+        self
     }
 
     /// Waits about a second for this many replicas to have the delete.
     pub fn replicas(self, count: usize) -> Counted<'a, bool> {
-        self.0.counted(count, |reply| reply.status.is_success())
+        self.into_write().counted(count, Reply::has_found_key)
+    }
+
+    fn into_write(self) -> Write<'a> {
+        let caller = self.write.caller;
+        self.write.map(|operation| match self.force {
+            Some(true) => operation.with("force", "true"),
+            None if caller.forces_by_default(operation.kind) => {
+                let forced = operation.clone().with("force", "true");
+                forced.or_unforced(operation)
+            }
+            Some(false) | None => operation,
+        })
     }
 }
 
@@ -145,7 +177,7 @@ impl<'a> IntoFuture for Delete<'a> {
     type IntoFuture = WriteFuture<'a, bool>;
 
     fn into_future(self) -> WriteFuture<'a, bool> {
-        Box::pin(async { Ok(self.0.execute().await?.status.is_success()) })
+        Box::pin(async { Ok(self.into_write().execute().await?.has_found_key()) })
     }
 }
 
@@ -159,4 +191,9 @@ impl<'a, T: 'a> IntoFuture for Counted<'a, T> {
             Ok(((self.result)(&reply), reply.body.replicas.unwrap_or(1)))
         })
     }
+}
+
+/// Returns the JSON text of the member `expire`.
+pub(crate) fn expire_json(ttl: Option<Duration>) -> String {
+    ttl.map_or_else(|| "null".to_owned(), |ttl| ttl.as_secs_f64().to_string())
 }

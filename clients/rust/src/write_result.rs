@@ -1,5 +1,7 @@
 //! The result of one write in a batch.
 
+use std::time::Duration;
+
 use crate::rejection::Rejection;
 use crate::version::Version;
 
@@ -9,7 +11,8 @@ use crate::version::Version;
 pub struct WriteResult {
     /// The key.
     pub key: String,
-    /// The HTTP status that a single request would have got. A delete with 404 has not failed.
+    /// The HTTP status that a single request would have got. A write with 404 found no key, and has
+    /// not failed.
     pub status: u16,
     /// The key's version afterwards, also after a failed condition.
     pub version: Option<Version>,
@@ -23,4 +26,7 @@ pub struct WriteResult {
     pub rejection: Option<Rejection>,
     /// The node's explanation of `error`, if it gave one.
     pub detail: Option<String>,
+    /// The remaining time to live after a patch or a touch; `None` if the key does not expire, or
+    /// the session's access token may not read it.
+    pub expires_in: Option<Duration>,
 }

@@ -2,8 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod force;
 mod mock_node;
 mod patch;
+mod touch;
 mod watch;
 
 use std::time::Duration;

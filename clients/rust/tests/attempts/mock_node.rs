@@ -9,6 +9,7 @@ use std::{fmt, io};
 
 use causet_client::internal::{Connecting, Network, Overrides, Stream};
 use causet_client::{Session, SessionBuilder};
+use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use Behavior::{Events, HangsUp, Respond, RetryAfter, Silent, Streams, Truncated};
@@ -85,6 +86,17 @@ impl MockNode {
     /// body.
     pub(crate) fn requests(&self) -> Vec<String> {
         self.state.lock().unwrap().requests.clone()
+    }
+
+    /// Returns the body of each request received so far, without its metadata.
+    pub(crate) fn bodies(&self) -> Vec<Value> {
+        let parse = |request: &String| {
+            let (_head, body) = request.split_once("\r\n\r\n").unwrap();
+            let mut members: Map<String, Value> = serde_json::from_str(body).unwrap_or_default();
+            members.remove("causal-metadata");
+            Value::Object(members)
+        };
+        self.requests().iter().map(parse).collect()
     }
 
     /// Returns the number of connections accepted so far.
