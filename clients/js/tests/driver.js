@@ -17,6 +17,7 @@ const { ABSENT, CausetError, KeyChanged, Session, Undecodable, Unsatisfied } =
 
 const KINDS = {
   Denied: "denied",
+  KeyAbsent: "key_absent",
   KeyFull: "key_full",
   NeedsUpgrade: "needs_upgrade",
   Overflow: "overflow",
@@ -26,10 +27,20 @@ const KINDS = {
 
 const digits = ({ value }) => (value === null ? null : String(value));
 
-function batched(prefix, [name, end, value, id]) {
+const hours = (key) => key && { hours: key.ttl === null ? null : Math.round(key.ttl / 3600) };
+
+function patchOptions(given = {}) {
+  if (typeof given === "string") return { id: given };
+  const { if_exists: ifExists, ...others } = given;
+  return { ...others, ifExists };
+}
+
+function batched(prefix, [name, end, value, given]) {
   const key = prefix + end;
-  if (name === "increment") return { key, increment: BigInt(value), id };
-  return { key, [name === "update_fields" ? "fields" : name]: value };
+  if (name === "delete") return { key, delete: true, force: value };
+  if (name === "touch") return { key, expire: value };
+  if (name === "increment") return { key, increment: BigInt(value), ...patchOptions(given) };
+  return { key, [name === "update_fields" ? "fields" : name]: value, ...patchOptions(given) };
 }
 
 async function putMany(session, prefix, ends, options) {
@@ -42,7 +53,9 @@ const CALLS = {
   put: async (session, key, value) => void (await session.put(key, value)),
   put_if_absent: async (session, key, value) =>
     void (await session.put(key, value, { ifUnchanged: ABSENT })),
-  delete: (session, key) => session.delete(key),
+  get_ttl: async (session, key) => hours(await session.get(key)),
+  touch: async (session, key, ttl) => hours(await session.touch(key, ttl)),
+  delete: (session, key, force) => session.delete(key, { force }),
   delete_if_absent: (session, key) => session.delete(key, { ifUnchanged: ABSENT }),
   put_to_two: async (session, key, value) =>
     (await session.put(key, value, { replicas: 2 })).replicas,
@@ -51,14 +64,20 @@ const CALLS = {
   put_many: putMany,
   put_many_if_absent: (...operands) => putMany(...operands, { ifUnchanged: ABSENT }),
   count: (session, prefix) => session.count({ prefix }),
-  delete_prefix: (session, prefix) => session.deletePrefix(prefix),
-  increment: async (session, key, amount, id) =>
-    digits(await session.increment(key, BigInt(amount), { id })),
-  increment_if_absent: async (session, key, amount, id) =>
-    digits(await session.increment(key, BigInt(amount), { id, ifUnchanged: ABSENT })),
-  update_fields: async (session, key, fields) => void (await session.updateFields(key, fields)),
-  add: async (session, key, members) => void (await session.add(key, members)),
-  remove: async (session, key, members) => void (await session.remove(key, members)),
+  delete_prefix: (session, prefix, force) => session.deletePrefix(prefix, { force }),
+  increment: async (session, key, amount, given) =>
+    digits(await session.increment(key, BigInt(amount), patchOptions(given))),
+  update_fields: async (session, key, fields, given) =>
+    void (await session.updateFields(key, fields, patchOptions(given))),
+  add: async (session, key, members, given) =>
+    void (await session.add(key, members, patchOptions(given))),
+  remove: async (session, key, members, given) =>
+    void (await session.remove(key, members, patchOptions(given))),
+
+  async increment_if_absent(session, key, amount, given) {
+    const options = { ...patchOptions(given), ifUnchanged: ABSENT };
+    return digits(await session.increment(key, BigInt(amount), options));
+  },
 
   async patch_many(session, prefix, calls) {
     const results = await session.writeMany(calls.map((call) => batched(prefix, call)));

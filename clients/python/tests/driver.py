@@ -17,6 +17,7 @@ from scripted_network import ScriptedNetwork
 
 KINDS = {
     causet.Denied: "denied",
+    causet.KeyAbsent: "key_absent",
     causet.KeyFull: "key_full",
     causet.NeedsUpgrade: "needs_upgrade",
     causet.Overflow: "overflow",
@@ -68,20 +69,34 @@ def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
         }
 
 
-def patch(session: causet.Session, name: str, key: str, value: Any, id: str | None = None) -> Any:
+def patch(session: causet.Session, name: str, key: str, value: Any, given: Any = None) -> Any:
     if name == "patch_many":
         return [[it.status, digits(it.value)] for it in session.write_many(batched(key, *call) for call in value)]
     if name.startswith("increment"):
         condition = None if name.endswith("_if_absent") else causet.ANYHOW
-        return digits(session.increment(key, int(value), id=id, if_unchanged=condition).value)
-    getattr(session, name)(key, value)
+        return digits(session.increment(key, int(value), if_unchanged=condition, **options(given)).value)
+    getattr(session, name)(key, value, **options(given))
     return None
 
 
-def batched(prefix: str, name: str, end: str, value: Any, id: str | None = None) -> Any:
+def batched(prefix: str, name: str, end: str, value: Any = None, given: Any = None) -> Any:
+    key = prefix + end
+    if name == "delete":
+        return causet.Delete(key, force=value)
+    if name == "touch":
+        return causet.Touch(key, value)
     if name == "increment":
-        return causet.Increment(prefix + end, int(value), id)
-    return {"update_fields": causet.UpdateFields, "add": causet.Add, "remove": causet.Remove}[name](prefix + end, value)
+        return causet.Increment(key, int(value), **options(given))
+    kind = {"update_fields": causet.UpdateFields, "add": causet.Add, "remove": causet.Remove}[name]
+    return kind(key, value, **options(given))
+
+
+def options(given: str | dict[str, Any] | None) -> dict[str, Any]:
+    return {"id": given} if isinstance(given, str) else given or {}
+
+
+def hours(ttl: float | None) -> dict[str, int | None]:
+    return {"hours": None if ttl is None else round(ttl / 3600)}
 
 
 def digits(counter: int | None) -> str | None:
@@ -97,7 +112,13 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
         session.put(key, value, if_unchanged=condition)
         return None
     if name in ("delete", "delete_if_absent"):
-        return session.delete(key, if_unchanged=condition)
+        return session.delete(key, force=value, if_unchanged=condition)
+    if name == "touch":
+        touched = session.touch(key, value)
+        return touched and hours(touched.ttl)
+    if name == "get_ttl":
+        entry = session.get(key)
+        return entry and hours(entry.ttl)
     if name == "put_after_conflict":
         try:
             session.put(key, value, if_unchanged=None)
@@ -121,7 +142,7 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
     if name == "list_reversed":
         return list(session.list(key, reverse=True))
     if name == "delete_prefix":
-        return session.delete_prefix(key)
+        return session.delete_prefix(key, force=value)
     if name == "sleep":
         time.sleep(int(key) / 1000)
         return None

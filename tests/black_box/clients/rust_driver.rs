@@ -119,7 +119,22 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
                 .await
                 .map(drop)?
         ),
-        "delete" => json!(session.delete(key).await?),
+        "get_ttl" => json!(
+            session
+                .get::<Value>(key)
+                .await?
+                .map(|it| hours(it.expires_in))
+        ),
+        "touch" => json!(
+            session
+                .touch(key, seconds(value))
+                .await?
+                .map(|it| hours(it.expires_in))
+        ),
+        "delete" => json!(match value.as_bool() {
+            Some(force) => session.delete(key).force(force).await?,
+            None => session.delete(key).await?,
+        }),
         "delete_if_absent" => json!(session.delete(key).if_unchanged(&absent).await?),
         "list" => list(session, key).await?,
         "put_after_conflict" => put_after_conflict(session, key, value).await?,
@@ -152,7 +167,10 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
             }
             json!(listed)
         }
-        "delete_prefix" => json!(session.delete_prefix(key, |_| {}).await?),
+        "delete_prefix" => json!(match value.as_bool() {
+            Some(force) => session.delete_prefix_with_force(key, force, |_| {}).await?,
+            None => session.delete_prefix(key, |_| {}).await?,
+        }),
         "write_file" => json!(fs::write(key, value.as_str().unwrap()).unwrap()),
         "sleep" => json!(sleep(Duration::from_millis(key.parse().unwrap())).await),
         "patch_many" => {
@@ -167,13 +185,27 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
     })
 }
 
+/// Applies the options of a call to an `Increment`, a `Patch` or a `Batch`, which share no trait.
+macro_rules! with_options {
+    ($builder:expr, $call:expr) => {{
+        let mut builder = $builder;
+        if let Some(ttl) = $call[3].get("expire") {
+            builder = builder.expire(seconds(ttl));
+        }
+        if $call[3]["if_exists"] == true {
+            builder = builder.if_exists();
+        }
+        builder
+    }};
+}
+
 async fn patch(session: &Session, key: &str, call: &Value) -> Result<Value, Error> {
     let patch = match call[0].as_str().unwrap() {
         "update_fields" => session.update_fields(key, &call[2]),
         "add" => session.add(key, members(call)),
         "remove" => session.remove(key, members(call)),
         name @ ("increment" | "increment_if_absent") => {
-            let mut increment = session.increment(key, amount(call));
+            let mut increment = with_options!(session.increment(key, amount(call)), call);
             if let Some(id) = call[3].as_str() {
                 increment = increment.id(id);
             }
@@ -184,19 +216,33 @@ async fn patch(session: &Session, key: &str, call: &Value) -> Result<Value, Erro
         }
         other => panic!("unknown call {other}"),
     };
-    patch.await.map(|_| Value::Null)
+    with_options!(patch, call).await.map(|_| Value::Null)
 }
 
 fn with_patch<'a>(batch: Batch<'a>, prefix: &str, call: &Value) -> Batch<'a> {
     let key = format!("{prefix}{}", call[1].as_str().unwrap());
-    match (call[0].as_str().unwrap(), call[3].as_str()) {
+    let batch = match (call[0].as_str().unwrap(), call[3].as_str()) {
         ("increment", None) => batch.increment(&key, amount(call)),
         ("increment", Some(id)) => batch.increment(&key, amount(call)).id(id),
         ("update_fields", _) => batch.update_fields(&key, &call[2]),
         ("add", _) => batch.add(&key, members(call)),
         ("remove", _) => batch.remove(&key, members(call)),
+        ("touch", _) => batch.touch(&key, seconds(&call[2])),
+        ("delete", _) => match call[2].as_bool() {
+            Some(force) => batch.delete(&key).force(force),
+            None => batch.delete(&key),
+        },
         (other, _) => panic!("unknown patch {other}"),
-    }
+    };
+    with_options!(batch, call)
+}
+
+fn seconds(ttl: &Value) -> Option<Duration> {
+    ttl.as_f64().map(Duration::from_secs_f64)
+}
+
+fn hours(ttl: Option<Duration>) -> Value {
+    json!({"hours": ttl.map(|it| (it.as_secs() + 1_800) / 3_600)})
 }
 
 fn amount(call: &Value) -> i64 {
@@ -261,6 +307,7 @@ fn failure(error: &Error) -> Value {
             Rejection::WrongType => Some("wrong_type"),
             Rejection::Overflow => Some("overflow"),
             Rejection::KeyFull => Some("key_full"),
+            Rejection::KeyAbsent => Some("key_absent"),
             _ => None,
         },
         _ => error.is_unsatisfied().then_some("unsatisfied"),

@@ -73,7 +73,13 @@ struct Step {
     /// Or a patch: `update_fields`, `add` or `remove`, a key, and the fields or members; `increment`
     /// or `increment_if_absent`, a key, the amount, and optionally an id. Amounts and counters are
     /// texts, which every driver keeps exact. Or `patch_many`, a prefix, and a list of patches with
-    /// the keys' ends; its result has a status and a counter for each.
+    /// the keys' ends; its result has a status and a counter for each. That list may also have
+    /// `touch` and `delete`. In place of an id, any patch may have an object with the options
+    /// `expire` and `if_exists`.
+    ///
+    /// Or `touch`, a key, and the seconds or `null`; or `get_ttl` and a key. Their result is `null`
+    /// for an absent key, and otherwise has the remaining `hours`, rounded, or `null` in their
+    /// place. `delete` and `delete_prefix` may have the option `force` as their value.
     call: Vec<Value>,
     /// Fields of the outcome. `error` is a part of the message.
     expect: BTreeMap<String, Value>,
