@@ -91,6 +91,9 @@ struct PlanKind {
     /// Add clients that patch counters, objects and sets; combines with the flags above
     #[arg(long)]
     patches: bool,
+    /// Like --patches, with touches, if-exists and forced deletes
+    #[arg(long, conflicts_with = "patches")]
+    touches: bool,
     /// Make a third of the clients send `Prefer: available`; combines with the flags above
     #[arg(long)]
     available: bool,
@@ -146,6 +149,9 @@ impl PlanKind {
         } else {
             plan.with_tiny_budgets()
         };
+        if self.touches {
+            return plan.with_patches().with_touches().with_increment_bursts();
+        }
         if self.patches {
             return plan.with_patches().with_increment_bursts();
         }
@@ -158,6 +164,7 @@ impl PlanKind {
         let outages = if self.outages { " --outages" } else { "" };
         let batches = if self.batches { " --batches" } else { "" };
         let patches = if self.patches { " --patches" } else { "" };
+        let touches = if self.touches { " --touches" } else { "" };
         let available = if self.available { " --available" } else { "" };
         let watchers = if self.no_watchers {
             " --no-watchers"
@@ -170,7 +177,7 @@ impl PlanKind {
             ""
         };
         format!(
-            "{}{}{distance}{outages}{batches}{patches}{available}{watchers}{budgets}",
+            "{}{}{distance}{outages}{batches}{patches}{touches}{available}{watchers}{budgets}",
             self.flag(),
             self.disk_flag()
         )

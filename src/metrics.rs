@@ -302,6 +302,8 @@ families! {
     /// Seconds by which this node's wall clock is ahead (negative: behind) of a majority that
     /// overrules it; otherwise 0.
     clock_overruled: IntGauge("causet_clock_overruled_seconds");
+    /// How far the timestamps of new writes are ahead of the time in use; 0 within the allowed drift.
+    timestamps_ahead: IntGauge("causet_timestamps_ahead_seconds");
     /// 1 for a peer address whose messages, in either direction, were recently refused as meant for
     /// another cluster or node.
     peer_refused: IntGaugeVec("causet_peer_refused", &["peer", "reason", "found"]);

@@ -76,6 +76,8 @@ pub struct Environment {
     pub recovered: Option<RecoveredState>,
     /// The protocol versions that the node speaks.
     pub versions: VersionRange,
+    /// False keeps a new cluster from taking the highest level, as if it had been upgraded.
+    pub may_found: bool,
 }
 
 /// A running node. It holds the channels that send work to its actors and shut them down.
@@ -228,7 +230,7 @@ impl Node {
             cluster: Arc::new(initial.cluster),
             checkpoint: initial.checkpoint,
             sync: initial.disk.is_some().then(|| settings.storage.sync()),
-            config: causality_config(settings),
+            config: causality_config(settings, environment.may_found),
             edges: graph.causality_edges(),
             metrics: metrics.clone(),
             uptime,

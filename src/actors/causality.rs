@@ -80,6 +80,8 @@ pub struct CausalityConfig {
     pub page_removals_max: u64,
     /// The level to which the node raises the cluster as soon as all members allow it.
     pub level: Level,
+    /// False keeps a new cluster from taking the highest level, as if it had been upgraded.
+    pub may_found: bool,
 }
 
 /// The channels on which the [`Causality`] actor sends its messages.
@@ -220,7 +222,14 @@ impl Causality {
         if parts.sync.is_some() {
             replica.enable_persistence();
         }
-        parts.metrics.level.set(replica.level().number().into());
+        replica.configure_level(parts.config.level);
+        if !parts.config.may_found {
+            replica.end_founding();
+        }
+        parts
+            .metrics
+            .level
+            .set(replica.offered_level().number().into());
         let gate = GateConfig {
             parked_max: parts.config.parked_max,
             wait_max_ms: parts.config.wait_max_ms,
@@ -271,7 +280,7 @@ impl Causality {
         self.check_deadlines(ctx);
         self.persist_progress();
         self.start_repair();
-        self.reach_configured_level();
+        self.review_level();
         self.update_catch_up();
         self.update_copy_gauges();
         self.send_heartbeat();
@@ -305,6 +314,7 @@ impl Causality {
             self.parts.edges.bootstrap_changed.tell(changed);
             if bootstrapped {
                 log::info!("serving as {}@{}", self.parts.own, self.generation());
+                self.review_level();
             }
             self.send_heartbeat();
         }

@@ -1,5 +1,5 @@
-//! `causet get`, `put`, `delete`, `list`, `batch`, `watch` and the patches: read and write keys
-//! through the `causet-client` library.
+//! `causet get`, `put`, `delete`, `list`, `batch`, `watch`, `touch` and the patches: read and write
+//! keys through the `causet-client` library.
 
 pub(super) mod batch;
 mod invocation;
@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use causet_client::{Entry, Error, Fate, Session, Version};
+use causet_client::{Entry, Error, Fate, Rejection, Session, Version};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -122,6 +122,10 @@ pub(super) struct DeleteArgs {
     /// Do not ask for the confirmation
     #[arg(long, requires = "prefix")]
     yes: bool,
+    /// Also delete an earlier write that the replica has not received; an absent key is then no
+    /// failure
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     write: WriteArgs,
     #[command(flatten)]
@@ -143,8 +147,8 @@ struct WriteArgs {
 const DELETE_AFTER_HELP: &str = "\
 A token needs the grant write on the key, and for --prefix also read.
 
-Exit codes: 0 deleted, 1 failure, 2 bad arguments, 3 the key does not exist, 4 the key has changed \
-(--if-unchanged).";
+Exit codes: 0 deleted, 1 failure, 2 bad arguments, 3 the key does not exist (without --force), 4 \
+the key has changed (--if-unchanged).";
 
 const GET_AFTER_HELP: &str = "\
 Example:
@@ -224,9 +228,12 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
     }
     common.run(variables, async |invocation| {
         if args.prefix {
-            return many::delete_prefix(invocation, key, args.yes).await;
+            return many::delete_prefix(invocation, key, args.yes, args.force).await;
         }
         let mut delete = invocation.session.delete(key);
+        if args.force {
+            delete = delete.force(true);
+        }
         if let Some(version) = &args.write.if_unchanged {
             delete = delete.if_unchanged(version);
         }
@@ -234,7 +241,7 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
             Some(count) => delete.replicas(count.get()).await?.0,
             None => delete.await?,
         };
-        if existed {
+        if existed || args.force {
             Ok(())
         } else {
             Err(KeyError::Absent(key.clone()))
@@ -306,6 +313,11 @@ impl CommonArgs {
                 exit_after(print(&line.text()), fail(CHANGED, error))
             }
             Error::Changed(_) => fail(CHANGED, error),
+            Error::Rejected {
+                cause: Rejection::KeyAbsent,
+                write: Fate::DidNotHappen,
+                ..
+            } => fail(ABSENT, error),
             Error::Rejected {
                 write: Fate::DidNotHappen,
                 ..

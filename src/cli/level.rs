@@ -13,12 +13,12 @@ use crate::tools::admin::{AdminError, LevelOutcome, Target, with_hint};
 
 /// Print the level of the cluster, or raise it.
 ///
-/// At level 1, the cluster has only puts and deletes, and can go back to the previous release.
-/// Level 2 adds patches: increment, update, add and remove. It refuses nodes of the previous
-/// release, and cannot be lowered.
+/// Level 1 has puts and deletes. Level 2 adds patches, and refuses nodes before release 0.2.0.
+/// Level 3 adds touches and --if-exists, and refuses nodes before 0.3.0. A level cannot be lowered.
 ///
-/// The level rises only while every member is up and upgraded. The first patch raises it too, but
-/// fails if a member is down at that time. So raise it at the end of an installation or upgrade.
+/// A new cluster takes level 3 by itself. In an upgraded one, the level rises only while every
+/// member is up and upgraded. The first write that needs a level raises it too, but fails if a
+/// member is down at that time. So raise it at the end of an upgrade.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(super) struct LevelArgs {
@@ -36,11 +36,11 @@ const AFTER_HELP: &str = "\
 Examples:
 
   causet level
-  causet level 2 --node http://127.0.0.1:8082
+  causet level 3 --node http://127.0.0.1:8082
 
 A token needs the grant monitor to print the level, and admin to raise it.
 
-Exit codes: 0 success, also if the cluster already has that level, 1 failure, 2 bad arguments.";
+Exit codes: 0 success, also if the cluster has that level or a higher one, 1 failure, 2 bad arguments.";
 
 pub(super) fn run(args: &LevelArgs, variables: &Variables) -> ExitCode {
     let target = match block_on(args.node.choose(variables)) {
@@ -77,9 +77,11 @@ async fn raise(target: &Target, level: u64, as_json: bool) -> Result<String, Str
         }
         AdminError::NoResponse { .. } | AdminError::Denied { .. } => with_hint(&error),
     })?;
-    let (result, text) = match outcome {
-        LevelOutcome::Raised => ("raised", format!("the level is raised to {level}")),
-        LevelOutcome::Unchanged => ("unchanged", format!("the level is already {level}")),
+    let (result, level, text) = match outcome {
+        LevelOutcome::Raised => ("raised", level, format!("the level is raised to {level}")),
+        LevelOutcome::Unchanged(level) => {
+            ("unchanged", level, format!("the level is already {level}"))
+        }
         LevelOutcome::Blocked(nodes) => {
             return Err(format!(
                 "the level was not raised: {} must be up and upgraded; for a node that is gone for \

@@ -1,41 +1,92 @@
-//! Everything that this release does only for nodes of protocol 7.
+//! Everything that this release does only for nodes of protocols 7 and 8.
 //!
 //! Protocol 7 has no patches, batches or snapshots, and forwards every request as a call. Such a
 //! node lists a shard with a [`ListRequest`], and answers one with a [`ListPage`]. Those two shapes
 //! keep their places in `wire`.
 //!
-//! To drop the protocol, raise [`PROTOCOL`](super::wire::PROTOCOL), and delete this module and the
-//! calls to it.
+//! Protocol 8 has no [`WriteOptions`], and reports the remaining time only with a value. The wire
+//! uses the oldest shape that can hold a message, so leaving those out makes a message fit.
+//!
+//! To drop a protocol, raise [`PROTOCOL`], and delete its part of this module and the calls to it.
+
+use std::borrow::Cow;
 
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::request::Change;
+use crate::core::request::{ClientWrite, WriteOptions};
 use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::snapshot::{Snapshot, SnapshotRead};
 use crate::core::store::{KeyOrder, PartEntry, Selection};
-use crate::core::wire::forward::{ForwardedOperation, ListPage, ListRequest, Part, PartKind};
+use crate::core::wire::forward::{
+    ForwardResponse, ForwardedOperation, KvsOperation, ListPage, ListRequest, Part, PartKind,
+};
+use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL};
 use crate::core::write::Dependencies;
-
-const VERSION: u8 = 7;
 
 /// True if a link in this protocol version carries forwarded requests.
 pub fn has_forward_frames(version: u8) -> bool {
-    version > VERSION
+    version >= PATCH_VERSION
 }
 
 /// True if the link to `owner` has a version that lacks the operation.
 pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &Topology) -> bool {
-    let is_new = match operation {
-        ForwardedOperation::ReadPart(_) | ForwardedOperation::WriteRun(_) => true,
-        ForwardedOperation::Kvs(request) => {
-            let write = request.operation.as_write();
-            write.is_some_and(|write| matches!(write.change, Change::Patch(_)))
-        }
-        ForwardedOperation::KeyCount(_)
-        | ForwardedOperation::List(_)
-        | ForwardedOperation::OpenFeed(_) => false,
+    let writes = || operation.writes().iter();
+    let is_batch = matches!(
+        operation,
+        ForwardedOperation::ReadPart(_) | ForwardedOperation::WriteRun(_)
+    );
+    let needed = if writes().any(|write| write.options.needs_lives()) {
+        LIVES_VERSION
+    } else if is_batch || writes().any(|write| write.change.writes_cells()) {
+        PATCH_VERSION
+    } else {
+        PROTOCOL
     };
-    is_new && topology.version_for(owner) == Some(VERSION)
+    topology.version_for(owner).is_some_and(|it| it < needed)
+}
+
+/// Returns the operation for an owner that is not [outdated](is_outdated). Before protocol 9, a
+/// forced DELETE becomes a plain one.
+pub fn operation_for<'a>(
+    owner: Address,
+    operation: &'a ForwardedOperation,
+    topology: &Topology,
+) -> Cow<'a, ForwardedOperation> {
+    let options = WriteOptions::default();
+    // If the link has just ended, an older owner refuses the options, and the next one is tried.
+    if operation.writes().iter().all(|it| it.options == options)
+        || (topology.version_for(owner)).is_none_or(|version| version >= LIVES_VERSION)
+    {
+        return Cow::Borrowed(operation);
+    }
+    let plain = |write: &ClientWrite| ClientWrite {
+        options,
+        ..write.clone()
+    };
+    let mut older = operation.clone();
+    match &mut older {
+        ForwardedOperation::Kvs(request) => {
+            if let KvsOperation::Write(write) = &mut request.operation {
+                *write = plain(write);
+            }
+        }
+        ForwardedOperation::WriteRun(run) => run.writes = run.writes.iter().map(plain).collect(),
+        _ => {}
+    }
+    Cow::Owned(older)
+}
+
+/// Returns the response to a request that came in this protocol version.
+pub fn response_in(version: u8, mut response: ForwardResponse) -> ForwardResponse {
+    match &mut response {
+        _ if version >= LIVES_VERSION => {}
+        ForwardResponse::Kvs(response) => response.ttl_ms = None,
+        ForwardResponse::Run(run) => {
+            (run.receipts.iter_mut().flatten()).for_each(|receipt| receipt.ttl_ms = None);
+        }
+        _ => {}
+    }
+    response
 }
 
 /// Returns the reachable owners of the operation's shard that lack the operation.

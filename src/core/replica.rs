@@ -58,7 +58,7 @@ use self::copies::Copies;
 use self::digests::Digests;
 use self::held_slots::HeldSlots;
 use self::level::Levels;
-use self::merging::{MergeStep, Merging};
+use self::merging::{MergeStep, Merging, Return};
 use self::peers::Peers;
 use self::requests::{Purpose, RepairRequests};
 use self::retention::Retention;
@@ -187,7 +187,7 @@ impl Replica {
         };
         let mut slots = HeldSlots::new(config.handoff_hold_ms);
         slots.assign(&cluster.slots_of(own.member));
-        let mut writer = LocalWriter::new(own);
+        let mut writer = LocalWriter::new(own, now);
         writer.follow(cluster.active_map());
         Self {
             time: Timekeeper::new(config.max_drift_ms, cluster.members().count(), now),
@@ -203,7 +203,7 @@ impl Replica {
             merging: Merging::default(),
             digests: Digests::default(),
             retention: Retention::new(),
-            levels: Levels::default(),
+            levels: Levels::new(),
             watch_history: WatchHistory::default(),
             persisted_report: None,
         }
@@ -227,6 +227,12 @@ impl Replica {
         if *before == cluster {
             return;
         }
+        let own = self.peers.own();
+        if cluster.was_forgotten(own, before.generation(own))
+            && !before.was_forgotten(own, before.generation(own))
+        {
+            self.merging.record_return(Return::Forgotten);
+        }
         self.watch_history.record_ended_runs(
             &self.slots,
             self.watermarks.stable(),
@@ -243,6 +249,7 @@ impl Replica {
         self.requests.cancel(|it| !self.peers.is_current(it.peer));
         if assigned != self.slots.assigned().slots() {
             self.slots.assign(&assigned);
+            self.merging.record_new_slots();
             self.bootstrap.restart(&assigned, now);
             // The requests in flight were made for the old set of slots.
             self.requests.cancel(|_| true);
@@ -252,6 +259,7 @@ impl Replica {
     /// Records the status of the link to `peer`. `None` means that the link has stopped.
     pub fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
         self.peers.set_link(peer, status);
+        self.levels.record_link(status.unwrap_or_default());
         if status.is_none() {
             // A link that has stopped reports the end of no request.
             self.requests.cancel(|request| request.peer.member == peer);
@@ -271,7 +279,7 @@ impl Replica {
             .resolve_heartbeat(&self.slots, &mut heartbeat, now);
         let from = heartbeat.from.member;
         self.time.record_heartbeat(&heartbeat, now);
-        self.levels.adopt(heartbeat.level);
+        self.levels.record_heartbeat(&heartbeat);
         self.watch_history.record_merge_mark(heartbeat.merge_mark);
         self.merging
             .adopt_mark(&self.slots, self.watermarks.stable(), &heartbeat);
@@ -279,6 +287,10 @@ impl Replica {
             let closed = self.possibly_closed_upto(now);
             self.merging
                 .inspect_heartbeat(&self.peers, &self.slots, &heartbeat, closed);
+            // Only a touch can extend a key that another replica has collected.
+            if self.level() >= Level::Lives {
+                self.merging.inspect_return(&self.slots, &heartbeat, closed);
+            }
         }
         if let Some(digest) = heartbeat.digest {
             let is_running = self.merging.has_full_repair_with(from);
@@ -294,6 +306,39 @@ impl Replica {
         self.peers.record_heartbeat(heartbeat, is_readable, now);
         self.bootstrap
             .record_offer(&self.peers, &self.slots, from, now);
+        self.review_level();
+    }
+}
+
+/// The level (protocol §23).
+impl Replica {
+    /// Sets the level that the replica takes as soon as the members allow it.
+    pub fn configure_level(&mut self, level: Level) {
+        self.levels.configure(level);
+    }
+
+    /// Makes the replica part of an existing cluster, which takes no level unasked.
+    pub fn end_founding(&mut self) {
+        self.levels.end_founding();
+    }
+
+    /// Raises the level if the cluster is new, or the settings ask for it. Call it at every tick,
+    /// and when the replica begins to serve.
+    pub fn review_level(&mut self) {
+        if self.levels.may_rise() && self.is_bootstrapped() {
+            self.levels.review(&self.peers, self.slots.has_writes());
+        }
+    }
+
+    /// Like [`Replica::raise_level`], for a client's write that needs `level`.
+    ///
+    /// # Errors
+    /// Those of [`Replica::raise_level`].
+    pub fn raise_level_for_write(&mut self, level: Level) -> Result<(), Vec<Member>> {
+        if self.levels.may_rise() {
+            self.levels.review(&self.peers, true);
+        }
+        self.raise_level(level)
     }
 
     /// Raises the level to at least `level`.
@@ -394,6 +439,7 @@ impl Replica {
         self.stable_clocks.prune(oldest_request.unwrap_or(now));
         let stable_upto = self.stable_upto();
         let gc_horizon = self.slots.gc_horizon(self.peers.cluster());
+        (self.writer).record_progress(self.peers.heard_owners_at(now), gc_horizon);
         let recent = self
             .slots
             .iter()

@@ -10,4 +10,4 @@ mod write;
 
 pub use self::outcome::{KeyOutcome, KeyResult};
 pub use self::refusal::ClientRefusal;
-pub use self::write::{Change, ClientWrite};
+pub use self::write::{Change, ClientWrite, Expire, WriteOptions};

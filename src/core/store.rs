@@ -48,7 +48,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use self::cells::KeyCells;
-pub use self::cells::{Detail, OpenTotals, PatchQuery};
+pub use self::cells::{Detail, PatchContext, PatchQuery};
 use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
@@ -76,7 +76,7 @@ pub use self::weights::{put_weight_max, version_weight};
 use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
+use crate::core::id::writer::{WriteId, Writer};
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::{Content, Version, Write};
@@ -99,6 +99,16 @@ pub enum ApplyOutcome {
     Superseded,
 }
 
+/// A key that a write or a repair has changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedKey {
+    /// The key.
+    pub key: Key,
+    /// A reader at an earlier time sees the same value as before. After a touch this is the earlier
+    /// of the two deadlines, and otherwise zero.
+    pub visible_from: Timestamp,
+}
+
 /// The current versions of the keys in one slot.
 #[derive(Debug, Clone, Default)]
 struct SlotData {
@@ -119,6 +129,17 @@ impl SlotData {
     /// True if the key has a version or cells.
     fn contains(&self, key: &Key) -> bool {
         self.versions.contains(key) || self.cells.get(key).is_some()
+    }
+
+    /// True if the key has no cells.
+    fn is_plain(&self, key: &Key) -> bool {
+        self.cells.is_empty() || self.cells.get(key).is_none()
+    }
+
+    /// Returns the time of the first `cleanup`. A key's cells decide that of its version too.
+    fn next_due(&self, cleanup: Cleanup) -> Timestamp {
+        let plain = self.versions.next_due(cleanup, |key| self.is_plain(key));
+        plain.min(self.cells.next_due(cleanup))
     }
 
     /// Returns the writes that recreate all cells.
@@ -159,7 +180,7 @@ pub struct Store {
     recent_deletes: RecentDeletes,
     journal: Journal,
     /// The changed keys that the caller has not taken yet; `None` unless it tracks them.
-    changed_keys: Option<VecDeque<Key>>,
+    changed_keys: Option<VecDeque<ChangedKey>>,
     /// The sorted key index for lists and watches. `None` until the store starts to build it.
     index: Option<KeyIndex>,
     /// The changes that are not persisted yet; `None` unless persistence is enabled.
@@ -261,7 +282,10 @@ impl Store {
             change_log.record_put(&write);
         }
         if let Some(keys) = &mut self.changed_keys {
-            keys.push_back(write.key.clone());
+            keys.push_back(ChangedKey {
+                key: write.key.clone(),
+                visible_from: Timestamp::ZERO,
+            });
         }
         let position = found.map(|old| old.position);
         let mut previous_until = Timestamp::ZERO;
@@ -285,7 +309,7 @@ impl Store {
     }
 
     /// Returns the key's current version, which may be a tombstone or an expired value. The version
-    /// shares its value with the store. Unlike [`Store::read`], this ignores the key's cells.
+    /// shares its value with the store. Unlike [`Store::read`], this ignores the key's patches.
     pub fn get(&self, key: &Key) -> Option<Arc<Version>> {
         self.version(key).map(Arc::new)
     }
@@ -298,11 +322,16 @@ impl Store {
         Some(table.version(hash, table.find(hash, key)?, &self.shared))
     }
 
-    /// Returns the version of one of this store's rows.
+    /// Returns the version of one of this store's rows, as it was before any touch.
     fn version_of(&self, row: Row<'_>) -> Version {
         self.meter.count_keys(1);
         let hash = KeyHash::of(row.key());
-        self.table(hash).version(hash, row, &self.shared)
+        let mut version = self.table(hash).version(hash, row, &self.shared);
+        let cells = self.slots[usize::from(hash.slot())].cells.get(row.key());
+        if let Some(content) = cells.and_then(KeyCells::unleased_content) {
+            version.content = content;
+        }
+        version
     }
 
     /// Returns the write that one of this store's rows stands for.
@@ -329,8 +358,7 @@ impl Store {
 
     /// Queues a slot for its next `cleanup`.
     fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
-        let data = self.scan(slot);
-        let time = (data.versions.next_due(cleanup)).min(data.cells.next_due(cleanup));
+        let time = self.scan(slot).next_due(cleanup);
         self.ledger.queues[cleanup].set(slot, time);
     }
 
@@ -369,8 +397,8 @@ impl Store {
         self.changed_keys.as_ref().map_or(0, VecDeque::len)
     }
 
-    /// Takes the key of the oldest recorded change.
-    pub fn next_changed_key(&mut self) -> Option<Key> {
+    /// Takes the oldest recorded change.
+    pub fn next_changed_key(&mut self) -> Option<ChangedKey> {
         let keys = self.changed_keys.as_mut()?;
         if keys.is_empty() {
             // A burst must not leave a large queue behind.
@@ -384,9 +412,10 @@ impl Store {
         self.changed_keys.iter_mut().for_each(VecDeque::clear);
     }
 
-    fn note_changed(&mut self, key: &Key) {
+    fn note_changed(&mut self, key: &Key, visible_from: Timestamp) {
         if let Some(keys) = &mut self.changed_keys {
-            keys.push_back(key.clone());
+            let key = key.clone();
+            keys.push_back(ChangedKey { key, visible_from });
         }
     }
 
@@ -454,23 +483,25 @@ impl Store {
         })
     }
 
-    /// Removes a key's version without leaving a tombstone. Its cells stay.
-    fn remove(&mut self, key: &Key) {
-        if let Some(change_log) = &mut self.change_log {
-            change_log.record_remove(key);
-        }
+    /// Removes a key's version without leaving a tombstone, and returns its ID. Its cells stay.
+    fn remove(&mut self, key: &Key) -> Option<WriteId> {
         let hash = KeyHash::of(key);
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
         self.meter.count_keys(1);
-        if let Some(position) = data.versions.find(hash, key).map(|row| row.position) {
-            self.ledger.untrack(hash, data, position);
-            data.versions.remove(hash, position);
-            if data.cells.get(key).is_some() {
-                self.rebase_cells(key);
-            } else {
-                self.update_index(key);
-            }
+        let row = data.versions.find(hash, key)?;
+        let id = row.id();
+        let position = row.position;
+        if let Some(change_log) = &mut self.change_log {
+            change_log.record_remove(key);
         }
+        self.ledger.untrack(hash, data, position);
+        data.versions.remove(hash, position);
+        if data.is_plain(key) {
+            self.update_index(key);
+        } else {
+            self.rebase_cells(key);
+        }
+        Some(id)
     }
 }
 
@@ -481,6 +512,7 @@ mod tests {
     mod changes;
     mod limits;
     mod list;
+    mod lives;
     mod pruning;
     mod steps;
     mod table;

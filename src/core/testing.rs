@@ -12,8 +12,9 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::replica::buffer::BufferLimits;
 use crate::core::replica::{Replica, ReplicaConfig};
+use crate::core::request::{ClientWrite, WriteOptions};
 use crate::core::sharding::map::ShardMap;
-use crate::core::store::{Detail, OpenTotals, PatchQuery, Store};
+use crate::core::store::{Detail, PatchContext, PatchQuery, Store};
 use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
 use crate::core::write::patch::{Patch, PatchError};
 use crate::core::write::{Content, Dependencies, Value, Version, Write};
@@ -186,20 +187,17 @@ pub(crate) fn patch_write(
     id: WriteId,
     ttl_ms: Option<u64>,
 ) -> Result<Write, PatchError> {
-    let totals = OpenTotals {
-        writer: id.writer,
-        ended_upto: Timestamp::ZERO,
-    };
     let query = PatchQuery {
-        patch,
+        patch: Some(patch),
         ttl_ms,
+        options: WriteOptions::default(),
         now: id.timestamp,
-        totals,
+        context: PatchContext::of(id.writer),
     };
     let version = Arc::new(Version {
         id,
         deps: Arc::default(),
-        content: Content::Patch(patch.changes(&store.plan_patch(key, query)?, id)),
+        content: Content::Patch(store.plan_patch(key, query)?.changes(Some(patch), id)),
     });
     let key = key.clone();
     Ok(Write { key, version })
@@ -211,4 +209,27 @@ pub(crate) fn text_at(store: &Store, key: &Key, ms: u64) -> String {
     let state = store.read(key, now, Detail::Value);
     let value = state.as_ref().and_then(|it| it.value_at(now));
     value.map_or("", Value::json).to_owned()
+}
+
+/// Returns the write that a replica at level 3 makes for a patch or a touch whose check runs at
+/// `now`, or `None` if the check fails.
+pub(crate) fn write_for(
+    store: &Store,
+    request: &ClientWrite,
+    id: WriteId,
+    now: Timestamp,
+) -> Option<Write> {
+    let context = PatchContext {
+        has_lives: true,
+        ..PatchContext::of(id.writer)
+    };
+    let plan = store.check_write(request, context, now).ok()?.patch;
+    let patch = request.change.as_patch().map(Arc::as_ref);
+    let version = Arc::new(Version {
+        id,
+        deps: Arc::default(),
+        content: Content::Patch(plan.changes(patch, id)),
+    });
+    let key = request.key.clone();
+    Some(Write { key, version })
 }

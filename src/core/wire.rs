@@ -42,7 +42,7 @@ pub use crate::core::store::{RepairPage, RepairPart};
 use crate::core::write::Write;
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
-pub use self::level::{Level, PATCH_VERSION};
+pub use self::level::{LIVES_VERSION, Level, PATCH_VERSION};
 use self::version::VersionRange;
 
 /// The oldest version of the peer protocol that this release speaks.
@@ -135,6 +135,8 @@ pub struct Heartbeat {
     pub merge_mark: Timestamp,
     /// The sender's level.
     pub level: Level,
+    /// True while the sender may belong to a new cluster (protocol §23). Protocol 8 lacks it.
+    pub is_founding: bool,
 }
 
 /// Identifies the set of writes that a [`Digest`] covers. If two digests have equal scopes but

@@ -4,10 +4,12 @@
 //! one with the larger write ID is current (last writer wins, protocol §3).
 //!
 //! The write of a PUT has a [`value`]. The write of a [`patch`] has a [`cell`] for each part of the
-//! value that it changes.
+//! value that it changes. The cells follow from a [`plan`], and belong to a [`life`].
 
 pub mod cell;
+pub mod life;
 pub mod patch;
+pub mod plan;
 pub mod value;
 
 use std::convert::Infallible;
@@ -165,6 +167,12 @@ impl Version {
         }
     }
 
+    /// Returns the milliseconds from `now` to the value's deadline, if there is a value with one.
+    pub fn ttl_ms(&self, now: Timestamp) -> Option<u64> {
+        let deadline = self.content.value().and(self.absent_from())?;
+        Some(deadline.ms().saturating_sub(now.ms()))
+    }
+
     /// Returns the latest deadline that a reader at `now` finds passed, or zero.
     pub fn expired_upto(&self, now: Timestamp) -> Timestamp {
         match &self.content {
@@ -255,7 +263,7 @@ impl Write {
     /// The part of [`Write::weight`] for each entry in the clock of the dependencies.
     pub const DEPENDENCY_WEIGHT: usize = 56;
     /// The memory that a cell of a write takes beyond its size in a message.
-    pub const CELL_WEIGHT: usize = 160;
+    pub const CELL_WEIGHT: usize = 192;
 
     /// Returns the write ID.
     pub fn id(&self) -> WriteId {

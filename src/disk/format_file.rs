@@ -11,10 +11,10 @@ use super::log_end::{self, LogEnd};
 use super::segment::segment_numbers;
 use crate::core::wire::Level;
 
-/// The format of a directory at the lowest level, which the previous release can open.
+/// The format of a directory at the lowest level. Each further level has the next format.
 const PLAIN_FORMAT: u32 = 2;
-/// The format whose log may hold cells. This version also reads all earlier formats.
-const FORMAT: u32 = 3;
+/// The format whose log may hold leases and tagged cells. This version reads all earlier ones too.
+const FORMAT: u32 = 4;
 pub(super) const FILE_NAME: &str = "causet-format";
 /// File systems, storage appliances and desktops put these entries on a new volume. They, and all
 /// names that start with a dot, do not keep a directory from counting as empty.
@@ -103,19 +103,16 @@ impl FormatFile {
 
     /// Returns the level of the node that the directory belongs to.
     pub(super) fn level(&self) -> Level {
-        if self.format > PLAIN_FORMAT {
-            Level::Mergeable
-        } else {
-            Level::Plain
-        }
+        Level::from_number((self.format + 1 - PLAIN_FORMAT).into()).unwrap_or_default()
     }
 
     /// Gives the directory the format of `level`. Call this before writing any record of that
     /// level.
     pub(super) fn raise(&mut self, path: &Path, level: Level) -> io::Result<()> {
         if level > self.level() {
-            self.write(path, FORMAT)?;
-            self.format = FORMAT;
+            let format = PLAIN_FORMAT + u32::from(level.number()) - 1;
+            self.write(path, format)?;
+            self.format = format;
         }
         Ok(())
     }

@@ -46,6 +46,8 @@ pub(super) enum ApiError {
     /// Holds the entry and its defect.
     MalformedBatch(String),
     MalformedPatch(String),
+    /// The `force` of a DELETE is no boolean.
+    MalformedForce(String),
     /// Holds the entry of a batch whose key the token does not grant.
     EntryNotGranted(String),
     MalformedCursor(#[from] MalformedCursor),
@@ -168,6 +170,7 @@ impl ApiError {
             | Self::MalformedQuery(detail)
             | Self::MalformedBatch(detail)
             | Self::MalformedPatch(detail)
+            | Self::MalformedForce(detail)
             | Self::EntryNotGranted(detail)
             | Self::CannotStart(detail)
             | Self::MalformedPeerMessage(detail) => body.detail = Some(detail),
@@ -220,6 +223,7 @@ impl ApiError {
             Self::MalformedQuery(_) => (BAD_REQUEST, "Query is malformed"),
             Self::MalformedBatch(_) => (BAD_REQUEST, "Batch is malformed"),
             Self::MalformedPatch(_) => (BAD_REQUEST, "Patch is malformed"),
+            Self::MalformedForce(_) => (BAD_REQUEST, "force is malformed"),
             Self::MalformedLevel => (BAD_REQUEST, "level is missing or malformed"),
             Self::LevelNotLowered => (BAD_REQUEST, "Level cannot be lowered"),
             Self::EntryNotGranted(_) => (FORBIDDEN, NOT_GRANTED),

@@ -195,6 +195,12 @@ impl<'de, const N: usize> Visitor<'de> for MembersVisitor<N> {
     }
 }
 
+/// Parses the member `name`. Returns `None` if it is missing or `null`.
+pub(super) fn boolean(name: &str, json: Option<&RawValue>) -> Result<Option<bool>, String> {
+    let parsed = json.map_or(Ok(None), |json| serde_json::from_str(json.get()));
+    parsed.map_err(|_| format!("{name} must be true or false"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

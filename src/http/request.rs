@@ -197,20 +197,25 @@ pub(super) struct ClientBody<'a> {
     pub(super) metadata: Option<&'a RawValue>,
     pub(super) ttl: Option<&'a RawValue>,
     pub(super) if_unchanged: Option<&'a RawValue>,
+    pub(super) force: Option<&'a RawValue>,
     unknown_names: Vec<Cow<'a, str>>,
 }
 
 impl<'a> ClientBody<'a> {
     /// Splits a body into its fields. The error explains why the body is not a JSON object.
     pub(super) fn parse(body: &'a Bytes) -> Result<Self, String> {
-        let members = json::members(body, ["value", METADATA_MEMBER, "ttl", "if-unchanged"])?;
-        let [value, metadata, ttl, if_unchanged] = members.known;
+        let members = json::members(
+            body,
+            ["value", METADATA_MEMBER, "ttl", "if-unchanged", "force"],
+        )?;
+        let [value, metadata, ttl, if_unchanged, force] = members.known;
         Ok(Self {
             buffer: body,
             value,
             metadata,
             ttl,
             if_unchanged,
+            force,
             unknown_names: members.unknown,
         })
     }

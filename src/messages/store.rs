@@ -16,6 +16,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::replica::ReplicaCheckpoint;
+use crate::core::request::KeyOutcome;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
@@ -57,8 +58,8 @@ pub struct ApplyPage {
 pub struct ApplyLocalWrite {
     /// The write. Its timestamp is later than that of every write applied at this node.
     pub write: Write,
-    /// True if the check of a patch has found that it creates its key.
-    pub creates_key: bool,
+    /// The outcome, if the check of the write has decided it.
+    pub outcome: Option<KeyOutcome>,
     /// The room that `Causality` has reserved for the write.
     pub reserved_bytes: u64,
     /// Delivers the outcome to the client.

@@ -75,7 +75,7 @@ const DISK_BACKLOG_MIN_BYTES: usize = 16 << 20;
 /// With a smaller budget, a repair would take a round trip for every few keys.
 const PAGE_REMOVALS_MIN: u64 = 32;
 
-pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
+pub(super) fn causality_config(settings: &Settings, may_found: bool) -> CausalityConfig {
     let replication = &settings.replication;
     let limits = &settings.limits;
     CausalityConfig {
@@ -99,6 +99,7 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
         disk_backlog_bytes: limits.bodies_max_bytes.max(DISK_BACKLOG_MIN_BYTES),
         page_removals_max: limits.job_pace.budget.max(PAGE_REMOVALS_MIN),
         level: Level::from_number(settings.level).unwrap_or_default(),
+        may_found,
     }
 }
 
@@ -125,4 +126,12 @@ pub(super) fn feed_limits(limits: &Limits) -> FeedLimits {
 /// `batch_max_bytes`. That write's value and its metadata can each reach `body_max_bytes`.
 pub(super) fn peer_message_max(settings: &Settings) -> usize {
     settings.replication.batch_max_bytes + 2 * settings.limits.body_max_bytes + FRAMING_BYTES
+}
+
+/// Returns the size limit for a page of a repair, or for a large write. A page has whole keys, and
+/// only the store's limit bounds the tombstones of one key. A message takes up to three times their
+/// memory. A touch adds a copy of the value to its patch.
+pub(super) fn repair_response_max(settings: &Settings) -> usize {
+    let store = usize::try_from(settings.limits.store_max_bytes).unwrap_or(usize::MAX);
+    (store.saturating_mul(3)).saturating_add(2 * peer_message_max(settings))
 }

@@ -16,6 +16,7 @@ use actix_server::Server;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+use super::actor_config::repair_response_max;
 use super::actor_config::{connect_timeout_ms, peer_message_max};
 use super::open_files::{FileBudget, TooFewFiles};
 use super::{Environment, Node, listener, own_address};
@@ -207,13 +208,14 @@ fn start_node(
     dialer: Dialer,
     recovered: Option<RecoveredState>,
 ) -> Node {
-    let transport = HttpTransport::new(dialer, peer_message_max(settings));
+    let transport = HttpTransport::new(dialer, repair_response_max(settings));
     let environment = Environment {
         transport: Rc::new(transport.with_slots(CallSlots::new(budget.repairs))),
         wall_clock: Arc::new(SystemClock),
         seed: rand::random(),
         recovered,
         versions: VersionRange::SUPPORTED,
+        may_found: true,
     };
     Node::start(settings, environment)
 }

@@ -75,19 +75,19 @@ pub async fn remove_from_view(
     }
 }
 
-/// Raises the cluster to the highest level, and waits until every node that is up has persisted it.
+/// Raises the cluster to at least `level`, and waits until every node that is up has persisted it.
 /// Returns the level from before.
 ///
 /// # Errors
 /// [`ClientRefusal::LevelBlocked`], or the reason why this node does not serve.
-pub async fn raise_level(handle: &NodeHandle) -> Result<Level, ServiceError> {
+pub async fn raise_level(handle: &NodeHandle, level: Level) -> Result<Level, ServiceError> {
     check_disk(handle).await?;
     // A node that is still starting may not know all members.
     if handle.status().await? == ServingStatus::Starting {
         return Err(ServiceError::Refused(ClientRefusal::Starting));
     }
-    let before = handle.raise_level(Level::Mergeable).await?;
-    let condition = ClusterCondition::LevelReached(Level::Mergeable);
+    let before = handle.raise_level(level).await?;
+    let condition = ClusterCondition::LevelReached(level);
     handle.await_condition(condition).await?;
     Ok(before)
 }

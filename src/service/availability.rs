@@ -7,7 +7,7 @@ use super::error::ServiceError;
 use super::router::Router;
 pub use super::waiver::{Served, waiver};
 use crate::core::metadata::waiver::Waiver;
-use crate::core::wire::forward::{KvsRequest, KvsResponse};
+use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse};
 
 /// Like [`Router::kvs`], without the waived dependencies.
 ///
@@ -24,8 +24,12 @@ pub async fn kvs(
     if !waiver.missing.is_empty() && request.may_waive() {
         let mut lowered = request.clone();
         waiver.lower(&mut lowered.metadata);
+        if let KvsOperation::Write(write) = &mut lowered.operation {
+            write.waive(waiver.missing.highest());
+        }
         let mut response = router.kvs(lowered).await?;
-        if !(request.operation.is_write() && response.outcome.voids_waiver()) {
+        let write = request.operation.as_write();
+        if !write.is_some_and(|write| write.is_waiver_voided_by(response.outcome)) {
             waiver.restore(&mut response.metadata);
             let missing = waiver.missing;
             return Ok(Served { response, missing });

@@ -287,6 +287,7 @@ impl Forwarder {
         wait: Wait,
         topology: &Topology,
     ) -> Attempt {
+        let operation = &*compat::operation_for(owner, operation, topology);
         let (label, attempt) = match self.on_link(owner, operation, wait, topology).await {
             Some(response) => classify_response(response),
             // Boxed so that the large future of a call does not add to the size of every request.

@@ -75,6 +75,10 @@ pub(super) async fn complete(
     let version = response.outcome.observed_version();
     let shown = version.filter(|it| shows_value(&request.operation, outcome, it, now));
     let value = shown.and_then(|state| stored_value(state, now));
+    let patched = version.filter(|_| matches!(outcome, KeyOutcome::Patched { .. }));
+    let ttl_ms = patched
+        .filter(|_| value.is_none())
+        .and_then(|it| it.ttl_ms(now));
     let concern = request.write_concern;
     let replicas = match version {
         Some(version) if concern.waits_for_peers() && outcome.is_write() => {
@@ -89,6 +93,7 @@ pub(super) async fn complete(
     Ok(KvsResponse {
         outcome,
         value,
+        ttl_ms,
         metadata,
         shard: response.shard,
         replicas,
@@ -118,10 +123,9 @@ fn shows_value(
 }
 
 fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
-    let expiry = version.absent_from();
     Some(StoredValue {
         value: version.content.value()?.clone(),
-        ttl_ms: expiry.map(|expiry| expiry.ms().saturating_sub(now.ms())),
+        ttl_ms: version.ttl_ms(now),
     })
 }
 

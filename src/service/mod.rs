@@ -467,6 +467,7 @@ mod tests {
 
     fn kvs_response(outcome: KeyOutcome) -> KvsResponse {
         KvsResponse {
+            ttl_ms: None,
             outcome,
             value: None,
             metadata: Metadata::default(),

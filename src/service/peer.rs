@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use super::error::{PeerError, ServiceError};
 use super::handle::NodeHandle;
 use super::{export, local, status};
+use crate::core::compat;
 use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::MapId;
@@ -72,7 +73,7 @@ pub async fn handle_call_within(
         }
         Call::Forward => {
             let request = decode(handle, call, payload)?;
-            let response = handle_forward(handle, request).await;
+            let response = compat::response_in(version, handle_forward(handle, request).await);
             let encoded = Bytes::from(wire::encode_in(version, &response));
             if !has_only_read(&response) || has_room(&encoded) {
                 return Ok(vec![encoded]);

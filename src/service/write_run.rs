@@ -61,7 +61,8 @@ impl Execution<'_> {
             self.submit(&plain, self.response.metadata.clone()).await?;
             let receipts = &mut self.response.receipts;
             strict.retain(|index| {
-                let voided = receipts[*index].take_if(|it| it.outcome.voids_waiver());
+                let voided =
+                    receipts[*index].take_if(|it| writes[*index].is_waiver_voided_by(it.outcome));
                 voided.is_some() || !writes[*index].may_waive()
             });
         }
@@ -93,7 +94,8 @@ impl Execution<'_> {
         metadata: &Metadata,
     ) -> Result<(), ServiceError> {
         let start = |index: &usize| {
-            let write = self.run.writes[*index].clone();
+            let mut write = self.run.writes[*index].clone();
+            write.waive(self.run.waived.highest());
             (self.handle).start_write(write, metadata.clone(), self.run.wait)
         };
         let started: Vec<_> = indexes.iter().map(start).collect();

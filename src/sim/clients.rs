@@ -102,7 +102,8 @@ pub struct Clients {
     needs: BTreeMap<OperationId, Arc<Dependencies>>,
     /// The request of each write whose client received a success response.
     acknowledged: BTreeMap<WriteId, OperationId>,
-    /// The timestamp in each request's metadata. The later writes of a batch have none.
+    /// The timestamp in each request's metadata. The later writes of a batch have none, and the
+    /// reads of a snapshot have that of its cut.
     sent_timestamps: BTreeMap<OperationId, Timestamp>,
     /// The successful conditional writes. The map's key has two parts: the token of the version
     /// that the write expected, and the writer (one run of a node) that made the write.
@@ -333,6 +334,16 @@ impl Clients {
     /// name.
     pub fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts
+    }
+
+    /// Returns the request of each acknowledged write.
+    pub(super) fn acknowledged(&self) -> &BTreeMap<WriteId, OperationId> {
+        &self.acknowledged
+    }
+
+    /// Returns the timestamp in the metadata of each request.
+    pub(super) fn stamps(&self) -> &BTreeMap<OperationId, Timestamp> {
+        &self.sent_timestamps
     }
 
     /// True if the write's client received a success response.

@@ -118,6 +118,7 @@ impl Cluster {
                 } else {
                     VersionRange::SUPPORTED
                 },
+                may_found: self.config.is_new,
                 recovered: machine.map(|machine| machine.start_process(wall_ms)),
             },
         ));

@@ -8,16 +8,23 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
-use crate::actors::causality::write_tap::WriteTap;
+use crate::actors::causality::write_tap::{TapEvent, WriteTap};
+use crate::core::clock::wall_time::WallTime;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::store::version_weight;
-use crate::core::write::cell::CellContent;
+use crate::core::write::cell::{CellChange, CellContent, CellName};
+use crate::core::write::life::{Life, LifeTag};
 use crate::core::write::patch::Patch;
 use crate::core::write::{Content, Value, Write};
+
+/// Bounds on the bytes that a patch takes in a store beyond its weight in a message: for its key,
+/// and for each cell.
+const KEY_BYTES: usize = 768;
+const CELL_BYTES: usize = 128;
 
 /// A write that some node has made.
 #[derive(Debug, Clone)]
@@ -31,12 +38,16 @@ pub(super) struct RecordedWrite {
     pub(super) sent_timestamp: Timestamp,
     /// The read token in the request's metadata.
     pub(super) sent_token: u64,
-    /// The [`abbreviated`] value; `None` for a DELETE or a PATCH.
+    /// The [`abbreviated`] value; `None` for a DELETE, a patch or a touch.
     pub(super) value: Option<String>,
     /// The request's patch, as the client sent it.
     pub(super) patch: Option<Arc<Patch>>,
     /// The time at which the value expires, if it does.
     pub(super) deadline: Option<Timestamp>,
+    /// The life that a patch has joined, from level 3 on.
+    pub(super) tag: Option<LifeTag>,
+    /// The lives that a touch has leased, each with a flag that is true if it extends a version.
+    pub(super) leases: Vec<(Life, bool)>,
     /// The bytes that the write takes in a store.
     pub(super) bytes: u64,
     /// The part of `bytes` that an expiry frees.
@@ -46,6 +57,15 @@ pub(super) struct RecordedWrite {
 impl RecordedWrite {
     fn new(write: &Write, sent: &Metadata, patch: Option<&Arc<Patch>>, at_ms: u64) -> Self {
         let value = write.version.content.value();
+        let changes = write.version.content.cell_changes().into_iter();
+        let cells: Vec<_> =
+            (changes.flat_map(|it| it.iter().filter_map(CellChange::cell))).collect();
+        let leases = cells
+            .iter()
+            .filter_map(|cell| match (&cell.name, &cell.content) {
+                (CellName::Lease(life), CellContent::Lease(copy)) => Some((*life, copy.is_some())),
+                _ => None,
+            });
         Self {
             id: write.id(),
             key: write.key.clone(),
@@ -57,22 +77,35 @@ impl RecordedWrite {
             value: value.map(|value| abbreviated(value.json())),
             deadline: match &write.version.content {
                 Content::Expiring(_, deadline) => Some(*deadline),
-                Content::Patch(changes) => changes.iter().find_map(|it| it.cell()?.deadline),
-                _ => None,
+                _ => cells.iter().find_map(|cell| cell.deadline),
             },
-            bytes: match patch {
-                Some(patch) => write.weight() + stored_overhead(patch),
-                None => version_weight(&write.key, &write.version),
+            tag: cells.iter().find_map(|cell| cell.tag.clone()),
+            leases: leases.collect(),
+            bytes: if write.is_patch() {
+                write.weight() + KEY_BYTES + CELL_BYTES * cells.len()
+            } else {
+                version_weight(&write.key, &write.version)
             } as u64,
             value_bytes: value.map_or(0, Value::size) as u64,
         }
+    }
+
+    /// Returns a DELETE at the start of a run.
+    #[cfg(test)]
+    pub(super) fn blank(id: WriteId, key: Key) -> Self {
+        let version = Arc::new(crate::core::write::Version {
+            id,
+            deps: Arc::default(),
+            content: Content::Tombstone,
+        });
+        Self::new(&Write { key, version }, &Metadata::default(), None, 0)
     }
 
     /// True for a DELETE, and for a patch that removes a field or a member.
     pub(super) fn is_delete(&self) -> bool {
         match &self.patch {
             Some(patch) => patch.parts().any(|(_, it)| it == CellContent::Removed),
-            None => self.value.is_none(),
+            None => self.value.is_none() && self.leases.is_empty(),
         }
     }
 
@@ -82,30 +115,49 @@ impl RecordedWrite {
     }
 }
 
-/// Returns a bound on the bytes that a patch takes in a store beyond its weight in a message.
-fn stored_overhead(patch: &Patch) -> usize {
-    const KEY_BYTES: usize = 512;
-    const CELL_BYTES: usize = 128;
-    KEY_BYTES + CELL_BYTES * patch.parts().count().max(1)
+/// The wall time of a node at the moment when a request read its store.
+#[derive(Debug, Clone)]
+pub(super) struct RecordedRead {
+    /// `None` for a part of a snapshot.
+    pub(super) key: Option<Key>,
+    /// The virtual time, in milliseconds from the start of the run.
+    pub(super) at_ms: u64,
+    pub(super) wall: WallTime,
 }
 
 /// Records the writes of all nodes on this thread.
 #[derive(Debug)]
 pub(super) struct Ledger {
     writes: Rc<RefCell<Vec<RecordedWrite>>>,
+    reads: Rc<RefCell<Vec<RecordedRead>>>,
     _tap: WriteTap,
 }
 
 impl Ledger {
     pub(super) fn open(started: Instant) -> Self {
         let writes: Rc<RefCell<Vec<RecordedWrite>>> = Rc::default();
+        let reads: Rc<RefCell<Vec<RecordedRead>>> = Rc::default();
         Self {
             writes: writes.clone(),
-            _tap: WriteTap::open(move |write, sent, patch| {
-                let write = RecordedWrite::new(write, sent, patch, elapsed_ms(started));
-                writes.borrow_mut().push(write);
+            reads: reads.clone(),
+            _tap: WriteTap::open(move |event| {
+                let at_ms = elapsed_ms(started);
+                match event {
+                    TapEvent::Write(write, sent, patch) => {
+                        (writes.borrow_mut()).push(RecordedWrite::new(write, sent, patch, at_ms));
+                    }
+                    TapEvent::Read(key, wall) => {
+                        let key = key.cloned();
+                        reads.borrow_mut().push(RecordedRead { key, at_ms, wall });
+                    }
+                }
             }),
         }
+    }
+
+    /// Returns the reads so far, in their order.
+    pub(super) fn reads(&self) -> Ref<'_, [RecordedRead]> {
+        Ref::map(self.reads.borrow(), Vec::as_slice)
     }
 
     /// Returns the writes so far, in the order in which they were made.

@@ -15,6 +15,7 @@ pub mod clients;
 pub mod clock;
 pub mod cluster;
 mod disk;
+mod expiry;
 mod ledger;
 mod losses;
 pub mod network;

@@ -32,6 +32,7 @@ use super::network::NetworkConditions;
 use crate::config::{Settings, SyncMode};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
+use crate::core::request::Expire;
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::JobPace;
 
@@ -101,6 +102,8 @@ pub struct ClusterConfig {
     pub mixed_versions: bool,
     /// True if a setting raises the level. Otherwise the first PATCH does.
     pub raises_level: bool,
+    /// True if the cluster takes the highest level by itself, and false as after an upgrade.
+    pub is_new: bool,
     /// The settings for outages.
     pub outages: OutageConfig,
 }
@@ -193,6 +196,7 @@ impl ClusterConfig {
             slow_heartbeats: false,
             mixed_versions: false,
             raises_level: false,
+            is_new: false,
             outages: OutageConfig::default(),
         }
     }
@@ -291,7 +295,10 @@ impl Plan {
             stated.unwrap_or(it.event.ttl_max_ms)
         });
         let writes = (self.patch_requests.iter()).flat_map(|it| it.event.action.writes());
-        let of_patches = writes.filter_map(|it| it.ttl_ms);
+        let of_patches = writes.filter_map(|it| match it.options.expire {
+            Some(Expire::After(ms)) => Some(ms),
+            _ => it.ttl_ms,
+        });
         bounds.chain(of_patches).fold(TTL_MAX_MS, u64::max)
     }
 
@@ -453,6 +460,12 @@ impl Plan {
     #[must_use]
     pub fn with_patches(self) -> Self {
         patches::with_patches(self)
+    }
+
+    /// Adds touches, `if-exists` and forced deletes to a plan with patches.
+    #[must_use]
+    pub fn with_touches(self) -> Self {
+        patches::with_touches(self)
     }
 
     /// Adds simultaneous increments of one key to a plan with patches.

@@ -277,7 +277,8 @@ impl Run {
     async fn check_forgotten_members(&mut self) {
         self.members_checked = Instant::now();
         let forgetting = Forgetting::read(&self.cluster).await;
-        self.clocks.observe(&self.cluster, &forgetting);
+        self.clocks
+            .observe(&self.cluster, &forgetting, self.now_ms());
         self.room.observe(&self.cluster, self.now_ms());
         let write_count = self.ledger.writes().len();
         if self.reach.is_check_due(forgetting, write_count) {

@@ -44,6 +44,7 @@ impl Diagnosis {
         problems.extend(diverging_pairs(replicas));
         problems.extend(uncompared_replicas(replicas));
         problems.extend(pending_merge(cluster));
+        problems.extend(timestamps_ahead(replicas));
         if problems.is_empty() {
             problems.extend(evidence::standstill(cluster));
         }
@@ -317,6 +318,24 @@ fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
         ))
     });
     findings.collect()
+}
+
+/// Reports timestamps from a wrong clock once, because they spread to all replicas.
+fn timestamps_ahead(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
+    let seconds = replicas
+        .iter()
+        .map(|it| it.gauges.timestamps_ahead_s)
+        .max()?;
+    (seconds > 0).then(|| {
+        Finding::new(
+            format!(
+                "timestamps are {} ahead of the clocks, so values may expire early, by up to twice \
+                 --max-drift-ms",
+                format_duration(seconds)
+            ),
+            "check the clock of each machine; this ends when the clocks have caught up",
+        )
+    })
 }
 
 fn large_clock(replica: &ReplicaSnapshot) -> Option<Finding> {

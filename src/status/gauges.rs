@@ -61,6 +61,8 @@ pub(crate) struct Gauges {
     pub(super) report_interval: Duration,
     /// How far the node's wall clock is ahead of the majority that overrules it; otherwise 0.
     pub(super) clock_overruled_s: i64,
+    /// How far the timestamps are ahead of the clock, if that exceeds the drift; otherwise 0.
+    pub(super) timestamps_ahead_s: u64,
 
     /// Sorted by peer.
     pub(crate) links: Vec<Link>,
@@ -151,6 +153,7 @@ impl Gauges {
                 .map(Duration::from_millis)
                 .sum(),
             clock_overruled_s: overruled_s.unwrap_or(0),
+            timestamps_ahead_s: count("causet_timestamps_ahead_seconds").unwrap_or(0),
             links: links(samples),
             missed_since_s: missed_since_s(samples),
             unreachable_shards: samples.labels("causet_shard_unreachable", "shard"),

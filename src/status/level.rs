@@ -1,13 +1,14 @@
-//! The level of a cluster, which tells the kinds of writes in use: 1 is PUT and DELETE, and 2 adds
-//! PATCH. A cluster at level 1 is complete and healthy, so the level never changes the verdict.
+//! The level of a cluster, which tells the kinds of writes in use: 1 is PUT and DELETE, 2 adds
+//! PATCH, and 3 adds touches. A cluster is healthy at any level, so it never changes the verdict.
 
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
+use crate::core::wire::Level;
 
-/// The level of a new cluster, and of a node whose release reports none.
+/// The lowest level, and that of a node whose release reports none.
 pub(crate) const LEVEL_MIN: u64 = 1;
 /// The highest level of this release.
-pub(crate) const LEVEL_MAX: u64 = 2;
+pub(crate) const LEVEL_MAX: u64 = 3;
 
 impl ReplicaSnapshot {
     /// Returns the member's level, or `None` if it has not responded.
@@ -26,10 +27,17 @@ impl ClusterSnapshot {
 
 /// Says how to raise the level, if all members are up and upgraded, so that it would work.
 pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let can_rise = |it: &ReplicaSnapshot| it.gauges.level == Some(LEVEL_MIN) && !it.is_down();
+    let level = cluster.level();
+    let can_rise = |it: &ReplicaSnapshot| {
+        let is_outdated = (it.gauges.version.as_deref()).is_some_and(|it| it.starts_with("0.2."));
+        it.gauges.level == Some(level) && !is_outdated && !it.is_down()
+    };
+    let release = Level::from_number(level)
+        .filter(|it| *it < Level::HIGHEST)?
+        .oldest_release();
     cluster.replicas.iter().all(can_rise).then(|| {
         Finding::new(
-            format!("at level {LEVEL_MIN}, the cluster can still go back to the previous release"),
+            format!("at level {level}, the cluster can still go back to release {release}"),
             format!("to keep this release, run causet level {LEVEL_MAX}"),
         )
     })
@@ -38,7 +46,6 @@ pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::wire::Level;
 
     #[test]
     fn the_bounds_are_those_of_the_protocol() {

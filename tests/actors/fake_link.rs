@@ -109,6 +109,7 @@ pub(crate) fn heartbeat(from: NodeIdentity, wall_ms: u64) -> Heartbeat {
     let members = [member(1), member(2)];
     let map = ShardMap::unsharded();
     Heartbeat {
+        is_founding: false,
         from,
         cluster: Arc::new(ClusterState::new(
             from.member,

@@ -23,7 +23,7 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, JobPace, KeyOrder, ListQuery, OpenTotals, PageLimits, Selection,
+    DeleteRetention, JobPace, KeyOrder, ListQuery, PageLimits, PatchContext, Selection,
     Store as VersionStore, StoreLimits, version_weight,
 };
 use causet::core::watch::FeedLimits;
@@ -143,7 +143,7 @@ impl Fixture {
             reply.admitted.now = write.id().timestamp;
             ApplyLocalWrite {
                 write,
-                creates_key: false,
+                outcome: None,
                 reserved_bytes: 2 * put_bytes(),
                 reply,
             }
@@ -170,10 +170,7 @@ impl Fixture {
                     metadata,
                     reply,
                 }),
-                totals: OpenTotals {
-                    writer: writer(1),
-                    ended_upto: at(0),
-                },
+                context: PatchContext::of(writer(1)),
                 stamp: CheckStamp::default(),
                 followers: 3,
             })

@@ -253,6 +253,7 @@ impl Fixture {
 
 fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {
     Heartbeat {
+        is_founding: false,
         from,
         cluster: Arc::new(cluster),
         report: report(WALL_MS),

@@ -9,6 +9,7 @@
 mod fixture;
 mod protocol_7;
 mod protocol_8;
+mod protocol_9;
 mod samples;
 mod shape;
 mod variants;

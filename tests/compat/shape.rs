@@ -25,6 +25,8 @@ pub(crate) struct Shape {
     message: Definition,
     /// The variants of each distinct enum, with the inner enums first.
     enums: Vec<Vec<Definition>>,
+    /// The variants that later protocols have appended, each as `Enum::Variant`.
+    later: &'static [&'static str],
 }
 
 /// The fields of a message or of a variant.
@@ -40,13 +42,24 @@ type Types<'de> = BTreeMap<String, Uses<'de>>;
 impl Shape {
     /// Decodes each sample as an `M`, and ignores any bytes after it.
     pub(crate) fn of<'de, M: DeserializeOwned>(samples: impl Iterator<Item = &'de [u8]>) -> Self {
+        Self::without::<M>(samples, &[])
+    }
+
+    /// Like [`Shape::of`], for a type to whose enums later protocols have appended variants.
+    pub(crate) fn without<'de, M: DeserializeOwned>(
+        samples: impl Iterator<Item = &'de [u8]>,
+        later: &'static [&'static str],
+    ) -> Self {
         let mut tracer = Tracer::default();
         let mut rust_name = String::new();
         for (bytes, line) in samples.zip(1..) {
             let result = tracer.trace::<M>(bytes);
             rust_name = result.unwrap_or_else(|error| panic!("line {line} is malformed: {error}"));
         }
-        let mut shape = Self::default();
+        let mut shape = Self {
+            later,
+            ..Self::default()
+        };
         let fields = shape.describe(&tracer.types, &rust_name);
         shape.message = Definition { rust_name, fields };
         shape
@@ -117,6 +130,12 @@ impl Shape {
     }
 
     fn describe_enum(&mut self, types: &Types<'_>, name: &str, variants: &[&str]) -> String {
+        let path = name.split('<').next().unwrap_or(name);
+        let short_name = path.rsplit("::").next().unwrap_or(path);
+        let is_later = |variant: &&str| self.later.contains(&&*format!("{short_name}::{variant}"));
+        // A later variant in any other place would have changed the index of a released one.
+        let appended = variants.iter().rev().take_while(|it| is_later(it)).count();
+        let variants = &variants[..variants.len() - appended];
         let define = |variant: &&str| {
             let rust_name = variant_name(name, variant);
             let fields = self.describe(types, &rust_name);

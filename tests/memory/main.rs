@@ -12,7 +12,9 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::sharding::placement::slot_of_str;
 use causet::core::store::Store;
-use causet::core::write::patch::{Patch, PatchPlan};
+use causet::core::write::life::{Basis, Life, LifeTag};
+use causet::core::write::patch::Patch;
+use causet::core::write::plan::{PatchPlan, PlannedLife};
 use causet::core::write::{Content, Dependencies, Value, Version, Write};
 use peak_alloc::PeakAlloc;
 
@@ -35,6 +37,10 @@ enum Stage {
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Value {
+        bytes: usize,
+    },
+    /// A value of this size, and a lease with its copy.
+    Touched {
         bytes: usize,
     },
     Deleted,
@@ -95,7 +101,7 @@ impl Shape {
         let increment = |id| Patch::Increment { amount: 1, id };
         let labels = |count, bytes| (0..count).map(move |it| Arc::from(label(it, bytes)));
         match self.kind {
-            Kind::Value { .. } | Kind::Deleted => Vec::new(),
+            Kind::Value { .. } | Kind::Touched { .. } | Kind::Deleted => Vec::new(),
             Kind::Counter => vec![increment(None)],
             Kind::IncrementIds { count } => labels(count, 36).map(Some).map(increment).collect(),
             Kind::Members {
@@ -121,7 +127,7 @@ impl Shape {
     fn version(self) -> Option<Content> {
         let value = match self.kind {
             Kind::Deleted => return Some(Content::Tombstone),
-            Kind::Value { bytes } => string(bytes),
+            Kind::Value { bytes } | Kind::Touched { bytes } => string(bytes),
             Kind::PatchedArray { count } => {
                 let labels: Vec<_> = (0..count).map(|it| label(it, 8)).collect();
                 Value::new(&format!("{labels:?}")).unwrap()
@@ -143,6 +149,10 @@ impl Shape {
             timestamp: Timestamp::from_ms(2),
             writer: writer(0),
         };
+        let life = Life::begun_by(WriteId {
+            timestamp: id.timestamp.next(),
+            ..id
+        });
         let mut apply = |content: &dyn Fn(WriteId) -> Content| {
             id.timestamp = id.timestamp.next();
             let clock = (0..self.dependencies).map(|it| (writer(it), Timestamp::from_ms(1)));
@@ -160,12 +170,18 @@ impl Shape {
         if let Some(content) = self.version() {
             apply(&|_| content.clone());
         }
-        let plan = PatchPlan {
+        let basis = Basis::Nothing;
+        let mut plan = PatchPlan {
             deadline: self.deadline(),
-            total: None,
+            life: PlannedLife::Joined(LifeTag { life, basis }),
+            ..PatchPlan::default()
         };
         for patch in self.patches() {
-            apply(&|id| Content::Patch(patch.changes(&plan, id)));
+            apply(&|id| Content::Patch(plan.changes(Some(&patch), id)));
+        }
+        if let Kind::Touched { bytes } = self.kind {
+            plan.leases = vec![(life, Some(string(bytes)))];
+            apply(&|id| Content::Patch(plan.changes(None, id)));
         }
     }
 
@@ -233,6 +249,8 @@ fn the_account_is_within_a_quarter_of_the_allocated_bytes() {
         Kind::Value { bytes: 0 },
         Kind::Value { bytes: 100 },
         Kind::Value { bytes: 5_000 },
+        Kind::Touched { bytes: 0 },
+        Kind::Touched { bytes: 5_000 },
         Kind::Deleted,
         Kind::Counter,
         Kind::IncrementIds { count: 100 },

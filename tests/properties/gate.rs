@@ -22,7 +22,7 @@ use causet::core::metadata::{Metadata, token_at};
 use causet::core::replica::RepairOutcome;
 use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
-use causet::core::store::{Detail, OpenTotals};
+use causet::core::store::{Detail, PatchContext};
 use causet::core::wire::{Level, ServingStatus, WriteBatch};
 use causet::core::write::{Content, Value};
 use proptest::collection::vec;
@@ -134,8 +134,8 @@ struct World {
     peer: Node,
     status: ServingStatus,
     keys: [Key; 3],
-    /// The messages to the store, each with the replica's open totals when it was sent.
-    to_store: VecDeque<(GateEffect<Channel>, Option<OpenTotals>)>,
+    /// The messages to the store, each with the replica's open context when it was sent.
+    to_store: VecDeque<(GateEffect<Channel>, Option<PatchContext>)>,
     verdicts: VecDeque<GateEvent<Channel>>,
     clients: Vec<Rc<Client>>,
     /// Both the monotonic and the wall time.
@@ -215,6 +215,7 @@ impl World {
     /// Passes an event to the gate, and sends its effects on.
     fn pass(&mut self, event: GateEvent<Channel>) {
         let mut node = NodeState {
+            has_tombstone_room: true,
             replica: &mut self.node.replica,
             disk: None,
             status: self.status,
@@ -236,7 +237,7 @@ impl World {
                 );
             }
             self.to_store
-                .push_back((effect, self.node.replica.open_totals()));
+                .push_back((effect, self.node.replica.patch_context(self.now)));
         }
     }
 
@@ -277,17 +278,17 @@ impl World {
     }
 
     fn run_store(&mut self) {
-        let Some((effect, totals)) = self.to_store.pop_front() else {
+        let Some((effect, context)) = self.to_store.pop_front() else {
             return;
         };
         let store = &mut self.node.store;
         match effect {
             GateEffect::Check(check) => {
                 let pending = &check.pending;
-                let verdict = store.check_write(&pending.write, check.totals, pending.reply.now());
+                let verdict = store.check_write(&pending.write, check.context, pending.reply.now());
                 self.verdicts.push_back(GateEvent::Checked(check, verdict));
             }
-            GateEffect::Commit(commit) => self.judge_and_apply(commit, totals.unwrap()),
+            GateEffect::Commit(commit) => self.judge_and_apply(commit, context.unwrap()),
             GateEffect::ApplyWrites(writes) => store.apply_all(writes),
             GateEffect::ApplyPage(page) => store.apply_page(page),
             GateEffect::Respond(reply, _) => reply.channel.0.is_answered.set(true),
@@ -295,20 +296,21 @@ impl World {
         }
     }
 
-    fn judge_and_apply(&mut self, commit: Commit<Channel>, totals: OpenTotals) {
+    fn judge_and_apply(&mut self, commit: Commit<Channel>, context: PatchContext) {
         let client = &commit.reply.channel.0;
         let write = commit.pushed.write;
         let now = commit.reply.now();
-        let plan = self.node.store.check_write(&client.write, totals, now);
+        let plan = self.node.store.check_write(&client.write, context, now);
         let plan =
             plan.unwrap_or_else(|result| panic!("{client:?} was written despite {result:?}"));
         let expected = match &client.write.change {
             Change::Put(value) => Content::Value(value.clone()),
             Change::Delete => Content::Tombstone,
-            Change::Patch(patch) => Content::Patch(patch.changes(&plan.patch, write.id())),
+            Change::Patch(patch) => Content::Patch(plan.patch.changes(Some(patch), write.id())),
+            Change::Touch => Content::Patch(plan.patch.changes(None, write.id())),
         };
         assert_eq!(write.version.content, expected, "{client:?}");
-        let result = self.node.store.apply_local(write, commit.creates_key, now);
+        let result = self.node.store.apply_local(write, commit.outcome, now);
         assert!(result.outcome.is_write(), "{client:?} gave {result:?}");
         client.is_answered.set(true);
     }
@@ -323,6 +325,7 @@ impl World {
                 .write(key, Content::Value(value), &fresh, self.now),
             Change::Delete => self.peer.write(key, Content::Tombstone, &fresh, self.now),
             Change::Patch(patch) => self.peer.write_patch(key, &patch, self.now),
+            Change::Touch => unreachable!("the peer makes no touch"),
         };
         push.unwrap()
     }

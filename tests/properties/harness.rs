@@ -27,6 +27,7 @@ use causet::core::replica::{
     Admission, AdmitError, Delivery, Maintenance, RepairOutcome, RepairPlan, Replica,
     ReplicaCheckpoint, RequestScope,
 };
+use causet::core::request::WriteOptions;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{PageLimits, PatchQuery, Store, StoreLimits};
 use causet::core::wire::{
@@ -96,13 +97,14 @@ impl Node {
         wall_ms: u64,
     ) -> Option<WriteBatch> {
         let query = PatchQuery {
-            patch,
+            patch: Some(patch),
             ttl_ms: None,
+            options: WriteOptions::default(),
             now: Timestamp::from_ms(wall_ms),
-            totals: self.replica.open_totals()?,
+            context: self.replica.patch_context(0)?,
         };
         let plan = self.store.plan_patch(key, query).unwrap();
-        let content = |id| Content::Patch(patch.changes(&plan, id));
+        let content = |id| Content::Patch(plan.changes(Some(patch), id));
         self.write_with(key, content, &Metadata::default(), wall_ms)
     }
 

@@ -15,6 +15,7 @@ mod gate;
 mod harness;
 mod histories;
 mod link;
+mod lives;
 mod merging;
 mod metadata;
 mod model;

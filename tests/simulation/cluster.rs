@@ -139,6 +139,7 @@ impl Cluster {
         let node = Rc::new(Node::start(
             &self.settings[at],
             Environment {
+                may_found: true,
                 transport: self.network.transport(address),
                 wall_clock: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),

@@ -38,7 +38,7 @@ fn patches_pass_with_basic_faults() {
         "patches of the wrong type",
         "parts hidden by another type",
     ];
-    assert_pass(1..5, Plan::from_seed, &events);
+    assert_pass(7..11, Plan::from_seed, &events);
 }
 
 #[test]
@@ -76,6 +76,43 @@ fn patches_pass_with_accidents() {
 fn patches_pass_with_distance_and_outages() {
     let plan = |seed| Plan::from_seed(seed).at_distance().with_outages();
     assert_pass(1..3, plan, &["Distance"]);
+}
+
+#[track_caller]
+fn assert_touches_pass(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) {
+    let touched = |seed| plan(seed).with_watchers().with_patches().with_touches();
+    let batch = run_all(seeds, |seed| touched(seed).with_increment_bursts());
+    assert_occur(
+        &batch,
+        &["touches acknowledged", "parts expired", "parts judged"],
+    );
+}
+
+#[test]
+fn touches_pass_with_basic_faults_and_tiny_budgets() {
+    assert_touches_pass(1..4, |seed| Plan::from_seed(seed).with_tiny_budgets());
+}
+
+#[test]
+fn touches_pass_with_reshards_and_batches() {
+    assert_touches_pass(1..3, |seed| Plan::with_reshards(seed).with_batches());
+}
+
+/// A node starts from a disk on which it has forgotten all others, and serves two reads before it
+/// learns better.
+#[test]
+fn a_write_is_out_of_reach_even_if_a_node_does_without_its_holders_for_only_a_moment() {
+    assert_touches_pass(7_710_174..7_710_175, |seed| {
+        let plan = Plan::from_seed(seed).with_accidents().with_batches();
+        plan.with_tiny_budgets()
+    });
+}
+
+#[test]
+fn touches_pass_with_accidents_and_batches() {
+    assert_touches_pass(1..4, |seed| {
+        Plan::from_seed(seed).with_accidents().with_batches()
+    });
 }
 
 /// One node finishes a merge alone. Another returns, and has no write for it to fetch.

@@ -134,10 +134,8 @@ impl Script {
         ttl_ms: impl Into<Option<u64>>,
     ) -> Self {
         let write = PlannedWrite {
-            key: 0,
-            edit,
             ttl_ms: ttl_ms.into(),
-            is_conditional: false,
+            ..PlannedWrite::new(0, edit)
         };
         self.send_patch(node, PatchAction::Write(write), MetadataSource::Fresh)
     }

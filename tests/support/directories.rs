@@ -21,6 +21,15 @@ pub(crate) fn cluster_in(dir: &TempDir, count: usize, settings: &[(&str, &str)])
     cluster
 }
 
+/// Like [`cluster_in`], for a cluster that is [at level 1](Cluster::upgraded).
+pub(crate) fn upgraded_cluster_in(dir: &TempDir, count: usize) -> Cluster {
+    Cluster::upgraded(
+        (0..count)
+            .map(|n| persistent(&path_in(dir, &n.to_string())))
+            .collect(),
+    )
+}
+
 /// Returns the storage format of a data directory.
 pub(crate) fn format_of(directory: &str) -> u32 {
     let text = fs::read_to_string(Path::new(directory).join("causet-format")).unwrap();

@@ -39,7 +39,7 @@ type Recording = Option<BTreeMap<(SocketAddr, SocketAddr), Vec<u8>>>;
 #[derive(Debug)]
 pub(crate) struct Proxy {
     state: Arc<AtomicU8>,
-    isolated: Arc<Mutex<Option<Endpoint>>>,
+    isolated: Arc<Mutex<Vec<Endpoint>>>,
     recording: Arc<Mutex<Recording>>,
     delay: Arc<OnceLock<Duration>>,
     _servers: Vec<Server>,
@@ -58,17 +58,20 @@ struct Endpoint {
 struct Dialer {
     from: SocketAddr,
     to: SocketAddr,
-    /// Whether the isolated replica opened this connection. The proxy looks this up once, after a
-    /// test has isolated a replica.
-    is_isolated: OnceLock<bool>,
+    /// Whether an isolated replica opened this connection; `None` if the socket is closed. The proxy
+    /// looks this up once, after a test has isolated a replica.
+    is_isolated: OnceLock<Option<bool>>,
 }
 
 impl Dialer {
-    /// True if process `pid` opened this connection. The owner of a closed socket is unknown. The
-    /// result is then also true, so that no bytes can cross the partition.
-    fn may_belong_to(&self, pid: u32) -> bool {
-        let look_up = || sockets::is_owner(pid, self.from, self.to).unwrap_or(true);
-        *self.is_isolated.get_or_init(look_up)
+    /// True if the connection may lead from one side of the cut to the other. The owner of a closed
+    /// socket is unknown. The result is then also true, so that no bytes can cross the partition.
+    fn may_cross(&self, isolated: &[Endpoint], port: u16) -> bool {
+        let is_owner = |it: &Endpoint| sockets::is_owner(it.pid, self.from, self.to);
+        let look_up =
+            || (isolated.iter()).try_fold(false, |found, it| Some(found || is_owner(it)?));
+        let ends_isolated = isolated.iter().any(|it| it.port == port);
+        *self.is_isolated.get_or_init(look_up) != Some(ends_isolated)
     }
 }
 
@@ -76,7 +79,7 @@ impl Proxy {
     /// Relays from `outer` to `inner` at each of the ports.
     pub(crate) fn between(outer: IpAddr, inner: IpAddr, ports: impl Iterator<Item = u16>) -> Self {
         let state = Arc::new(AtomicU8::new(CONNECTED));
-        let isolated = Arc::new(Mutex::new(None));
+        let isolated = Arc::new(Mutex::new(Vec::new()));
         let recording = Arc::new(Mutex::new(None));
         let delay = Arc::new(OnceLock::new());
         let serve = |port| {
@@ -126,14 +129,21 @@ impl Proxy {
     /// Cuts `replica` off from all other replicas, which still reach each other. Needs Linux and
     /// `ss`. A proxy can isolate only one process in its lifetime.
     pub(crate) fn isolate(&self, replica: &Replica) {
-        let port = replica.address().port();
-        let pid = replica.pid();
-        *self.isolated.lock().expect("no relay panics") = Some(Endpoint { port, pid });
+        self.cut_off(&[replica]);
+    }
+
+    /// Like [`Proxy::isolate`], for a site whose replicas still reach each other.
+    pub(crate) fn cut_off(&self, site: &[&Replica]) {
+        let endpoint = |replica: &&Replica| Endpoint {
+            port: replica.address().port(),
+            pid: replica.pid(),
+        };
+        *self.isolated.lock().expect("no relay panics") = site.iter().map(endpoint).collect();
     }
 
     /// Ends any partition.
     pub(crate) fn heal(&self) {
-        *self.isolated.lock().expect("no relay panics") = None;
+        self.isolated.lock().expect("no relay panics").clear();
         self.state.store(CONNECTED, Ordering::SeqCst);
     }
 }
@@ -148,7 +158,7 @@ impl Drop for Proxy {
 struct Relay {
     to: SocketAddr,
     state: Arc<AtomicU8>,
-    isolated: Arc<Mutex<Option<Endpoint>>>,
+    isolated: Arc<Mutex<Vec<Endpoint>>>,
     recording: Arc<Mutex<Recording>>,
     delay: Arc<OnceLock<Duration>>,
 }
@@ -158,11 +168,10 @@ impl Relay {
         self.state.load(Ordering::SeqCst) == state
     }
 
-    /// True if this relay's traffic goes to or comes from the isolated replica. `is_sender` tells
-    /// whether a given replica sent the traffic.
-    fn is_partitioned(&self, is_sender: impl FnOnce(Endpoint) -> bool) -> bool {
-        let isolated = *self.isolated.lock().expect("no relay panics");
-        isolated.is_some_and(|it| it.port == self.to.port() || is_sender(it))
+    /// True if a connection of this relay crosses the cut around the isolated replicas.
+    fn is_partitioned(&self, dialer: &Dialer) -> bool {
+        let isolated = self.isolated.lock().expect("no relay panics").clone();
+        !isolated.is_empty() && dialer.may_cross(&isolated, self.to.port())
     }
 
     fn connect(&self, client: &TcpStream) {
@@ -242,7 +251,7 @@ impl Relay {
     /// Waits while all traffic is blocked, or either end of the connection is isolated. Returns
     /// false if `sender` was reset during the wait: its kernel would have discarded the held data.
     fn may_deliver(&self, sender: &TcpStream, dialer: &Dialer) -> bool {
-        let partitioned = || self.is_partitioned(|it| dialer.may_belong_to(it.pid));
+        let partitioned = || self.is_partitioned(dialer);
         let mut has_waited = false;
         while self.is(PARTITIONED) || (self.is(CONNECTED) && partitioned()) {
             has_waited = true;

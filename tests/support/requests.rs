@@ -18,7 +18,16 @@ pub(crate) fn patch(key: &str, members: &str, metadata: &Metadata) -> Request {
 }
 
 pub(crate) fn raise_level() -> Request {
-    Request::new("PUT", "/level").json(&json!({"level": 2}))
+    raise_level_to(2)
+}
+
+pub(crate) fn raise_level_to(level: u64) -> Request {
+    Request::new("PUT", "/level").json(&json!({"level": level}))
+}
+
+pub(crate) fn forced_delete(key: &str, metadata: &Metadata) -> Request {
+    let body = format!(r#"{{"force":true,"causal-metadata":{}}}"#, metadata.text());
+    Request::new("DELETE", &format!("/kvs/{key}")).body(body)
 }
 
 pub(crate) fn get(key: &str, metadata: &Metadata) -> Request {

@@ -1,5 +1,7 @@
 //! The facts of a response besides its result.
 
+use std::time::Duration;
+
 use serde_json::value::RawValue;
 
 use crate::response::ResponseBody;
@@ -20,6 +22,10 @@ pub struct Report {
     pub replicas_requested: Option<usize>,
     /// For a page of a list, whether it is a snapshot.
     pub snapshot: Option<bool>,
+    /// For a patch, whether it has found its key. Its `ttl` then had no effect.
+    pub is_update: bool,
+    /// The remaining time to live of the key that was read, patched or touched.
+    pub expires_in: Option<Duration>,
 }
 
 impl Report {
@@ -29,6 +35,8 @@ impl Report {
             missing: text(body.missing.as_deref()),
             lost: text(body.lost.as_deref()).or(self.lost.take()),
             snapshot: body.snapshot,
+            is_update: body.is_update(),
+            expires_in: body.expires_in(),
             replicas: body.replicas,
             replicas_requested: body.replicas_requested,
         };

@@ -58,6 +58,11 @@ impl ResponseBody {
         self.value.as_ref()?.get().parse().ok()
     }
 
+    /// True if a patch or a touch has found its key.
+    pub(crate) fn is_update(&self) -> bool {
+        self.result.as_deref() == Some("updated")
+    }
+
     /// True if a forced delete has found no key. A plain one gets 404 instead.
     pub(crate) fn is_absent(&self) -> bool {
         self.result.as_deref() == Some("absent")

@@ -24,6 +24,7 @@ impl Causality {
         let mut node = NodeState {
             status: self.status(),
             room: self.mailbox_room(),
+            has_tombstone_room: !self.tombstones_full,
             now: self.now(),
             raw_wall_ms: self.parts.wall.now_ms(),
             replica: &mut self.replica,
@@ -77,6 +78,8 @@ impl Causality {
     }
 
     fn perform(&mut self, effect: GateEffect<ClientChannel>) {
+        #[cfg(feature = "sim")]
+        super::write_tap::report(&effect, || self.wall_time());
         let edges = &self.parts.edges;
         let metrics = &self.parts.metrics;
         match effect {
@@ -116,12 +119,10 @@ impl Causality {
     /// Sends a client's write to `Store`, which answers the client, and to the key's other owners.
     fn commit(&mut self, commit: Commit<ClientChannel>) {
         self.parts.metrics.writes_accepted.inc();
-        #[cfg(feature = "sim")]
-        super::write_tap::report(&commit.pushed.write, &commit.sent, commit.patch.as_ref());
         let edges = &self.parts.edges;
         edges.apply_local_write.tell(ApplyLocalWrite {
             write: commit.pushed.write.clone(),
-            creates_key: commit.creates_key,
+            outcome: commit.outcome,
             reserved_bytes: commit.reserved_bytes,
             reply: commit.reply,
         });
@@ -209,7 +210,7 @@ impl Handler<Mail<ReadStatus>> for Causality {
         let _ = mail.open().reply.send(NodeStatus {
             serving: self.status(),
             is_disk_hung: self.is_disk_hung(),
-            level: self.replica.level(),
+            level: self.replica.offered_level(),
         });
     }
 }

@@ -3,35 +3,27 @@
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::id::Address;
 use crate::core::id::writer::Member;
-use crate::core::wire::{Level, ServingStatus};
+use crate::core::wire::Level;
 use crate::messages::causality::RaiseLevel;
 use crate::messages::mailbox::Mail;
 
 impl Causality {
-    /// Raises the level to at least `level`, or returns the members that block that.
-    pub(super) fn raise_level(&mut self, level: Level) -> Result<(), Vec<Address>> {
-        let raised = self.replica.raise_level(level);
+    /// Takes the highest level in a new cluster, or that of the settings, if that is due.
+    pub(super) fn review_level(&mut self) {
+        self.replica.review_level();
         self.report_level();
-        raised.map_err(|blockers| blockers.into_iter().map(Member::address).collect())
     }
 
-    /// Raises the level to that of the settings, if the members allow it by now. A node that is
-    /// still starting may not know all of them.
-    pub(super) fn reach_configured_level(&mut self) {
-        if self.status() == ServingStatus::Serving {
-            let _ = self.raise_level(self.parts.config.level);
-        }
-    }
-
-    /// Call this after any step that may have raised the level.
+    /// Call this after any step that may have changed the level.
     pub(super) fn report_level(&mut self) {
         let level = self.replica.level();
+        let offered = self.replica.offered_level();
+        self.parts.metrics.level.set(offered.number().into());
         if std::mem::replace(&mut self.reported.level, level) != level {
             let number = level.number();
-            log::info!("the cluster is at level {number}; nodes without PATCH cannot join it");
-            self.parts.metrics.level.set(number.into());
+            let release = level.oldest_release();
+            log::info!("the cluster is at level {number}; nodes before {release} cannot join it");
             self.schedule_persist();
             if self.replica.announced_level() == level {
                 self.send_heartbeat();
@@ -54,7 +46,10 @@ impl Handler<Mail<RaiseLevel>> for Causality {
 
     fn handle(&mut self, mail: Mail<RaiseLevel>, _: &mut Context<Self>) {
         let RaiseLevel { level, reply } = mail.open();
-        let before = self.replica.level();
-        let _ = reply.send(self.raise_level(level).map(|()| before));
+        let before = self.replica.offered_level();
+        let raised = self.replica.raise_level(level);
+        self.report_level();
+        let addresses = |blockers: Vec<_>| blockers.into_iter().map(Member::address).collect();
+        let _ = reply.send(raised.map(|()| before).map_err(addresses));
     }
 }

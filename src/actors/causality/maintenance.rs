@@ -67,6 +67,7 @@ impl Causality {
         self.report_merge(has_merged);
         self.report_differences();
         self.report_clock_overruled(wall);
+        self.report_timestamps_ahead(wall);
         self.update_gc_gauges(wall.ms);
         self.update_lag_gauges(wall.ms);
         self.check_tombstone_limit();

@@ -46,6 +46,23 @@ impl Causality {
         }
     }
 
+    /// Reports timestamps that are further ahead than any tolerated clock explains. They stem from
+    /// a clock that was wrong, and make values expire early (protocol §15).
+    pub(super) fn report_timestamps_ahead(&self, wall: WallTime) {
+        let ahead_ms = self.replica.timestamps_ahead_ms(wall.ms);
+        let is_ahead = ahead_ms > self.parts.config.replica.max_drift_ms;
+        let seconds = if is_ahead {
+            ahead_ms.div_ceil(1_000)
+        } else {
+            0
+        };
+        let gauge = &self.parts.metrics.timestamps_ahead;
+        if is_ahead && gauge.get() == 0 {
+            log::warn!("timestamps are {seconds} s ahead of the clock; values may expire early");
+        }
+        gauge.set(crate::metrics::as_gauge(seconds));
+    }
+
     /// Records the largest amount by which a peer's wall clock has been ahead of this node's. Logs
     /// a warning when that amount first exceeds `max-drift-ms`.
     pub(super) fn update_clock_gauges(&mut self, peer: Member, peer_wall_ms: u64) {

@@ -1,4 +1,5 @@
-//! Tells the simulator about each write at the moment when it gets its ID.
+//! Tells the simulator about each write at the moment when it gets its ID, and about the wall time
+//! at which each request reads the store.
 //!
 //! A response cannot do that: a node may push a write, and crash before it answers. This module
 //! exists only with the `sim` feature.
@@ -6,24 +7,34 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use crate::core::clock::wall_time::WallTime;
+use crate::core::gate::GateEffect;
+use crate::core::id::Key;
 use crate::core::metadata::Metadata;
 use crate::core::write::Write;
 use crate::core::write::patch::Patch;
 
-type Observer = Box<dyn Fn(&Write, &Metadata, Option<&Arc<Patch>>)>;
+/// An event at some node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TapEvent<'a> {
+    /// A new write, with the metadata and the patch of its request.
+    Write(&'a Write, &'a Metadata, Option<&'a Arc<Patch>>),
+    /// A request reads this key, or a part of a snapshot, at this wall time.
+    Read(Option<&'a Key>, WallTime),
+}
+
+type Observer = Box<dyn Fn(TapEvent<'_>)>;
 
 thread_local! {
     static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
 }
 
-/// Passes the writes of all nodes on this thread to an observer, until it is dropped.
+/// Passes the events of all nodes on this thread to an observer, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct WriteTap(());
 
 impl WriteTap {
-    pub(crate) fn open(
-        observer: impl Fn(&Write, &Metadata, Option<&Arc<Patch>>) + 'static,
-    ) -> Self {
+    pub(crate) fn open(observer: impl Fn(TapEvent<'_>) + 'static) -> Self {
         OBSERVER.set(Some(Box::new(observer)));
         Self(())
     }
@@ -35,11 +46,20 @@ impl Drop for WriteTap {
     }
 }
 
-/// Reports a new write, and the metadata and the patch of its request.
-pub(super) fn report(write: &Write, sent: &Metadata, patch: Option<&Arc<Patch>>) {
+/// Reports the event that an effect of the gate stands for, if any.
+pub(super) fn report<C>(effect: &GateEffect<C>, wall_time: impl FnOnce() -> WallTime) {
     OBSERVER.with_borrow(|observer| {
-        if let Some(observer) = observer {
-            observer(write, sent, patch);
-        }
+        let Some(observer) = observer else {
+            return;
+        };
+        observer(match effect {
+            GateEffect::Commit(it) => {
+                TapEvent::Write(&it.pushed.write, &it.sent, it.patch.as_ref())
+            }
+            GateEffect::ReadKey(key, _) => TapEvent::Read(Some(key), wall_time()),
+            GateEffect::Check(it) => TapEvent::Read(Some(&it.pending.write.key), wall_time()),
+            GateEffect::ReadPart(..) => TapEvent::Read(None, wall_time()),
+            _ => return,
+        });
     });
 }

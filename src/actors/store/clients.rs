@@ -12,11 +12,11 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
     fn handle(&mut self, mail: Mail<ApplyLocalWrite>, ctx: &mut Context<Self>) {
         let ApplyLocalWrite {
             write,
-            creates_key,
+            outcome,
             reserved_bytes,
             reply,
         } = self.open_mutation(mail);
-        let result = self.versions.apply_local(write, creates_key, reply.now());
+        let result = self.versions.apply_local(write, outcome, reply.now());
         self.room.release(reserved_bytes);
         self.report_sizes();
         self.respond_when_persisted(reply, result.into());
@@ -43,7 +43,7 @@ impl Handler<Mail<CheckWrite>> for Store {
         let pending = &check.pending;
         let verdict = self
             .versions
-            .check_write(&pending.write, check.totals, pending.reply.now());
+            .check_write(&pending.write, check.context, pending.reply.now());
         self.parts
             .write_checked
             .tell(WriteChecked { check, verdict });

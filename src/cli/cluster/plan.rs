@@ -35,7 +35,7 @@ const PORTS_TRIED: u16 = 300;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. Without --data-dir, the default of CAUSET_LEVEL is 2. For TLS and tokens, use --secure instead of their variables."
+    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. For TLS and tokens, use --secure instead of their variables."
 )]
 pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
@@ -138,9 +138,6 @@ pub(super) struct ClusterPlan {
     pub(super) map: ShardMap,
     /// True for `causet demo`, whose replicas inherit no settings from the environment.
     pub(super) is_demo: bool,
-    /// True if the user has chosen the replicas' level. Otherwise those without data directories
-    /// start at the highest, so that a patch works while a replica is paused.
-    pub(super) inherits_level: bool,
     /// The files for `--secure`. `None` without that flag, and until the caller has created them.
     pub(super) credentials: Option<secure::Credentials>,
 }
@@ -199,7 +196,6 @@ impl ClusterPlan {
             log_format: LogFormat::Text,
             map: ShardMap::unsharded(),
             is_demo: false,
-            inherits_level: variables.text("CAUSET_LEVEL").is_some(),
             credentials: None,
         };
         let shards = args.shard_count(plan.addresses.len())?;
@@ -234,7 +230,6 @@ impl ClusterPlan {
                 log_format: LogFormat::Text,
                 map: ShardMap::unsharded(),
                 is_demo: true,
-                inherits_level: false,
                 credentials: None,
             };
             match plan.check_ports() {

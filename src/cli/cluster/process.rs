@@ -12,7 +12,6 @@ use super::secure::Credentials;
 use super::walkthrough::shell_word;
 use crate::config::{LogFormat, SETTINGS};
 use crate::core::id::Address;
-use crate::status::level::LEVEL_MAX;
 
 /// A running replica. The process is killed when this value is dropped.
 #[derive(Debug)]
@@ -126,10 +125,6 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
         for variable in variables.chain(["RUST_LOG"]) {
             command.env_remove(variable);
         }
-    }
-    // A directory must stay readable by the previous release until its user decides otherwise.
-    if !plan.inherits_level && plan.data_dir.is_none() {
-        command.args(["--level", &LEVEL_MAX.to_string()]);
     }
     if plan.map.is_sharded() {
         command.args(["--shard-count", &plan.map.shard_count().to_string()]);

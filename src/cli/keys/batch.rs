@@ -18,9 +18,11 @@ use crate::terminal::{escape, stdin_with_hint};
 /// Write and delete several keys in order. A batch is not atomic.
 ///
 /// Standard input has one JSON object for each write. It has "key" and one of "value", "delete":
-/// true, "increment" (optionally with "id"), "fields", "add" and "remove", and optionally "ttl" and
-/// "if-unchanged". A reader that sees one write also sees those before it. The batch stops at its
-/// first failure. The output has the status of each write, and the counter after an increment.
+/// true (optionally with "force"), "increment" (optionally with "id"), "fields", "add" and
+/// "remove", and optionally "ttl" and "if-unchanged". A patch may have "expire" and "if-exists",
+/// and "expire" alone is a touch. A reader that sees one write also sees those before it. The batch
+/// stops at its first failure. The output has the status of each write, and the counter after an
+/// increment.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(in crate::cli) struct BatchArgs {
@@ -44,7 +46,7 @@ A token needs the grant write on every key.
 Exit codes: 0 all written, 1 failure, 2 bad arguments or input, 4 a key has changed (if-unchanged), \
 5 a patch does not fit its key.";
 
-const ONE_CHANGE: &str = r#"needs either "value", or "delete": true, or one of "increment", "fields", "add" and "remove""#;
+const ONE_CHANGE: &str = r#"needs either "value", or "delete": true, or one of "increment", "fields", "add" and "remove", or "expire""#;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -61,7 +63,21 @@ struct InputWrite {
     remove: Option<Vec<String>>,
     ttl: Option<f64>,
     #[serde(default, deserialize_with = "present_even_if_null")]
+    expire: Option<Box<RawValue>>,
+    #[serde(default)]
+    if_exists: bool,
+    force: Option<bool>,
+    #[serde(default, deserialize_with = "present_even_if_null")]
     if_unchanged: Option<Box<RawValue>>,
+}
+
+impl InputWrite {
+    /// True if the write changes no value.
+    fn is_touch(&self) -> bool {
+        let has_set = self.add.is_some() || self.remove.is_some();
+        let has_patch = has_set || self.increment.is_some() || self.fields.is_some();
+        !has_patch && !self.delete && self.value.is_none()
+    }
 }
 
 fn present_even_if_null<'de, D: Deserializer<'de>>(
@@ -116,7 +132,26 @@ fn read_writes() -> Result<Vec<InputWrite>, Box<dyn std::error::Error>> {
 
 fn add<'a>(batch: Batch<'a>, write: &InputWrite) -> Result<Batch<'a>, Error> {
     let mistake = |text: &str| Error::Input(format!("the write of {:?} {text}", write.key));
-    let mut batch = add_change(batch, write).ok_or_else(|| mistake(ONE_CHANGE))?;
+    let parse_expire = |json: &RawValue| {
+        let seconds: Option<f64> = serde_json::from_str(json.get()).ok()?;
+        seconds.map(Duration::try_from_secs_f64).transpose().ok()
+    };
+    let expire = write.expire.as_deref().map(|json| {
+        parse_expire(json).ok_or_else(|| mistake("has an expire that is neither seconds nor null"))
+    });
+    let mut batch = match (expire.transpose()?, write.is_touch()) {
+        (Some(ttl), true) => batch.touch(&write.key, ttl),
+        (expire, _) => {
+            let batch = add_change(batch, write).ok_or_else(|| mistake(ONE_CHANGE))?;
+            expire.into_iter().fold(batch, Batch::expire)
+        }
+    };
+    if write.if_exists {
+        batch = batch.if_exists();
+    }
+    if let Some(force) = write.force {
+        batch = batch.force(force);
+    }
     match (&write.id, write.increment) {
         (Some(id), Some(_)) => batch = batch.id(id),
         (Some(_), None) => return Err(mistake("has an id, but is no increment")),

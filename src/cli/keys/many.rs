@@ -34,6 +34,7 @@ pub(super) async fn delete_prefix(
     invocation: &Invocation,
     prefix: &str,
     is_confirmed: bool,
+    is_forced: bool,
 ) -> Result<(), KeyError> {
     invocation.mute();
     // The library refuses an empty prefix, so that needs no question.
@@ -45,8 +46,13 @@ pub(super) async fn delete_prefix(
         }
     }
     let mut counter = KeyCounter::default();
-    let deletion = (invocation.session).delete_prefix(prefix, |keys| counter.update(keys));
-    let deleted = deletion.await?;
+    let progress = |keys| counter.update(keys);
+    let session = &invocation.session;
+    let deleted = if is_forced {
+        (session.delete_prefix_with_force(prefix, true, progress)).await?
+    } else {
+        session.delete_prefix(prefix, progress).await?
+    };
     KeyCounter::overwrite(&format!("deleted {}", pluralize(deleted, "key")));
     Ok(())
 }

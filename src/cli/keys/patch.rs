@@ -1,15 +1,18 @@
-//! `causet increment`, `update`, `add` and `remove`: writes that merge with concurrent ones.
+//! `causet increment`, `update`, `add`, `remove` and `touch`: writes that merge with concurrent
+//! ones.
 
 use std::num::IntErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use causet_client::{Incremented, Patch, Session};
-use serde_json::value::to_raw_value;
+use causet_client::{Incremented, Patch, Report, Session};
+use serde_json::value::{RawValue, to_raw_value};
 
+use super::invocation::KeyError;
 use super::{CommonArgs, JsonLine, WriteArgs, parse_seconds, value, version_json};
 use crate::cli::variables::Variables;
 use crate::cli::{USAGE_ERROR, fail};
+use crate::terminal::eprint_line;
 
 /// The longest ID that a replica accepts.
 const ID_MAX_BYTES: usize = 256;
@@ -22,6 +25,33 @@ struct PatchArgs {
     /// Make the key expire after this time, if this command creates it
     #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
     ttl: Option<Duration>,
+    /// Make the key expire after this time, or never, whether or not it exists
+    #[arg(long, value_name = "SECONDS|never", value_parser = parse_expire, conflicts_with = "ttl")]
+    expire: Option<Expire>,
+    /// Do not create the key
+    #[arg(long)]
+    if_exists: bool,
+    #[command(flatten)]
+    write: WriteArgs,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// The time to live that a touch sets; `None` removes the deadline.
+#[derive(Debug, Clone, Copy)]
+struct Expire(Option<Duration>);
+
+/// Set or remove the deadline of a key, and leave its value.
+///
+/// A touch loses no concurrent patch, and never undoes a concurrent put or delete.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = TOUCH_AFTER_HELP)]
+pub(in crate::cli) struct TouchArgs {
+    /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
+    key: String,
+    /// The time from now after which the key expires
+    #[arg(value_name = "SECONDS|never", value_parser = parse_expire)]
+    expire: Expire,
     #[command(flatten)]
     write: WriteArgs,
     #[command(flatten)]
@@ -85,6 +115,17 @@ pub(in crate::cli) struct RemoveArgs {
     members: Vec<String>,
 }
 
+const TOUCH_AFTER_HELP: &str = "\
+Examples:
+
+  causet touch login/4f2a 1800
+  causet touch motd never
+
+A token needs the grant write on the key. The command needs level 3; see causet level --help.
+
+Exit codes: 0 touched, 1 failure, 2 bad arguments, 3 the key does not exist, 4 the key has changed \
+(--if-unchanged).";
+
 const INCREMENT_EXAMPLES: &str = "  causet increment likes
   causet increment balance -3 --id order-7
 
@@ -105,11 +146,11 @@ fn after_help(examples: &str) -> String {
 
 {examples}
 
-A token needs the grant write on the key. The command raises the cluster to level 2, from which it \
-cannot go back to the previous release; see causet level --help.
+A token needs the grant write on the key. The command needs level 2, and with --expire or \
+--if-exists level 3; see causet level --help.
 
-Exit codes: 0 written, 1 failure, 2 bad arguments or input, 4 the key has changed (--if-unchanged), \
-5 the key has another type, would overflow or is full."
+Exit codes: 0 written, 1 failure, 2 bad arguments or input, 3 the key does not exist (--if-exists), \
+4 the key has changed (--if-unchanged), 5 the key has another type, would overflow or is full."
     )
 }
 
@@ -120,6 +161,11 @@ fn parse_amount(text: &str) -> Result<i64, String> {
         }
         _ => "expected an integer, such as 5 or -3".to_owned(),
     })
+}
+
+fn parse_expire(text: &str) -> Result<Expire, String> {
+    let ttl = (text != "never").then(|| parse_seconds(text)).transpose();
+    ttl.map(Expire).map_err(|expected| expected + ", or never")
 }
 
 fn parse_id(text: &str) -> Result<String, String> {
@@ -134,6 +180,8 @@ pub(in crate::cli) fn increment(args: &IncrementArgs, variables: &Variables) -> 
     let PatchArgs {
         key,
         ttl,
+        expire,
+        if_exists,
         write,
         common,
     } = &args.patch;
@@ -145,6 +193,12 @@ pub(in crate::cli) fn increment(args: &IncrementArgs, variables: &Variables) -> 
         if let Some(ttl) = ttl {
             increment = increment.ttl(*ttl);
         }
+        if let Some(Expire(ttl)) = expire {
+            increment = increment.expire(*ttl);
+        }
+        if *if_exists {
+            increment = increment.if_exists();
+        }
         if let Some(version) = &write.if_unchanged {
             increment = increment.if_unchanged(version);
         }
@@ -152,6 +206,7 @@ pub(in crate::cli) fn increment(args: &IncrementArgs, variables: &Variables) -> 
             Some(count) => increment.replicas(count.get()).await?.0,
             None => increment.await?,
         };
+        args.patch.warn_of_unused_ttl(&invocation.session.report());
         invocation.print(&counter_text(key, &counter, common.json))
     })
 }
@@ -201,6 +256,12 @@ impl PatchArgs {
             if let Some(ttl) = self.ttl {
                 patch = patch.ttl(ttl);
             }
+            if let Some(Expire(ttl)) = self.expire {
+                patch = patch.expire(ttl);
+            }
+            if self.if_exists {
+                patch = patch.if_exists();
+            }
             if let Some(version) = &self.write.if_unchanged {
                 patch = patch.if_unchanged(version);
             }
@@ -208,11 +269,53 @@ impl PatchArgs {
                 Some(count) => patch.replicas(count.get()).await?.0,
                 None => patch.await?,
             });
+            let report = invocation.session.report();
+            self.warn_of_unused_ttl(&report);
             if self.common.json {
-                let key = JsonLine::new(&self.key);
-                invocation.print(&JsonLine { version, ..key }.text())?;
+                invocation.print(&patched_line(&self.key, report.expires_in, version))?;
             }
             Ok(())
         })
     }
+
+    fn warn_of_unused_ttl(&self, report: &Report) {
+        if self.ttl.is_some() && report.is_update {
+            let left = report.expires_in.map(|it| it.as_secs_f64());
+            let left = left.map_or_else(String::new, |it| format!(" and expires in {it:.0} s"));
+            eprint_line(&format!(
+                "causet: warning: --ttl had no effect, because the key existed{left}; use --expire \
+                 to move its deadline"
+            ));
+        }
+    }
+}
+
+pub(in crate::cli) fn touch(args: &TouchArgs, variables: &Variables) -> ExitCode {
+    let TouchArgs { key, common, .. } = args;
+    common.run(variables, async |invocation| {
+        let mut touch = invocation.session.touch(key, args.expire.0);
+        if let Some(version) = &args.write.if_unchanged {
+            touch = touch.if_unchanged(version);
+        }
+        let touched = match args.write.replicas {
+            Some(count) => touch.replicas(count.get()).await?.0,
+            None => touch.await?,
+        };
+        let touched = touched.ok_or_else(|| KeyError::Absent(key.clone()))?;
+        if common.json {
+            let version = version_json(&touched.version);
+            invocation.print(&patched_line(key, touched.expires_in, version))?;
+        }
+        Ok(())
+    })
+}
+
+/// Returns the `--json` output of a write that shows no value.
+fn patched_line(key: &str, expires_in: Option<Duration>, version: Option<Box<RawValue>>) -> String {
+    let line = JsonLine {
+        ttl: expires_in.map(|remaining| remaining.as_secs_f64()),
+        version,
+        ..JsonLine::new(key)
+    };
+    line.text()
 }

@@ -8,9 +8,9 @@ use super::request::{ClientOutcome, FeedStart, GateRequest, ReplyTo};
 use super::room::RoomReport;
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
-use crate::core::request::{ClientRefusal, ClientWrite, KeyResult};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::{OpenTotals, RepairPage, WritePlan};
+use crate::core::store::{PatchContext, RepairPage, WritePlan};
 use crate::core::watch::FeedProgress;
 use crate::core::write::patch::Patch;
 use crate::core::write::{PushedWrite, Write};
@@ -90,8 +90,8 @@ pub struct PendingWrite<C> {
 pub struct WriteCheck<C> {
     /// The write to check.
     pub pending: Box<PendingWrite<C>>,
-    /// The totals that an increment may continue.
-    pub totals: OpenTotals,
+    /// The state of the replica at the start of the check.
+    pub context: PatchContext,
     /// Tells the gate afterwards whether the key has changed during the check.
     pub stamp: CheckStamp,
     /// The number of patches behind this one that may share its check.
@@ -103,8 +103,8 @@ pub struct WriteCheck<C> {
 pub struct Commit<C> {
     /// The write, with its place among those of its writer.
     pub pushed: PushedWrite,
-    /// True if the check of a patch has found that it creates its key.
-    pub creates_key: bool,
+    /// The outcome, if the check has decided it.
+    pub outcome: Option<KeyOutcome>,
     /// The room that the store must release once it has applied the write.
     pub reserved_bytes: u64,
     /// Receives the response.

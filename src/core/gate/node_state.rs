@@ -18,6 +18,8 @@ pub struct NodeState<'a> {
     pub status: ServingStatus,
     /// The number of further requests for which the store and the links have room.
     pub room: usize,
+    /// True while the tombstones are within their budget.
+    pub has_tombstone_room: bool,
     /// The monotonic time.
     pub now: Millis,
     /// The reading of the node's own wall clock, in milliseconds.

@@ -2,11 +2,13 @@
 //!
 //! A plain PUT gets its ID at once. Every other write depends on its key's state, so the store
 //! checks it first (ADR 8). The check is repeated if the key has changed meanwhile, and that of a
-//! patch also if the node has become another writer.
+//! patch also if the node has become another writer or has reached level 3.
 //!
 //! Invariant: at the moment when the store applies a checked write, a new check would lead to the
 //! same write, apart from what other replicas' patches have added. This holds because all writes
 //! reach the store through this module, which records them in the open checks.
+
+use std::sync::Arc;
 
 use super::checks::{Interference, OpenChecks};
 use super::effect::{Commit, Effects, GateEffect, PendingWrite, WriteCheck};
@@ -19,9 +21,11 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
+use crate::core::replica::persistence::ValueSource;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
 use crate::core::store::{RepairPage, WritePlan, put_weight_max};
 use crate::core::wire::Level;
+use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
 
 /// The most patches that wait for their turn. Further ones are refused.
@@ -70,7 +74,12 @@ impl<C: ReplyChannel> Writing<C> {
                 .effects
                 .refuse(pending.reply, ClientRefusal::Overloaded);
         }
-        if let Err(blockers) = context.node.replica.raise_level(Level::Mergeable) {
+        let level = if pending.write.options.needs_lives() {
+            Level::Lives
+        } else {
+            Level::Mergeable
+        };
+        if let Err(blockers) = context.node.replica.raise_level_for_write(level) {
             let blockers = blockers.into_iter().map(Member::address).collect();
             return context
                 .effects
@@ -90,10 +99,11 @@ impl<C: ReplyChannel> Writing<C> {
     ) {
         let pending = check.pending;
         let interference = self.checks.end(&pending.write.key, check.stamp);
-        // Only a patch builds on the totals of the node's writer.
-        let has_new_writer = context.node.replica.open_totals() != Some(check.totals);
+        // Only a patch builds on the level, and on the totals of the node's writer.
+        let present = context.node.replica.patch_context(context.node.now);
+        let has_new_context = !present.is_some_and(|it| it.continues(check.context));
         let is_outdated = is_outdated_by(interference, &pending.write)
-            || has_new_writer && takes_turns(&pending.write);
+            || has_new_context && takes_turns(&pending.write);
         let next = match (verdict, readmission_refusal(&pending, context.node)) {
             _ if pending.reply.channel.is_closed() => self.end_turn(&pending.write),
             (_, Some(refusal)) => {
@@ -146,11 +156,11 @@ impl<C: ReplyChannel> Writing<C> {
     ) {
         let replica = &*context.node.replica;
         while let Some(mut pending) = next {
-            if let Some(totals) = replica.open_totals() {
+            if let Some(patch_context) = replica.patch_context(context.node.now) {
                 pending.reply.admitted.now = replica.time_for(&pending.metadata, context.wall);
                 let key = &pending.write.key;
                 return context.effects.push(GateEffect::Check(WriteCheck {
-                    totals,
+                    context: patch_context,
                     stamp: self.checks.begin(key),
                     followers: self.turns.followers(key),
                     pending,
@@ -175,6 +185,7 @@ impl<C: ReplyChannel> Writing<C> {
         mut followers: usize,
         context: &mut WriteContext<'_, '_, C>,
     ) -> Option<Box<PendingWrite<C>>> {
+        let options = pending.write.options;
         loop {
             let next = self.end_turn(&pending.write);
             self.commit(*pending, &mut plan, context);
@@ -186,7 +197,10 @@ impl<C: ReplyChannel> Writing<C> {
             let write = &pending.write;
             let patch = write.change.as_patch();
             if followers == 0
-                || !patch.is_some_and(|it| plan.patch.also_serves(it, write.if_unchanged, now))
+                || write.options != options
+                || options.expire.is_some()
+                || write.if_unchanged.is_some()
+                || !patch.is_some_and(|it| plan.patch.also_serves(it, now))
                 || pending.reply.channel.is_closed()
                 || readmission_refusal(&pending, context.node).is_some()
             {
@@ -209,18 +223,20 @@ impl<C: ReplyChannel> Writing<C> {
             metadata,
             reply,
         } = pending;
-        let replica = &mut *context.node.replica;
         let wall = context.wall;
-        let ahead_ms = replica.skew_ms(&metadata, wall.ms);
+        let ahead_ms = context.node.replica.skew_ms(&metadata, wall.ms);
         if ahead_ms > self.max_drift_ms {
             return context
                 .effects
                 .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
-        let reserved_bytes = room_for(&write, &metadata, plan);
-        if let Some(refusal) = self.room.refusal(reserved_bytes) {
+        let reserved_bytes = room_for(&write, &metadata, plan, context.node);
+        let refusal = self.room.refusal(reserved_bytes);
+        if let Some(refusal) = refusal.or_else(|| claim_disk_for_copy(&plan.patch, context.node)) {
             return context.effects.refuse(reply, refusal);
         }
+        let replica = &mut *context.node.replica;
+        let with_causes = with_causes_of(&plan.patch, &metadata);
         let deadline = write.ttl_ms.map(|ttl_ms| {
             let now = replica.time_for(&metadata, wall);
             Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
@@ -230,13 +246,15 @@ impl<C: ReplyChannel> Writing<C> {
             (Change::Put(value), None) => Content::Value(value),
             (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
             (Change::Delete, _) => Content::Tombstone,
-            (Change::Patch(patch), _) => {
-                let changes = patch.changes(&plan.patch, id);
-                plan.patch.advance(&patch);
-                Content::Patch(changes)
+            (Change::Patch(_) | Change::Touch, _) => {
+                Content::Patch(plan.patch.changes(patch.as_deref(), id))
             }
         };
-        let written = replica.write_with(write.key, content_for, &metadata, wall.ms);
+        let observed = with_causes.as_ref().unwrap_or(&metadata);
+        let written = replica.write_with(write.key, content_for, observed, wall.ms);
+        if let Some(patch) = patch.as_ref().filter(|_| written.is_some()) {
+            plan.patch.advance(patch);
+        }
         let Some((write, previous_timestamp)) = written else {
             return context.effects.refuse(reply, ClientRefusal::Moved);
         };
@@ -246,7 +264,7 @@ impl<C: ReplyChannel> Writing<C> {
                 write,
                 previous_timestamp,
             },
-            creates_key: std::mem::take(&mut plan.creates_key),
+            outcome: plan.outcome.take(),
             reserved_bytes,
             reply,
             sent: metadata,
@@ -256,22 +274,43 @@ impl<C: ReplyChannel> Writing<C> {
     }
 }
 
-/// Returns the most that a write adds to the store. Removing what exists needs no room.
-fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan) -> u64 {
+/// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
+/// does a forced DELETE while the budget for tombstones lasts, so a full store takes revocations.
+fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &NodeState) -> u64 {
     let entries = metadata.deps.clock.len();
     let bytes = match &write.change {
         Change::Put(value) => put_weight_max(&write.key, value, entries),
-        Change::Patch(_) if plan.added_bytes > 0 => {
-            plan.added_bytes + entries * Write::DEPENDENCY_WEIGHT
-        }
-        Change::Patch(_) | Change::Delete => 0,
+        Change::Delete if node.has_tombstone_room => 0,
+        _ if plan.added_bytes == 0 => 0,
+        _ => plan.added_bytes + (entries + plan.patch.causes.len()) * Write::DEPENDENCY_WEIGHT,
     };
     bytes as u64
 }
 
+/// Claims room on the disk for the value that a touch logs. Returns the refusal if there is none.
+fn claim_disk_for_copy(plan: &PatchPlan, node: &mut NodeState<'_>) -> Option<ClientRefusal> {
+    let copy = plan.leases.iter().find_map(|(_, copy)| copy.as_ref())?;
+    let sizes = std::iter::once(copy.size());
+    let has_room = node.disk.as_mut()?.claim_room(ValueSource::Client, sizes);
+    (!has_room).then_some(ClientRefusal::StoreFull)
+}
+
+/// Returns `metadata` with the writes and the time that a patch must follow, if it lacks any.
+fn with_causes_of(plan: &PatchPlan, metadata: &Metadata) -> Option<Metadata> {
+    if plan.causes.is_empty() && plan.after <= metadata.timestamp {
+        return None;
+    }
+    let mut extended = metadata.clone();
+    extended.timestamp = extended.timestamp.max(plan.after);
+    for cause in &plan.causes {
+        (Arc::make_mut(&mut extended.deps).clock).raise(cause.writer, cause.timestamp);
+    }
+    Some(extended)
+}
+
 /// True if a write waits for the earlier patches of its key. Any other is checked at once.
 fn takes_turns(write: &ClientWrite) -> bool {
-    matches!(write.change, Change::Patch(_))
+    write.change.writes_cells()
 }
 
 /// True if the check of `write` must be repeated after this change of its key.

@@ -18,7 +18,7 @@ use crate::core::wire::link::{
 /// The requests that await a response on one connection.
 #[derive(Debug)]
 pub struct Forwards {
-    is_supported: bool,
+    version: u8,
     next_id: RequestId,
     /// This node's requests.
     sent: BTreeSet<RequestId>,
@@ -30,7 +30,7 @@ impl Forwards {
     /// Returns the state of a new connection in the protocol `version`.
     pub fn new(version: u8) -> Self {
         Self {
-            is_supported: compat::has_forward_frames(version),
+            version,
             next_id: 0,
             sent: BTreeSet::new(),
             received: BTreeMap::new(),
@@ -44,7 +44,7 @@ impl Forwards {
 
     /// Returns the ID for `request`, or `None` if it must travel as a call.
     pub fn begin(&mut self, request: &LinkRequest) -> Option<RequestId> {
-        let has_room = self.is_supported && self.sent.len() < FORWARD_WINDOW;
+        let has_room = compat::has_forward_frames(self.version) && self.sent.len() < FORWARD_WINDOW;
         (has_room && request.fits_in_frame()).then(|| {
             self.next_id += 1;
             self.sent.insert(self.next_id);
@@ -58,7 +58,7 @@ impl Forwards {
     /// [`WireError::Inconsistent`] if the frame violates the protocol; nothing was changed.
     pub fn receive(&mut self, frame: &ForwardFrame) -> Result<(), WireError> {
         let violation = match frame {
-            _ if !self.is_supported => "a frame of a later version",
+            _ if !compat::has_forward_frames(self.version) => "a frame of a later version",
             ForwardFrame::Response(id, _) if self.sent.remove(id) => return Ok(()),
             ForwardFrame::Response(..) => "a response without a request",
             ForwardFrame::Request(_, it) if !it.request.never_waits() => "a request that may wait",
@@ -84,7 +84,8 @@ impl Forwards {
     ) -> Option<ForwardFrame> {
         let is_write = self.received.remove(&id)?;
         let fits = !congested && response.weight() <= FORWARD_MAX_BYTES;
-        let response = (is_write || fits).then(|| Box::new(response));
+        let response =
+            (is_write || fits).then(|| Box::new(compat::response_in(self.version, response)));
         Some(ForwardFrame::Response(id, response))
     }
 
@@ -134,6 +135,7 @@ mod tests {
         let value = value(bytes);
         let ttl_ms = None;
         ForwardResponse::Kvs(KvsResponse {
+            ttl_ms: None,
             outcome: KeyOutcome::Found,
             value: Some(StoredValue { value, ttl_ms }),
             metadata: Metadata::default(),

@@ -82,6 +82,7 @@ pub enum LinkEffect {
 #[derive(Debug)]
 pub struct LinkSession {
     peer: Member,
+    version: u8,
     /// This node's writes on their way to the peer.
     pub outbox: Outbox,
     /// The peer's pushes on their way to the replica.
@@ -107,6 +108,7 @@ impl LinkSession {
     pub fn new(peer: Member, version: u8, limits: OutboxLimits, has_dialled: bool) -> Self {
         Self {
             peer,
+            version,
             outbox: Outbox::new(limits),
             inbox: Inbox::new(limits.bytes),
             forwards: Forwards::new(version),
@@ -144,7 +146,7 @@ impl LinkSession {
             echo_us: self.unechoed_us.take().and_then(echo),
             stride: own.stride,
             queued: self.outbox.queued(),
-            progress: own.heartbeat.progress.clone(),
+            progress: own.heartbeat.progress_in(self.version),
         };
         self.send(&Frame::Heartbeat(heartbeat));
         if old_liveness.is_none_or(|old| !Arc::ptr_eq(&old, &own.liveness)) {
@@ -362,7 +364,7 @@ mod tests {
     use crate::core::testing::{
         batch, bootstrapped, heartbeat, member, write_after, write_id, writer,
     };
-    use crate::core::wire::PushResponse;
+    use crate::core::wire::{LIVES_VERSION, PushResponse};
     use crate::core::write::PushedWrite;
 
     const LIMITS: OutboxLimits = OutboxLimits {
@@ -390,7 +392,7 @@ mod tests {
                 settle_at_most_ms: 0,
             };
             Self {
-                session: LinkSession::new(member(3 - own), 8, LIMITS, false),
+                session: LinkSession::new(member(3 - own), LIVES_VERSION, LIMITS, false),
                 link: Link::new(rules, 0),
                 announcement: announce(&heartbeat),
                 heartbeat,

@@ -88,7 +88,7 @@ impl Replica {
             .resume(report.closed_timestamp, checkpoint.stable.clone());
         replica.peers.resume(&checkpoint.stable);
         replica.merging = Merging::resumed(checkpoint.merge_marks);
-        replica.levels = Levels::resumed(checkpoint.level);
+        replica.levels = Levels::resumed(checkpoint.level, replica.slots.has_writes());
         replica.persisted_report = Some(report.clone());
         replica.watch_history.record_ended_run(
             &replica.slots,
@@ -163,6 +163,7 @@ impl Replica {
             digest: self.digests.own_digest(),
             merge_mark: self.merging.marks().latest,
             level: self.announced_level(),
+            is_founding: self.levels.is_founding(),
         }
     }
 

@@ -1,36 +1,74 @@
-//! The replica's level, which decides whether it may write patches (protocol §23).
+//! The replica's level, which decides which kinds of write it may make (protocol §23).
 //!
-//! Repairs relay writes, so a patch can reach any member. A node therefore raises the level only
+//! Repairs relay writes, so a cell can reach any member. A node therefore raises the level only
 //! while it has a link in a new version to all of them. It adopts a higher level from any heartbeat
-//! or patch that it receives. With a data directory, it announces a level only once that has the
+//! or cell that it receives. With a data directory, it announces a level only once that has the
 //! level's format, so no restart takes an announcement back.
+//!
+//! A node that has started empty may also raise the level unasked, or without all members:
+//!
+//! - It is *founding* until it hears a node that is not. Once all members are, the cluster is new,
+//!   and takes the highest level.
+//! - It takes the level of its settings unless it has reached a node that lacks that level.
 //!
 //! Invariant: neither the level nor the announced level ever falls.
 
 use super::peers::Peers;
 use crate::core::id::writer::Member;
-use crate::core::wire::Level;
+use crate::core::membership::liveness::{Contact, LinkStatus};
+use crate::core::wire::{Heartbeat, Level};
 use crate::core::write::Write;
+use crate::core::write::cell::CellChange;
 
 /// The level in use, and that of the data directory.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Levels {
     level: Level,
     /// The level whose format the data directory has. `None` without a directory.
     persisted: Option<Level>,
+    /// The level of the settings.
+    configured: Level,
+    /// The oldest protocol version of any link since an empty start. `None` if the node has
+    /// started with writes.
+    oldest_version: Option<u8>,
+    is_founding: bool,
 }
 
 impl Levels {
-    pub(super) fn resumed(level: Level) -> Self {
+    /// Returns the levels of a node that starts without a checkpoint.
+    pub(super) fn new() -> Self {
+        Self {
+            level: Level::Plain,
+            persisted: None,
+            configured: Level::Plain,
+            oldest_version: Some(u8::MAX),
+            is_founding: true,
+        }
+    }
+
+    /// Returns the levels of a node whose checkpoint has `level`, and has writes or none.
+    pub(super) fn resumed(level: Level, has_writes: bool) -> Self {
         Self {
             level,
             persisted: Some(level),
+            configured: Level::Plain,
+            oldest_version: (!has_writes).then_some(u8::MAX),
+            is_founding: !has_writes && level == Level::Plain,
         }
     }
 
     /// Records that the node has a data directory.
     pub(super) fn enable_persistence(&mut self) {
         self.persisted.get_or_insert(Level::Plain);
+    }
+
+    pub(super) fn configure(&mut self, level: Level) {
+        self.configured = level;
+    }
+
+    /// Keeps the node from taking the highest level unasked.
+    pub(super) fn end_founding(&mut self) {
+        self.is_founding = false;
     }
 
     /// Raises the level to at least `level`.
@@ -41,10 +79,8 @@ impl Levels {
         if level <= self.level {
             return Ok(());
         }
-        let members = peers.others().chain(peers.cluster().away_members());
         let lacks_level = |it: &Member| peers.link(*it).version < Some(level.oldest_version());
-        let mut blockers: Vec<_> = members.filter(lacks_level).collect();
-        blockers.retain(|member| *member != peers.own());
+        let mut blockers: Vec<_> = other_members(peers).filter(lacks_level).collect();
         blockers.sort_unstable();
         if !blockers.is_empty() {
             return Err(blockers);
@@ -53,15 +89,63 @@ impl Levels {
         Ok(())
     }
 
+    /// True if [`Levels::review`] may still raise the level.
+    pub(super) fn may_rise(&self) -> bool {
+        self.level < self.configured || self.is_founding && self.level < Level::HIGHEST
+    }
+
+    /// Takes the highest level in a new cluster, and otherwise that of the settings, if the members
+    /// allow that. The node must be serving, or it may not know all of them.
+    ///
+    /// A node that is alone waits until it `has_writes`, because it may yet join an older cluster.
+    pub(super) fn review(&mut self, peers: &Peers, has_writes: bool) {
+        let is_founding = |it| peers.reports(it).is_some_and(|it| it.latest.is_founding);
+        if self.is_founding
+            && other_members(peers).all(is_founding)
+            && (has_writes || other_members(peers).next().is_some())
+        {
+            let _ = self.raise(peers, Level::HIGHEST);
+        }
+        let may_lack_level = |member| {
+            let contact = peers.link(member).contact;
+            contact == Contact::Pending || contact.is_mismatch()
+        };
+        if self.oldest_version >= Some(self.configured.oldest_version())
+            && !other_members(peers).any(may_lack_level)
+        {
+            self.level = self.level.max(self.configured);
+        }
+        let _ = self.raise(peers, self.configured);
+    }
+
+    pub(super) fn record_link(&mut self, status: LinkStatus) {
+        if let Some(version) = status.version {
+            self.oldest_version = self.oldest_version.map(|oldest| oldest.min(version));
+        }
+    }
+
     /// Adopts the level of a peer's heartbeat, if it is higher.
-    pub(super) fn adopt(&mut self, level: Level) {
-        self.level = self.level.max(level);
+    pub(super) fn record_heartbeat(&mut self, heartbeat: &Heartbeat) {
+        self.level = self.level.max(heartbeat.level);
+        self.is_founding &= heartbeat.is_founding;
     }
 
     /// Adopts the level that a peer's writes need. They may overtake the peer's heartbeat.
     pub(super) fn learn_from(&mut self, writes: &[Write]) {
-        if self.level < Level::Mergeable && writes.iter().any(Write::is_patch) {
-            self.level = Level::Mergeable;
+        if self.level == Level::HIGHEST {
+            return;
+        }
+        for changes in writes
+            .iter()
+            .filter_map(|it| it.version.content.cell_changes())
+        {
+            let has_lives = (changes.iter().filter_map(CellChange::cell)).any(|it| it.has_life());
+            let needed = if has_lives {
+                Level::Lives
+            } else {
+                Level::Mergeable
+            };
+            self.level = self.level.max(needed);
         }
     }
 
@@ -74,21 +158,147 @@ impl Levels {
         self.level
     }
 
+    /// Returns the level that the node's next write would have.
+    pub(super) fn offered(&self, peers: &Peers) -> Level {
+        if self.is_founding() && other_members(peers).next().is_none() {
+            Level::HIGHEST
+        } else {
+            self.level
+        }
+    }
+
     pub(super) fn announced(&self) -> Level {
         self.persisted.unwrap_or(self.level)
     }
+
+    /// True while the node may belong to a new cluster that has not announced the highest level.
+    pub(super) fn is_founding(&self) -> bool {
+        self.is_founding && self.announced() < Level::HIGHEST
+    }
+}
+
+/// Returns the other members, including those that are away.
+fn other_members(peers: &Peers) -> impl Iterator<Item = Member> {
+    let members = peers.others().chain(peers.cluster().away_members());
+    members.filter(|member| *member != peers.own())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::membership::liveness::LinkStatus;
-    use crate::core::testing::{member, replica};
+    use crate::core::replica::Replica;
+    use crate::core::testing::{bootstrapped, heartbeat, member, replica};
+    use crate::core::wire::{LIVES_VERSION, PATCH_VERSION};
+
+    fn at_level(level: Level) -> Heartbeat {
+        Heartbeat {
+            level,
+            ..Heartbeat::clone(&heartbeat(&replica(2, &[1]), 0))
+        }
+    }
+
+    /// Sets the link to member `n`. Without a version, the member is down.
+    fn link(replica: &mut Replica, n: u16, version: Option<u8>) {
+        let status = LinkStatus {
+            contact: version.map_or(Contact::Absent, |_| Contact::Steady),
+            version,
+            ..LinkStatus::default()
+        };
+        replica.set_link(member(n), Some(status));
+        replica.review_level();
+    }
+
+    fn hear(replica: &mut Replica, peer: &Replica) {
+        let heartbeat = heartbeat(peer, 0);
+        let mut cluster = (**replica.cluster()).clone();
+        cluster.merge(&heartbeat.cluster);
+        replica.set_cluster(cluster.into(), [].into(), 0);
+        let link = LinkStatus {
+            contact: Contact::Steady,
+            version: Some(LIVES_VERSION),
+            ..LinkStatus::default()
+        };
+        replica.set_link(heartbeat.from.member, Some(link));
+        replica.receive_heartbeat(heartbeat, 0);
+    }
+
+    #[test]
+    fn a_cluster_takes_the_highest_level_once_all_members_are_founding() {
+        for (is_last_new, expected) in [(true, Level::HIGHEST), (false, Level::Plain)] {
+            let mut first = bootstrapped(1, &[2, 3]);
+            hear(&mut first, &bootstrapped(2, &[1, 3]));
+            assert_eq!(first.offered_level(), Level::Plain);
+            let mut last = bootstrapped(3, &[1, 2]);
+            if !is_last_new {
+                last.end_founding();
+            }
+            hear(&mut first, &last);
+            assert_eq!(first.level(), expected);
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_heard_an_existing_cluster_founds_none_after_its_upgrade() {
+        let mut first = bootstrapped(1, &[2]);
+        let mut older = bootstrapped(2, &[1]);
+        older.end_founding();
+        hear(&mut first, &older);
+        let mut restarted = bootstrapped(2, &[1]);
+        hear(&mut first, &restarted);
+        hear(&mut restarted, &first);
+        assert_eq!([first.level(), restarted.level()], [Level::Plain; 2]);
+    }
+
+    #[test]
+    fn a_new_node_that_is_alone_offers_the_highest_level_and_takes_it_with_a_write() {
+        let mut joining = bootstrapped(1, &[]);
+        joining.review_level();
+        assert_eq!(joining.offered_level(), Level::HIGHEST);
+        let mut existing = bootstrapped(2, &[1]);
+        existing.end_founding();
+        hear(&mut joining, &existing);
+        assert_eq!(
+            [joining.level(), joining.offered_level()],
+            [Level::Plain; 2]
+        );
+
+        let mut alone = bootstrapped(1, &[]);
+        alone.raise_level_for_write(Level::Mergeable).unwrap();
+        assert_eq!(alone.level(), Level::HIGHEST);
+    }
+
+    #[test]
+    fn the_setting_is_enough_for_an_empty_node_unless_it_has_reached_an_older_one() {
+        for (version, expected) in [(LIVES_VERSION, Level::Lives), (PATCH_VERSION, Level::Plain)] {
+            let mut node = bootstrapped(1, &[2, 3]);
+            node.configure_level(Level::Lives);
+            link(&mut node, 2, Some(version));
+            link(&mut node, 2, None);
+            assert_eq!(
+                node.level(),
+                Level::Plain,
+                "the link to member 3 is pending"
+            );
+            link(&mut node, 3, None);
+            assert_eq!(node.level(), expected);
+        }
+    }
+
+    #[test]
+    fn the_setting_of_a_node_with_data_waits_for_all_members() {
+        let mut node = bootstrapped(1, &[2]);
+        node.levels = Levels::resumed(Level::Plain, true);
+        node.configure_level(Level::Lives);
+        link(&mut node, 2, None);
+        assert_eq!(node.level(), Level::Plain);
+        link(&mut node, 2, Some(LIVES_VERSION));
+        assert_eq!(node.level(), Level::Lives);
+    }
 
     #[test]
     fn the_level_rises_only_while_every_member_has_a_link_that_supports_it() {
         let mut peers = replica(1, &[2, 3]).peers;
-        let mut levels = Levels::default();
+        let mut levels = Levels::new();
         let link = |level: Level| {
             Some(LinkStatus {
                 version: Some(level.oldest_version()),
@@ -105,15 +315,15 @@ mod tests {
             peers.set_link(member(n), link(Level::Mergeable));
         }
         assert_eq!(levels.raise(&peers, Level::Mergeable), Ok(()));
-        levels.adopt(Level::Plain);
+        levels.record_heartbeat(&at_level(Level::Plain));
         assert_eq!(levels.announced(), Level::Mergeable);
     }
 
     #[test]
     fn a_node_with_a_data_directory_announces_a_level_once_it_is_persisted() {
-        let mut levels = Levels::default();
+        let mut levels = Levels::new();
         levels.enable_persistence();
-        levels.adopt(Level::Mergeable);
+        levels.record_heartbeat(&at_level(Level::Mergeable));
         assert_eq!(levels.announced(), Level::Plain);
         levels.mark_persisted(Level::Mergeable);
         assert_eq!(levels.announced(), Level::Mergeable);

@@ -54,6 +54,15 @@ pub(super) enum MergeStep {
     Completed,
 }
 
+/// The reason why the other owners may have collected keys without waiting for this replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Return {
+    /// The replica has started from a checkpoint, which may be an old one.
+    FromDisk,
+    /// The other members had forgotten the node.
+    Forgotten,
+}
+
 /// A replica's merge marks, and the full repairs that it still has to make.
 #[derive(Debug, Default)]
 pub(super) struct Merging {
@@ -63,13 +72,56 @@ pub(super) struct Merging {
     /// For each peer, the slots whose whole content this replica still has to compare with that
     /// peer.
     full_repairs: BTreeMap<Member, SlotSet>,
+    /// A return for which no mark has been set.
+    unmarked_return: Option<Return>,
 }
 
 impl Merging {
     pub(super) fn resumed(marks: MergeMarks) -> Self {
         Self {
             marks,
+            unmarked_return: Some(Return::FromDisk),
             ..Self::default()
+        }
+    }
+
+    pub(super) fn record_return(&mut self, kind: Return) {
+        self.unmarked_return = self.unmarked_return.max(Some(kind));
+    }
+
+    /// Records that the replica's slots have changed. A peer's horizon may be ahead of new slots
+    /// without any return.
+    pub(super) fn record_new_slots(&mut self) {
+        self.unmarked_return.take_if(|it| *it == Return::FromDisk);
+    }
+
+    /// Sets the mark if the replica was forgotten, or has started below the GC horizon of this
+    /// peer. It may then keep a key alive that the peer has collected, although no write is late.
+    /// `closed` is as for [`Self::inspect_page`].
+    pub(super) fn inspect_return(
+        &mut self,
+        slots: &HeldSlots,
+        heartbeat: &Heartbeat,
+        closed: Timestamp,
+    ) {
+        let Some(kind) = self.unmarked_return else {
+            return;
+        };
+        let states = &heartbeat.report.range_states;
+        let was_passed = |theirs: &RangeState| {
+            slots.assigned().within(&theirs.slots).any(|own| {
+                let is_behind = own.coverage.watermark.highest() < theirs.gc_horizon.highest();
+                own.bootstrapped
+                    && !own.coverage.clock.is_empty()
+                    && (is_behind || kind == Return::Forgotten)
+            })
+        };
+        if states.iter().any(was_passed) {
+            let mark = self.new_mark(slots.iter().chain(states), closed);
+            self.marks.latest = self.marks.latest.max(mark);
+            self.unmarked_return = None;
+        } else if kind == Return::Forgotten {
+            self.unmarked_return = None;
         }
     }
 

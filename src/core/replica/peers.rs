@@ -121,7 +121,7 @@ impl Peers {
     }
 
     /// Raises and returns the stable watermark, given this node's watermark and latest origin.
-    pub(super) fn raise_stable(&mut self, watermark: Watermark, origin: Timestamp) -> &Watermark {
+    pub(super) fn raise_stable(&mut self, watermark: &Watermark, origin: Timestamp) -> &Watermark {
         self.stability
             .stable(self.own.member, watermark, origin, &self.cluster)
     }
@@ -212,6 +212,13 @@ impl Peers {
         sharing
             .filter(|it| *it != self.own() && self.cluster.is_member(*it))
             .filter_map(move |it| self.reachable_peer(it, now))
+    }
+
+    /// Returns the time up to which this replica has the reported writes of all other owners, or
+    /// `None` if it has caught up with no report of one.
+    pub(super) fn heard_owners_at(&self, now: Millis) -> Option<Millis> {
+        let mut times = self.other_owners().map(|it| self.reports(it)?.covered_at());
+        times.try_fold(now, |earliest, time| Some(earliest.min(time?)))
     }
 
     /// True if every other member has sent a heartbeat in its current generation.

@@ -23,7 +23,7 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::OpenTotals;
+use crate::core::store::PatchContext;
 use crate::core::watch::{Cursor, FeedProgress, ResetReason, RunId};
 use crate::core::wire::{Level, ProgressReport};
 use crate::core::write::Dependencies;
@@ -83,9 +83,9 @@ impl Replica {
         )
     }
 
-    /// Returns the totals that this replica's increments continue, or `None` if it owns no shard.
-    pub fn open_totals(&self) -> Option<OpenTotals> {
-        self.writer.open_totals()
+    /// Returns the state on which this replica's patches build, or `None` if it owns no shard.
+    pub fn patch_context(&self, now: Millis) -> Option<PatchContext> {
+        self.writer.patch_context(self.level() >= Level::Lives, now)
     }
 
     /// Returns `(copies, owners)` for a write that this node made. `owners` counts the owners of
@@ -153,6 +153,11 @@ impl Replica {
     pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
         let seen = [self.watermarks.closed_timestamp(), metadata.timestamp];
         self.time.latest_plausible(seen, wall)
+    }
+
+    /// Returns by how many milliseconds the hybrid logical clock is ahead of `wall_ms`.
+    pub fn timestamps_ahead_ms(&self, wall_ms: u64) -> u64 {
+        self.time.hlc().ms().saturating_sub(wall_ms)
     }
 
     /// Returns the timestamp up to which this replica makes no more writes.
@@ -266,6 +271,12 @@ impl Replica {
     /// Returns the kinds of write in use.
     pub fn level(&self) -> Level {
         self.levels.current()
+    }
+
+    /// Returns the level that clients can count on. It exceeds [`Replica::level`] only at a new node
+    /// that is alone and has had no write.
+    pub fn offered_level(&self) -> Level {
+        self.levels.offered(&self.peers)
     }
 
     /// Returns the level that heartbeats carry, and by which the links refuse older nodes.

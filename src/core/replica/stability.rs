@@ -12,7 +12,7 @@ use crate::core::Millis;
 use crate::core::clock::range_state::{RangeState, RangeStates};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Member;
+use crate::core::id::writer::{Member, WriteId};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{Heartbeat, ProgressReport};
@@ -40,16 +40,25 @@ pub struct PeerReports {
     /// longer in flight: each has arrived or is lost.
     pub previous: Option<Arc<ProgressReport>>,
     /// The latest report that the peer sent while it had the same membership state as this node.
-    agreed: Option<Arc<ProgressReport>>,
+    agreed: Option<TimedReport>,
     /// The membership state that came with `agreed`.
     agreed_cluster: Option<Arc<ClusterState>>,
     /// The report whose writes this node is trying to catch up with. The target stays fixed until
     /// this node has all of those writes. The watermark can therefore advance even if this node
     /// always lags behind the peer's latest report.
-    target: Option<Arc<ProgressReport>>,
+    target: Option<TimedReport>,
+    /// The latest target that this node has caught up with.
+    covered: Option<TimedReport>,
     /// The latest closed timestamp of the peer that this node has caught up with. The peer makes no
     /// more writes up to it, and this node has every write that the peer reported with it.
     covered_upto: Timestamp,
+}
+
+/// A report, and the time of its arrival.
+#[derive(Debug, Clone)]
+struct TimedReport {
+    report: Arc<ProgressReport>,
+    received_at: Millis,
 }
 
 impl StabilityTracker {
@@ -82,6 +91,7 @@ impl StabilityTracker {
             agreed: None,
             agreed_cluster: None,
             target: None,
+            covered: None,
             covered_upto: Timestamp::ZERO,
         };
         let reports = self.peers.entry(from.member).or_insert_with(first);
@@ -94,6 +104,10 @@ impl StabilityTracker {
             reports.latest = heartbeat;
             reports.received_at = now;
             if agrees {
+                let report = TimedReport {
+                    report,
+                    received_at: now,
+                };
                 reports.target.get_or_insert_with(|| report.clone());
                 reports.agreed = Some(report);
                 reports.agreed_cluster = Some(reports.latest.cluster.clone());
@@ -127,6 +141,7 @@ impl StabilityTracker {
         for reports in self.peers.values_mut() {
             reports.agreed = None;
             reports.target = None;
+            reports.covered = None;
             reports.covered_upto = Timestamp::ZERO;
             reports.agreed_cluster = None;
         }
@@ -178,22 +193,32 @@ impl StabilityTracker {
     /// holds this node and its watermark. The result never decreases. That is safe even if a member
     /// loses its data, because the member copies the data back before it serves again.
     ///
+    /// A peer's watermark counts only once this node awaits none of the writes that came with it.
+    /// One of them may be a touch of a key that would otherwise be collected.
+    ///
     /// It waits until it can pass `origin` and the origins of the peers' slots. A client's `base`
     /// comes from it, and would otherwise be taken for one from before those slots started empty.
     pub fn stable(
         &mut self,
         own: Member,
-        watermark: Watermark,
+        watermark: &Watermark,
         mut origin: Timestamp,
         cluster: &ClusterState,
     ) -> &Watermark {
-        let mut least = watermark;
+        let mut least = watermark.clone();
+        let is_passed = |write: WriteId| write.timestamp <= watermark.get(&write.writer.member);
         for member in cluster.members().filter(|member| *member != own) {
-            let Some(report) = self.peers.get(&member).and_then(|it| it.agreed.as_deref()) else {
+            let reports = self.peers.get(&member);
+            let both = reports.and_then(|it| it.covered.as_ref().zip(it.agreed.as_ref()));
+            let Some((covered, agreed)) = both else {
                 return &self.stable;
             };
-            least = least.meet(&report.watermark);
-            let origins = report.range_states.iter().map(|it| it.history.origin);
+            let states = &agreed.report.range_states;
+            let has_passed_all =
+                (states.iter().flat_map(RangeState::unstable_writes)).all(is_passed);
+            let counted = if has_passed_all { agreed } else { covered };
+            least = least.meet(&counted.report.watermark);
+            let origins = states.iter().map(|it| it.history.origin);
             origin = origins.fold(origin, Timestamp::max);
         }
         if least.highest() > origin {
@@ -236,6 +261,11 @@ impl PeerReports {
         bootstrapped.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
     }
 
+    /// Returns the arrival of the latest report whose writes this node has, if there is one.
+    pub fn covered_at(&self) -> Option<Millis> {
+        self.covered.as_ref().map(|it| it.received_at)
+    }
+
     fn holds_any(&self, slots: &SlotSet) -> bool {
         let mut range_states = self.latest.report.range_states.iter();
         range_states.any(|it| it.slots.intersects(slots))
@@ -245,17 +275,15 @@ impl PeerReports {
     /// has caught up once `range_states` includes every write that the peer reported with that
     /// timestamp.
     fn advance_covered(&mut self, range_states: &RangeStates) -> Timestamp {
-        let covers =
-            |report: &ProgressReport| includes_all(range_states.iter(), &report.range_states);
-        if self.agreed.as_deref().is_some_and(covers) {
+        let covers = |it: &TimedReport| includes_all(range_states.iter(), &it.report.range_states);
+        if self.agreed.as_ref().is_some_and(covers) {
             self.target = self.agreed.clone();
         }
         if let Some(target) = self.target.take_if(|target| covers(target)) {
-            self.covered_upto = self.covered_upto.max(target.closed_timestamp);
-            self.target = self
-                .agreed
-                .clone()
-                .filter(|it| it.closed_timestamp > target.closed_timestamp);
+            let closed = target.report.closed_timestamp;
+            self.covered_upto = self.covered_upto.max(closed);
+            self.covered = Some(target);
+            self.target = (self.agreed.clone()).filter(|it| it.report.closed_timestamp > closed);
         }
         self.covered_upto
     }
@@ -392,10 +420,11 @@ mod tests {
         let mut tracker = StabilityTracker::default();
         let replica = replica(1, &[2, 3]);
         let stable = |tracker: &mut StabilityTracker| {
+            bound(tracker, &[2, 3], 500);
             tracker
                 .stable(
                     member(1),
-                    watermark(900),
+                    &watermark(900),
                     Timestamp::ZERO,
                     replica.cluster(),
                 )
@@ -405,8 +434,13 @@ mod tests {
         assert!(stable(&mut tracker).is_empty());
         tracker.record_heartbeat(heartbeat(3, 800, 0), 0, true);
         assert_eq!(stable(&mut tracker), watermark(700));
+        // The node lacks the writes of both reports, but its watermark has passed those of the first.
+        for (closed_ms, applied_ms) in [(750, 600), (780, 950)] {
+            tracker.record_heartbeat(heartbeat(2, closed_ms, applied_ms), 0, true);
+            assert_eq!(stable(&mut tracker), watermark(750));
+        }
         tracker.reset_agreement();
-        assert_eq!(stable(&mut tracker), watermark(700));
+        assert_eq!(stable(&mut tracker), watermark(750));
     }
 
     #[test]

@@ -25,6 +25,11 @@ pub(super) struct Timekeeper {
     vote: ClockVote,
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
+    /// The latest timestamp of a write that was not too far ahead when the replica applied it. A
+    /// write from the far future hides that one in `hlc`.
+    plausible_write: Timestamp,
+    /// The limit for `plausible_write`, from the latest reading of the wall time.
+    plausible_upto: Timestamp,
     /// The latest wall time that other members have checked, in milliseconds, and when this node
     /// took it. `None` until there is one.
     checked_time: Option<(u64, Millis)>,
@@ -36,6 +41,8 @@ impl Timekeeper {
         Self {
             vote: ClockVote::new(max_drift_ms, members, now),
             hlc: Timestamp::ZERO,
+            plausible_write: Timestamp::ZERO,
+            plausible_upto: Timestamp::ZERO,
             checked_time: None,
             max_drift_ms,
         }
@@ -63,18 +70,28 @@ impl Timekeeper {
 
     /// Moves the hybrid logical clock up to the timestamps of a peer's writes.
     pub(super) fn observe(&mut self, writes: &[Write]) {
-        let timestamps = writes.iter().map(|write| write.id().timestamp);
-        self.hlc = timestamps.fold(self.hlc, Timestamp::max);
+        for write in writes {
+            self.record_write(write.id().timestamp);
+        }
+    }
+
+    fn record_write(&mut self, timestamp: Timestamp) {
+        self.hlc = self.hlc.max(timestamp);
+        if timestamp <= self.plausible_upto {
+            self.plausible_write = self.plausible_write.max(timestamp);
+        }
     }
 
     /// Returns a new timestamp, which is larger than `seen`.
     pub(super) fn next_timestamp(&mut self, seen: Timestamp, wall_ms: u64) -> Timestamp {
-        self.hlc = self.hlc.tick(seen, wall_ms);
+        self.record_write(self.hlc.tick(seen, wall_ms));
         self.hlc
     }
 
     pub(super) fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
-        self.vote.read(raw_ms, now)
+        let wall = self.vote.read(raw_ms, now);
+        self.plausible_upto = Timestamp::from_ms(wall.ms.saturating_add(2 * self.max_drift_ms));
+        wall
     }
 
     pub(super) fn vote(&self) -> &ClockVote {
@@ -90,14 +107,14 @@ impl Timekeeper {
         self.checked_time.map_or(0, |(ms, _)| ms)
     }
 
-    /// Returns the latest of the wall time, the hybrid logical clock and `seen`.
+    /// Returns the latest of the wall time, the applied writes and `seen`.
     ///
     /// If a majority confirms `wall`, this function ignores timestamps more than twice
     /// `max_drift_ms` ahead of it. Any two majorities overlap, so such a timestamp must come from a
     /// wrong clock.
     pub(super) fn latest_plausible(&self, seen: [Timestamp; 2], wall: WallTime) -> Timestamp {
         let limit = self.time_limit(wall);
-        let seen = seen.into_iter().chain([self.hlc]);
+        let seen = seen.into_iter().chain([self.hlc, self.plausible_write]);
         let plausible = seen.filter(|timestamp| *timestamp <= limit);
         plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
     }
@@ -184,6 +201,17 @@ mod tests {
             ..wall(10)
         };
         assert_eq!(time.latest_plausible(seen, alone), seen[1]);
+    }
+
+    #[test]
+    fn a_write_from_the_far_future_does_not_mask_a_plausible_one() {
+        let mut time = Timekeeper::new(100, 1, 0);
+        time.wall_time(10, 0);
+        time.observe(&[write_after(2, 900, &[]), write_after(3, 150, &[])]);
+        assert_eq!(
+            time.latest_plausible([Timestamp::ZERO; 2], wall(10)).ms(),
+            150
+        );
     }
 
     #[test]

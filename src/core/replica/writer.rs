@@ -3,11 +3,17 @@
 //! Invariant: each identity writes to only one shard range, whose owners therefore receive all its
 //! writes without gaps. No identity is used again once it has been replaced.
 
+use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, Writer};
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::map::ShardMap;
-use crate::core::store::OpenTotals;
+use crate::core::store::PatchContext;
+
+/// An owner counts as silent after this time. It is also the shortest window of a total.
+const WINDOW_MIN_MS: Millis = 1_000;
+/// A longer window is this fraction of the silence. An hour then takes about a hundred totals.
+const WINDOWS_PER_SILENCE: Millis = 16;
 
 /// The writer of this node's new writes, and the end of its sequence.
 #[derive(Debug)]
@@ -21,17 +27,23 @@ pub(super) struct LocalWriter {
     last_written: Timestamp,
     /// Increments do not continue the totals that began at or below this timestamp.
     totals_ended: Timestamp,
+    /// The replica has every write that the other owners had reported by this time.
+    heard_at: Millis,
+    /// The GC horizon at the latest tick.
+    gc_horizon: Timestamp,
 }
 
 impl LocalWriter {
     /// Returns the state of a node that owns no shard.
-    pub(super) fn new(own: NodeIdentity) -> Self {
+    pub(super) fn new(own: NodeIdentity, now: Millis) -> Self {
         Self {
             member: own.member,
             current: None,
             next_generation: own.generation,
             last_written: Timestamp::ZERO,
             totals_ended: Timestamp::ZERO,
+            heard_at: now,
+            gc_horizon: Timestamp::ZERO,
         }
     }
 
@@ -68,14 +80,26 @@ impl LocalWriter {
         self.totals_ended = timestamp;
     }
 
+    /// Records the progress that a tick has found. `heard_at` is `None` while an owner has no report
+    /// that the replica has caught up with.
+    pub(super) fn record_progress(&mut self, heard_at: Option<Millis>, gc_horizon: Timestamp) {
+        self.heard_at = self.heard_at.max(heard_at.unwrap_or_default());
+        self.gc_horizon = gc_horizon;
+    }
+
     pub(super) fn current(&self) -> Option<Writer> {
         self.current
     }
 
-    pub(super) fn open_totals(&self) -> Option<OpenTotals> {
-        Some(OpenTotals {
+    pub(super) fn patch_context(&self, has_lives: bool, now: Millis) -> Option<PatchContext> {
+        let silence_ms = now.saturating_sub(self.heard_at);
+        let window_ms = WINDOW_MIN_MS.max(silence_ms / WINDOWS_PER_SILENCE);
+        Some(PatchContext {
             writer: self.current?,
-            ended_upto: self.totals_ended,
+            totals_ended_upto: self.totals_ended,
+            window_ms: (silence_ms > WINDOW_MIN_MS).then_some(window_ms),
+            gc_horizon: self.gc_horizon,
+            has_lives,
         })
     }
 }
@@ -87,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_node_that_returns_to_a_shard_range_is_a_new_writer_there() {
-        let mut writer = LocalWriter::new(replica(1, &[]).identity());
+        let mut writer = LocalWriter::new(replica(1, &[]).identity(), 0);
         let map = ShardMap::unsharded();
         writer.follow(&map);
         let first = writer.current().unwrap();
@@ -100,10 +124,21 @@ mod tests {
         );
 
         writer.follow(&ShardMap::initial([2, 3].map(member), 1).unwrap());
-        assert_eq!(writer.open_totals(), None);
+        assert_eq!(writer.patch_context(false, 0), None);
         writer.follow(&map);
         let second = writer.current().unwrap();
         assert!(second.range == first.range && second.generation > first.generation);
         assert_eq!(writer.record_write(Timestamp::from_ms(7)), Timestamp::ZERO);
+    }
+
+    #[test]
+    fn the_window_opens_after_a_second_of_silence_and_is_then_a_sixteenth_of_it() {
+        let mut writer = LocalWriter::new(replica(1, &[]).identity(), 0);
+        writer.follow(&ShardMap::unsharded());
+        writer.record_progress(Some(5_000), Timestamp::ZERO);
+        writer.record_progress(None, Timestamp::ZERO);
+        let windows = [6_000, 6_001, 21_000, 165_000];
+        let windows = windows.map(|now| writer.patch_context(false, now).unwrap().window_ms);
+        assert_eq!(windows, [None, Some(1_000), Some(1_000), Some(10_000)]);
     }
 }

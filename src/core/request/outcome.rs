@@ -10,7 +10,7 @@ use crate::core::write::patch::PatchError;
 pub enum KeyOutcome {
     /// A GET found a value.
     Found,
-    /// A GET or DELETE found no value.
+    /// A GET found no value, or a write that requires one. Nothing was written.
     Absent,
     /// A PUT wrote a key that did not exist.
     Created,
@@ -18,7 +18,9 @@ pub enum KeyOutcome {
     Replaced,
     /// A DELETE removed an existing key.
     Deleted,
-    /// A patch was written.
+    /// A forced DELETE found no value, and wrote its tombstone.
+    DeletedAbsent,
+    /// A patch or a touch was written.
     Patched {
         /// True if the key did not exist before, and exists afterwards.
         is_created: bool,
@@ -33,7 +35,11 @@ impl KeyOutcome {
     /// True if the request wrote or deleted the key.
     pub fn is_write(self) -> bool {
         match self {
-            Self::Created | Self::Replaced | Self::Deleted | Self::Patched { .. } => true,
+            Self::Created
+            | Self::Replaced
+            | Self::Deleted
+            | Self::DeletedAbsent
+            | Self::Patched { .. } => true,
             Self::Found | Self::Absent | Self::Conflict | Self::Rejected(_) => false,
         }
     }
@@ -41,12 +47,6 @@ impl KeyOutcome {
     /// True if the key's state has kept the write from being made, which ends an ordered batch.
     pub fn is_conflict(self) -> bool {
         matches!(self, Self::Conflict | Self::Rejected(_))
-    }
-
-    /// True if a write that ran without its waived dependencies must run again with them. The 404
-    /// of a DELETE would hide that the key may return.
-    pub fn voids_waiver(self) -> bool {
-        self == Self::Absent
     }
 }
 

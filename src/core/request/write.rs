@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
+use super::KeyOutcome;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 
@@ -19,10 +23,42 @@ pub struct ClientWrite {
     /// Makes the write conditional: the key must still have this
     /// [read token](crate::core::metadata::read_token). `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
+    /// The options that protocol 8 lacks.
+    pub options: WriteOptions,
+}
+
+/// The rarer options of a [`ClientWrite`]. The default has none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct WriteOptions {
+    /// Makes a patch move the key's deadline. A [`Change::Touch`] always has it.
+    pub expire: Option<Expire>,
+    /// Keeps a patch from creating its key.
+    pub if_exists: bool,
+    /// Makes a DELETE write its tombstone even if the key is absent.
+    pub force: bool,
+    /// The latest write that `Prefer: available` has skipped for an increment, or zero. That write
+    /// may be a reset, so the increment must not continue an older total.
+    pub waived_upto: Timestamp,
+}
+
+/// The deadline that a touch sets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Expire {
+    /// The key expires after this many milliseconds.
+    After(u64),
+    /// The key does not expire.
+    Never,
+}
+
+impl WriteOptions {
+    /// True if the write needs level 3.
+    pub fn needs_lives(self) -> bool {
+        self.expire.is_some() || self.if_exists
+    }
 }
 
 /// The kind of a [`ClientWrite`], with its content.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// Replaces the key's value.
     Put(Value),
@@ -30,6 +66,8 @@ pub enum Change {
     Delete,
     /// Changes a part of the key's value.
     Patch(Arc<Patch>),
+    /// Moves the deadline of the key, if it exists, and leaves its value.
+    Touch,
 }
 
 impl ClientWrite {
@@ -40,6 +78,7 @@ impl ClientWrite {
             change,
             ttl_ms: None,
             if_unchanged: None,
+            options: WriteOptions::default(),
         }
     }
 
@@ -58,6 +97,13 @@ impl ClientWrite {
         Self::new(key, Change::Patch(patch.into()))
     }
 
+    /// Returns an unconditional touch.
+    pub fn touch(key: Key, expire: Expire) -> Self {
+        let mut write = Self::new(key, Change::Touch);
+        write.options.expire = Some(expire);
+        write
+    }
+
     /// True if the write depends on the state of its key, so that the store must check it first.
     pub fn needs_check(&self) -> bool {
         self.if_unchanged.is_some() || !matches!(self.change, Change::Put(_))
@@ -69,12 +115,28 @@ impl ClientWrite {
         self.if_unchanged.is_none()
     }
 
+    /// Records that the write runs without dependencies, of which the latest has this timestamp.
+    pub fn waive(&mut self, upto: Timestamp) {
+        if self.change.is_increment() {
+            self.options.waived_upto = upto;
+        }
+    }
+
+    /// True if the write must run again with its waived dependencies after this outcome. The 404 of
+    /// a DELETE would hide that the key may return.
+    pub fn is_waiver_voided_by(&self, outcome: KeyOutcome) -> bool {
+        self.change == Change::Delete && outcome == KeyOutcome::Absent
+    }
+
     /// Returns the bytes that the write adds, or `None` if it only removes.
     pub fn added_bytes(&self) -> Option<usize> {
         match &self.change {
             Change::Put(value) => Some(value.size()),
             Change::Delete => None,
-            Change::Patch(patch) => (!patch.only_removes()).then(|| patch.bytes()),
+            Change::Patch(patch) if patch.only_removes() && self.options.expire.is_none() => None,
+            Change::Patch(patch) => Some(patch.bytes()),
+            // Only the check tells the size of the value that the lease copies.
+            Change::Touch => Some(0),
         }
     }
 }
@@ -84,8 +146,13 @@ impl Change {
     pub fn as_patch(&self) -> Option<&Arc<Patch>> {
         match self {
             Self::Patch(patch) => Some(patch),
-            Self::Put(_) | Self::Delete => None,
+            Self::Put(_) | Self::Delete | Self::Touch => None,
         }
+    }
+
+    /// True if the change writes cells, and leaves the key's version in place.
+    pub fn writes_cells(&self) -> bool {
+        matches!(self, Self::Patch(_) | Self::Touch)
     }
 
     /// True for the only change whose response has the key's new value.

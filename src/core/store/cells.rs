@@ -1,300 +1,250 @@
-//! The cells of one key, and the sums that make a patch cost only as much as it changes.
+//! The cells of one key, and the rules of protocol §22 for that key.
 //!
-//! [`KeyCells`] holds the rules of protocol §22 for one key. It knows the key's version, because
-//! that erases older cells, gives the key its type, and decides which tombstones must stay.
+//! [`KeyCells`] has three kinds of state:
+//!
+//! - The [`Lives`] are the key's version and its leases. They decide when each part expires.
+//! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
+//!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
+//! - The dependencies of all its patches and touches.
+//!
+//! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
+//! followed by [`Parts::follow`] or [`Parts::recount`].
 
 mod base;
+mod causes;
+mod garbage;
+mod groups;
 mod list;
+mod lives;
+mod parts;
 mod plan;
 mod read;
 mod stored;
 
 use std::sync::Arc;
 
-use self::base::Base;
-use self::list::CellList;
-pub use self::plan::{OpenTotals, PatchQuery};
+use self::causes::Causes;
+pub(super) use self::garbage::Garbage;
+use self::lives::Lives;
+use self::parts::Parts;
+pub use self::plan::{PatchContext, PatchQuery};
 pub use self::read::Detail;
-pub(super) use self::stored::{NameRef, StoredCell};
-use super::schedule::{ByCleanup, Cleanup};
+pub(super) use self::stored::NameRef;
 use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{Cell, CellChange, CellName, ValueType};
-use crate::core::write::{Content, Dependencies, Version, Write};
+use crate::core::write::cell::{Cell, CellChange, CellName};
+use crate::core::write::{Content, Dependencies, Value, Version, Write};
 
 /// The most cells in one of the writes that recreate a key.
 const CELLS_PER_WRITE_MAX: usize = 1_000;
 
-/// Sums over some cells.
-#[derive(Debug, Clone, Copy, Default)]
-struct Tally {
-    count: usize,
-    hash: u64,
-}
-
-impl Tally {
-    fn count(&mut self, hash: u64, is_added: bool) {
-        if is_added {
-            self.count += 1;
-            self.hash = self.hash.wrapping_add(hash);
-        } else {
-            self.count -= 1;
-            self.hash = self.hash.wrapping_sub(hash);
-        }
-    }
-}
-
-/// The cells with a value that have one type and one deadline. Most keys have one group.
-#[derive(Debug, Clone)]
-struct Group {
-    value_type: ValueType,
-    until: Timestamp,
-    tally: Tally,
-    amount: i128,
-}
-
-/// Sums over the tombstones that hide nothing, and can therefore be collected.
-#[derive(Debug, Clone, Copy)]
-struct Garbage {
-    count: usize,
-    /// The number of those that a removal has left.
-    removals: usize,
-    weight: usize,
-    /// For each kind of tombstone, a time at or before that of the first collection.
-    due: ByCleanup<Timestamp>,
-}
-
-impl Default for Garbage {
-    fn default() -> Self {
-        Self {
-            count: 0,
-            removals: 0,
-            weight: 0,
-            due: ByCleanup::NEVER,
-        }
-    }
-}
-
-impl Garbage {
-    fn count(&mut self, tombstone: &StoredCell, cleanup: Cleanup, is_added: bool) {
-        let is_removal = cleanup == Cleanup::CollectDeleted;
-        adjust(&mut self.count, 1, is_added);
-        adjust(&mut self.removals, is_removal.into(), is_added);
-        adjust(&mut self.weight, tombstone.weight(), is_added);
-        if is_added {
-            self.due[cleanup] = self.due[cleanup].min(tombstone.due_at());
-        }
-    }
-}
-
-fn adjust(sum: &mut usize, part: usize, is_added: bool) {
-    *sum = if is_added { *sum + part } else { *sum - part };
-}
-
-/// The cells of one key.
+/// The cells of one key. A copy shares the parts until one of the two changes them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct KeyCells {
-    base: Base,
-    cells: CellList,
-    groups: Vec<Group>,
-    /// The fields or members of the version that a cell overrides.
-    hidden: Tally,
-    garbage: Garbage,
-    /// The size of all cells in a message.
-    bytes: usize,
-    /// The memory of all cells.
-    weight: usize,
-    /// The patches that were applied. They and `deps` outlast overwritten cells, because a total
-    /// has the causes of all its increments.
-    writes: Dependencies,
-    deps: Dependencies,
-    newest: Option<WriteId>,
-    /// The latest deadline of a cell that became a tombstone.
-    expired_upto: Timestamp,
+    lives: Lives,
+    /// `None` while the key has no cell other than leases.
+    parts: Option<Arc<Parts>>,
+    /// These outlast overwritten cells, because a total has the causes of all its increments.
+    deps: Causes,
 }
 
+/// A cell's name and first write ID, by which a repair compares it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CellHeader<'a> {
+    pub(super) name: NameRef<'a>,
+    pub(super) first_id: WriteId,
+}
+
+/// Changes.
 impl KeyCells {
-    /// Returns the state of a key with this version and no cells. Takes time in proportion to the
-    /// size of the value.
+    /// Returns the state of a key with this version and no cells.
     pub(super) fn over(version: Option<&Version>) -> Self {
-        Self {
-            base: Base::of(version),
-            ..Self::default()
-        }
+        let mut cells = Self::default();
+        cells.lives.set_version(version);
+        cells
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.cells.len()
-    }
-
-    /// Returns the cells in the order of their names.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &StoredCell> {
-        self.cells.iter()
-    }
-
-    pub(super) fn get(&self, name: &CellName) -> Option<&StoredCell> {
-        self.cells.get(name.into())
-    }
-
-    /// Returns the largest write ID of any patch that was applied.
-    pub(super) fn newest(&self) -> Option<WriteId> {
-        self.newest
-    }
-
-    /// Applies the changes of one write. Returns true if any had an effect.
-    pub(super) fn apply(&mut self, changes: &[CellChange], deps: &Dependencies) -> bool {
-        let mut has_changed = false;
+    /// Applies the changes of one write. Returns the earliest time at which a reader can tell that:
+    /// zero for a new value, and [`Timestamp::MAX`] for a lease of nothing. Returns `None` if no
+    /// change had an effect.
+    pub(super) fn apply(
+        &mut self,
+        changes: &[CellChange],
+        deps: &Dependencies,
+    ) -> Option<Timestamp> {
+        let mut visible_from: Option<Timestamp> = None;
         for change in changes {
             if let Some(cell) = change.cell().filter(|it| self.accepts(change, it)) {
-                self.insert(cell.clone().into());
-                self.writes.clock.raise(cell.id.writer, cell.id.timestamp);
-                self.newest = self.newest.max(Some(cell.id));
-                has_changed = true;
+                let from = self.insert(cell.clone());
+                visible_from = Some(visible_from.map_or(from, |it| it.min(from)));
             }
         }
-        if has_changed {
+        if visible_from.is_some() {
             self.deps.merge(deps);
-            self.writes.clock.shrink_to_fit();
         }
-        has_changed
+        visible_from
     }
 
     fn accepts(&self, change: &CellChange, cell: &Cell) -> bool {
-        let is_later = match self.get(&cell.name) {
-            Some(old) => old.id() < cell.id,
+        let is_later = match self.id_of(&cell.name) {
+            Some(old) => old < cell.id,
             None => !matches!(change, CellChange::Continue(_)),
         };
-        is_later && !self.base.erases(cell.first_id())
+        is_later && !self.lives.erases(cell.first_id())
     }
 
-    /// Stores a cell in place of any with its name.
-    pub(super) fn insert(&mut self, cell: StoredCell) {
-        self.count(&cell, true);
-        if let Some(old) = self.cells.insert(cell) {
-            self.count(&old, false);
+    /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
+    pub(super) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
+        let CellName::Lease(life) = cell.name else {
+            let lives = &self.lives;
+            let parts = self.parts.get_or_insert_with(|| Parts::over(lives).into());
+            Arc::make_mut(parts).insert(cell.into(), lives);
+            return Timestamp::ZERO;
+        };
+        let before = self.lives.term();
+        self.lives.set_lease(life, &cell);
+        let after = self.lives.term();
+        let mut visible_from = Timestamp::MAX;
+        if before != after {
+            visible_from = before.live_until().min(after.live_until());
         }
+        if let Some(parts) = &mut self.parts {
+            visible_from = visible_from.min(Arc::make_mut(parts).follow(before, &self.lives));
+        }
+        visible_from
     }
 
+    /// Removes a cell without leaving a tombstone.
     pub(super) fn remove(&mut self, name: &CellName) {
-        if let Some(old) = self.cells.remove(name.into()) {
-            self.count(&old, false);
+        if let CellName::Lease(life) = name {
+            let is_used = self.uses(*life);
+            self.lives.remove_lease(*life);
+            if is_used {
+                self.recount();
+            }
+        } else if let Some(parts) = &mut self.parts {
+            Arc::make_mut(parts).remove(name.into(), &self.lives);
         }
     }
 
     /// Adopts the key's new version, and erases the cells that are older than it.
     pub(super) fn set_version(&mut self, version: Option<&Version>) {
-        self.base = Base::of(version);
-        for cell in self.take_cells().into_cells() {
-            if !self.base.erases(cell.first_id()) {
-                self.insert(cell);
-            }
-        }
+        self.lives.set_version(version);
+        self.recount();
     }
 
-    /// Replaces the cells whose deadline is at most `upto` by tombstones.
+    /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
+    /// concurrent touch or PUT may still move their deadline, but count as tombstones.
     pub(super) fn expire(&mut self, upto: Timestamp) {
-        let is_due =
-            |until: Timestamp| Timestamp::ZERO < until && until <= upto && until < Timestamp::MAX;
-        if self.groups.iter().any(|group| is_due(group.until)) {
-            for cell in self.take_cells().into_cells() {
-                let has_expired = is_due(cell.live_until());
-                self.insert(if has_expired {
-                    cell.into_expired()
-                } else {
-                    cell
-                });
-            }
+        let before = self.lives.term();
+        self.lives.expire(upto);
+        if let Some(parts) = &mut self.parts {
+            let parts = Arc::make_mut(parts);
+            parts.follow(before, &self.lives);
+            parts.expire(upto);
         }
     }
 
-    /// Removes all cells, and clears their sums.
-    fn take_cells(&mut self) -> CellList {
-        self.groups = Vec::new();
-        self.hidden = Tally::default();
-        self.garbage = Garbage::default();
-        self.bytes = 0;
-        self.weight = 0;
-        std::mem::take(&mut self.cells)
-    }
-
-    /// Adds a cell to all sums, or takes it out of them.
-    fn count(&mut self, cell: &StoredCell, is_added: bool) {
-        adjust(&mut self.bytes, cell.bytes(), is_added);
-        adjust(&mut self.weight, cell.weight(), is_added);
-        let hidden = self.base.hash_of_part(cell.name());
-        if let Some(hash) = hidden {
-            self.hidden.count(hash, is_added);
-        }
-        let Some(cleanup) = cell.cleanup() else {
-            return self.count_in_group(cell, is_added);
-        };
-        self.expired_upto = self.expired_upto.max(cell.deadline().unwrap_or_default());
-        if hidden.is_none() {
-            self.garbage.count(cell, cleanup, is_added);
+    fn recount(&mut self) {
+        if let Some(parts) = &mut self.parts {
+            Arc::make_mut(parts).recount(&self.lives);
         }
     }
 
-    fn count_in_group(&mut self, cell: &StoredCell, is_added: bool) {
-        let value_type = cell.name().value_type();
-        let until = cell.live_until();
-        let mut groups = self.groups.iter();
-        let found = groups.position(|it| (it.value_type, it.until) == (value_type, until));
-        let index = found.unwrap_or_else(|| {
-            self.groups.reserve_exact(1);
-            self.groups.push(Group {
-                value_type,
-                until,
-                tally: Tally::default(),
-                amount: 0,
-            });
-            self.groups.len() - 1
-        });
-        let group = &mut self.groups[index];
-        group.tally.count(cell.fingerprint(), is_added);
-        let sign = if is_added { 1 } else { -1 };
-        group.amount = group.amount.wrapping_add(cell.amount().wrapping_mul(sign));
-        if group.tally.count == 0 {
-            self.groups.swap_remove(index);
+    /// Frees the parts if no cell is left in them. Call it after each change.
+    pub(super) fn shrink(&mut self) {
+        self.parts.take_if(|parts| parts.cells().len() == 0);
+    }
+
+    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`.
+    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
+        self.deps.prune(gc_horizon, stable);
+        // A copy of the parts would take more memory than pruning frees.
+        if let Some(parts) = self.parts.as_mut().and_then(Arc::get_mut) {
+            parts.writes.prune(gc_horizon, stable);
+        }
+    }
+}
+
+/// Queries.
+impl KeyCells {
+    /// Returns the number of cells, including leases.
+    pub(super) fn len(&self) -> usize {
+        self.lives.leases().len() + self.parts.as_ref().map_or(0, |it| it.cells().len())
+    }
+
+    /// Returns the names and IDs of all cells.
+    pub(super) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
+        let leases = self.lives.leases().iter().map(lives::Lease::header);
+        leases.chain(self.stored_cells().map(stored::StoredCell::header))
+    }
+
+    /// Returns the cells whose latest write ID satisfies `is_wanted`, with the leases first.
+    pub(super) fn cells_where(
+        &self,
+        is_wanted: impl Fn(&WriteId) -> bool + Copy,
+    ) -> impl Iterator<Item = Arc<Cell>> {
+        let leases = self.lives.leases().iter();
+        let leases = leases.filter(move |it| is_wanted(&it.id));
+        let others = self.stored_cells().filter(move |it| is_wanted(&it.id()));
+        (leases.map(lives::Lease::to_cell)).chain(others.map(stored::StoredCell::to_cell))
+    }
+
+    fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {
+        self.parts.iter().flat_map(|parts| parts.cells().iter())
+    }
+
+    pub(super) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
+        match name {
+            CellName::Lease(life) => Some(self.lives.lease(*life)?.to_cell()),
+            _ => Some(self.parts.as_ref()?.cells().get(name.into())?.to_cell()),
         }
     }
 
-    /// Returns the tombstones that hide no part of the version.
-    pub(super) fn collectable(&self) -> impl Iterator<Item = &StoredCell> {
-        let tombstones = self.cells.tombstones();
-        tombstones.filter(|cell| self.base.hash_of_part(cell.name()).is_none())
-    }
-
-    /// Returns the first deadline, and for each kind of tombstone a time at or before that of the
-    /// first collection.
-    pub(super) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
-        let mut times = self.garbage.due;
-        times[Cleanup::Expire] = self.ends().min().unwrap_or(Timestamp::MAX);
-        times
-    }
-
-    /// Makes the times of the next collections exact, after tombstones have gone.
-    pub(super) fn refresh_collection_times(&mut self) {
-        let mut due = ByCleanup::NEVER;
-        for tombstone in self.collectable() {
-            if let Some(cleanup) = tombstone.cleanup() {
-                due[cleanup] = due[cleanup].min(tombstone.due_at());
-            }
+    fn id_of(&self, name: &CellName) -> Option<WriteId> {
+        match name {
+            CellName::Lease(life) => Some(self.lives.lease(*life)?.id),
+            _ => Some(self.parts.as_ref()?.cells().get(name.into())?.id()),
         }
-        self.garbage.due = due;
     }
 
-    /// Returns the deadlines of the version and of the cells with a value. They may repeat.
+    /// Returns the largest write ID of any lease, and of any patch that was applied.
+    pub(super) fn newest(&self) -> Option<WriteId> {
+        let leases = self.lives.leases().iter().map(|lease| lease.id);
+        leases
+            .max()
+            .max(self.parts.as_ref().and_then(|it| it.newest))
+    }
+
+    /// Returns the version's value and deadline under its lease, unless the key has no version or
+    /// the tombstone of a DELETE. The value is `None` once it is removed.
+    pub(super) fn leased_version(&self) -> Option<(Option<&Value>, Timestamp)> {
+        let deadline = self.lives.term().deadline;
+        (deadline > Timestamp::ZERO).then(|| (self.lives.value(), deadline))
+    }
+
+    /// Returns the content of the version as its PUT has written it, if a lease may override that.
+    pub(super) fn unleased_content(&self) -> Option<Content> {
+        self.lives.unleased_content()
+    }
+
+    /// Returns the deadlines of the values that are not removed yet. They may repeat.
     pub(super) fn deadlines(&self) -> impl Iterator<Item = Timestamp> {
         self.ends().filter(|end| *end < Timestamp::MAX)
     }
 
     /// Returns the times up to which the version and the groups have a value.
     fn ends(&self) -> impl Iterator<Item = Timestamp> {
-        let groups = self.groups.iter().map(|group| group.until);
-        groups.chain(self.base.value.as_ref().map(|_| self.base.until))
+        let ends = self.groups().iter().map(groups::Group::live_until);
+        let ends = ends.chain([self.lives.term().live_until()]);
+        ends.filter(|end| *end > Timestamp::ZERO)
+    }
+
+    fn groups(&self) -> &[groups::Group] {
+        self.parts.as_ref().map_or(&[], |parts| parts.groups())
     }
 
     /// Returns the time from which the key is absent.
@@ -302,12 +252,17 @@ impl KeyCells {
         self.ends().max().unwrap_or_default()
     }
 
-    /// Sums the hashes of the cells and of the hidden names whose end satisfies `condition`.
+    /// Sums the hashes of the cells and of the hidden names whose end satisfies `condition`. Leases
+    /// have no hash, so a touch changes no fingerprint.
     pub(super) fn hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
-        let groups = self.groups.iter().map(|it| (it.until, it.tally.hash));
-        let parts = groups.chain([(self.base.until, self.hidden.hash)]);
-        let hashes = parts.filter_map(|(end, hash)| condition(end).then_some(hash));
-        hashes.fold(0, u64::wrapping_add)
+        let Some(parts) = &self.parts else {
+            return 0;
+        };
+        let groups = parts.groups().iter();
+        let groups = groups.map(|group| (group.live_until(), group.sums.hash));
+        let all = groups.chain([(self.lives.term().live_until(), parts.hidden().hash)]);
+        let selected = all.filter(|(end, _)| *end > Timestamp::ZERO && condition(*end));
+        selected.fold(0, |sum, (_, hash)| sum.wrapping_add(hash))
     }
 
     /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
@@ -315,52 +270,37 @@ impl KeyCells {
         if self.len() == 0 {
             return StoreSummary::default();
         }
-        let entries = self.writes.clock.len() + self.deps.clock.len();
-        let bytes = weights::PATCHED_KEY
+        let bytes = weights::KEY_CELLS
             + weights::text(key.as_bytes().len())
-            + entries * weights::CLOCK_ENTRY
-            + self.base.weight()
-            + self.cells.shared_weight()
-            + self.weight;
+            + self.deps.weight()
+            + self.lives.weight()
+            + self.parts.as_ref().map_or(0, |parts| parts.weight());
+        let has_value = self.live_until() > Timestamp::ZERO;
         StoreSummary {
-            keys: u64::from(self.base.value.is_none() && !self.groups.is_empty()),
-            tombstones: self.garbage.count as u64,
-            deletes: self.garbage.removals as u64,
+            keys: u64::from(has_value && self.lives.value().is_none()),
             cells: self.len() as u64,
             bytes: bytes as u64,
-            tombstone_bytes: self.garbage.weight as u64,
             hash: self.hash_where(|end| end == Timestamp::MAX),
             expiring_hash: self.hash_where(|end| (cutoff..Timestamp::MAX).contains(&end)),
+            ..self.tombstone_summary()
         }
     }
 
-    /// Returns the patches' dependencies, apart from those that every owner has.
-    pub(super) fn deps(&self) -> &Dependencies {
-        &self.deps
+    /// Returns the dependencies of the patches and touches, apart from those that every owner has.
+    pub(super) fn deps(&self) -> Dependencies {
+        self.deps.to_dependencies()
     }
 
     /// True while the clocks have entries that [`KeyCells::prune`] may drop later.
     pub(super) fn has_unpruned(&self) -> bool {
-        !self.writes.clock.is_empty() || !self.deps.clock.is_empty()
-    }
-
-    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`.
-    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
-        for set in [&mut self.writes, &mut self.deps] {
-            let entries = set.clock.len();
-            (set.clock).retain(|writer, upto| upto > gc_horizon.min(stable.get(&writer.member)));
-            if set.clock.len() < entries {
-                set.base = set.base.max(stable.highest());
-                set.clock.shrink_to_fit();
-            }
-        }
+        self.deps.has_entries() || (self.parts.as_ref()).is_some_and(|it| it.writes.has_entries())
     }
 
     /// Returns the write that makes `changes` at another replica or in the log, unless it is empty.
     pub(super) fn write_of(&self, key: &Key, changes: Vec<CellChange>) -> Option<Write> {
         let version = Version {
-            id: self.newest.filter(|_| !changes.is_empty())?,
-            deps: Arc::new(self.deps.clone()),
+            id: self.newest().filter(|_| !changes.is_empty())?,
+            deps: Arc::new(self.deps()),
             content: Content::Patch(changes.into()),
         };
         Some(Write {
@@ -372,7 +312,7 @@ impl KeyCells {
     /// Returns the writes that recreate all cells. Each is small, because a member takes far more
     /// memory in a write than in the store.
     pub(super) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
-        let mut changes = self.iter().map(|cell| CellChange::Set(cell.to_cell()));
+        let mut changes = self.cells_where(|_| true).map(CellChange::Set);
         std::iter::from_fn(move || {
             self.write_of(key, changes.by_ref().take(CELLS_PER_WRITE_MAX).collect())
         })

@@ -212,8 +212,10 @@ impl Store {
                         let version = version.into_trusted().into();
                         self.apply(Write { key, version });
                     }
-                    StoredChange::Remove(key) => self.remove(&key),
-                    StoredChange::RemoveCell(key, name) => self.remove_cell(&key, &name),
+                    StoredChange::Remove(key) => drop(self.remove(&key)),
+                    StoredChange::RemoveCell(key, name) => {
+                        self.remove_cells(&key, [&name].into_iter());
+                    }
                     StoredChange::Clear(slots) => {
                         let non_empty = |slot: &Slot| !self.slots[usize::from(*slot)].is_empty();
                         let non_empty: SlotSet = slots.iter().filter(non_empty).collect();

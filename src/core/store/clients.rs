@@ -2,41 +2,48 @@
 
 use std::sync::Arc;
 
-use super::cells::{Detail, OpenTotals, PatchQuery};
-use super::{ApplyOutcome, Store};
+use super::cells::{Detail, PatchContext, PatchQuery};
+use super::{ApplyOutcome, Store, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
 use crate::core::request::{Change, ClientWrite, KeyOutcome, KeyResult};
 use crate::core::write::Write;
-use crate::core::write::patch::PatchPlan;
+use crate::core::write::patch::Patch;
+use crate::core::write::plan::PatchPlan;
 
-/// The facts about a key on which a checked write builds. Only a patch needs any.
+/// The facts about a key on which a checked write builds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WritePlan {
-    /// The deadline and the total that a patch continues.
+    /// The life, the deadline and the total that a patch continues.
     pub patch: PatchPlan,
-    /// True if the patch creates its key. The check decides that, as it decides whether the `ttl`
-    /// applies: another replica's patch may arrive before the write.
-    pub creates_key: bool,
-    /// The most bytes that the patch adds to the store. Zero if it only removes what exists.
+    /// The outcome of a patch or a forced DELETE. The check decides it, as it decides whether the
+    /// `ttl` applies: another replica's patch may arrive before the write.
+    pub outcome: Option<KeyOutcome>,
+    /// The most bytes that a patch or a DELETE adds to the store. Zero if it only removes what
+    /// exists.
     pub added_bytes: usize,
 }
 
 impl Store {
     /// Answers a GET at the time `now`.
     pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
-        self.look_up(key, now, Detail::Value)
+        let state = self.read(key, now, Detail::Value).map(Arc::new);
+        let outcome = match &state {
+            Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,
+            _ => KeyOutcome::Absent,
+        };
+        KeyResult { outcome, state }
     }
 
-    /// Checks a write against the state of its key at `now`. An increment may continue `totals`.
+    /// Checks a write against the state of its key at `now`.
     ///
     /// # Errors
     /// The result for the client, if the write must not be made.
     pub fn check_write(
         &self,
         write: &ClientWrite,
-        totals: OpenTotals,
+        context: PatchContext,
         now: Timestamp,
     ) -> Result<WritePlan, KeyResult> {
         let key = &write.key;
@@ -51,39 +58,68 @@ impl Store {
         {
             return Err(failure(KeyOutcome::Conflict, Detail::Value));
         }
+        let options = write.options;
+        let exists = || self.has_value(key, now);
         match &write.change {
             Change::Put(_) => Ok(WritePlan::default()),
-            Change::Delete => match self.look_up(key, now, Detail::Outline) {
-                absent if absent.outcome == KeyOutcome::Absent => Err(absent),
-                _ => Ok(WritePlan::default()),
-            },
-            Change::Patch(patch) => {
+            Change::Delete if options.force => Ok(self.plan_forced_delete(key, now)),
+            Change::Delete if exists() => Ok(WritePlan::default()),
+            Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
+            Change::Patch(_) | Change::Touch => {
+                let patch = write.change.as_patch().map(Arc::as_ref);
+                let cells = self.cells_or_none(key);
+                let is_absent = cells.live_until() <= now;
+                if is_absent && (options.if_exists || patch.is_none()) {
+                    return Err(failure(KeyOutcome::Absent, Detail::Outline));
+                }
                 let query = PatchQuery {
                     patch,
                     ttl_ms: write.ttl_ms,
+                    options,
                     now,
-                    totals,
+                    context,
                 };
                 let rejection = |error| failure(KeyOutcome::Rejected(error), Detail::Outline);
-                self.meter.count_keys(patch.cell_count());
-                let cells = self.cells_or_none(key);
+                self.meter.count_keys(patch.map_or(1, Patch::cell_count));
+                let (plan, added_bytes) = cells.plan(query).map_err(rejection)?;
+                let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
                 Ok(WritePlan {
-                    patch: cells.plan(query).map_err(rejection)?,
-                    added_bytes: cells.room_for(patch),
-                    creates_key: !self.has_value(key, now) && !patch.only_removes(),
+                    patch: plan,
+                    added_bytes,
+                    outcome: Some(KeyOutcome::Patched { is_created }),
                 })
             }
         }
     }
 
-    /// Applies a write that a client has made at this replica. The outcome of a PUT or DELETE
-    /// depends on whether the key had a value at `now`, and that of a patch on `creates_key`.
-    pub fn apply_local(&mut self, write: Write, creates_key: bool, now: Timestamp) -> KeyResult {
+    fn plan_forced_delete(&self, key: &Key, now: Timestamp) -> WritePlan {
+        let is_known = self.key_cells(key).is_some() || self.version(key).is_some();
+        WritePlan {
+            outcome: Some(if self.has_value(key, now) {
+                KeyOutcome::Deleted
+            } else {
+                KeyOutcome::DeletedAbsent
+            }),
+            added_bytes: if is_known {
+                0
+            } else {
+                weights::tombstone_max(key)
+            },
+            ..WritePlan::default()
+        }
+    }
+
+    /// Applies a write that a client has made at this replica. Unless its check has `decided` the
+    /// outcome, that depends on whether the key had a value at `now`.
+    pub fn apply_local(
+        &mut self,
+        write: Write,
+        decided: Option<KeyOutcome>,
+        now: Timestamp,
+    ) -> KeyResult {
         if write.is_patch() {
             return KeyResult {
-                outcome: KeyOutcome::Patched {
-                    is_created: creates_key,
-                },
+                outcome: decided.unwrap_or(KeyOutcome::Patched { is_created: false }),
                 state: Some(Arc::new(self.apply_local_patch(write, now))),
             };
         }
@@ -103,17 +139,8 @@ impl Store {
             (false, false) => KeyOutcome::Absent,
         };
         KeyResult {
-            outcome,
+            outcome: decided.unwrap_or(outcome),
             state: Some(version),
         }
-    }
-
-    fn look_up(&self, key: &Key, now: Timestamp, detail: Detail) -> KeyResult {
-        let state = self.read(key, now, detail).map(Arc::new);
-        let outcome = match &state {
-            Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,
-            _ => KeyOutcome::Absent,
-        };
-        KeyResult { outcome, state }
     }
 }

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use super::cells::KeyCells;
 use super::schedule::Cleanup;
 use super::table::{KeyHash, Row};
 use super::{SlotData, Store, StoreSummary};
@@ -59,8 +58,7 @@ impl SlotData {
 }
 
 impl Store {
-    /// Replaces the values and cells whose deadline is at most `upto` with tombstones, as far as
-    /// the step's budget allows.
+    /// Removes the values whose deadline is at most `upto`, as far as the step's budget allows.
     pub fn expire(&mut self, upto: Timestamp) {
         while !self.meter.is_spent()
             && let Some(slot) = self.first_due(Cleanup::Expire, upto)
@@ -78,22 +76,18 @@ impl Store {
     /// All parts of the key expire in one step, so that no repair copies a part of its value.
     fn expire_key(&mut self, key: &Key, upto: Timestamp) {
         self.meter.count_keys(1);
+        if let Some(cells) = self.key_cells(key) {
+            self.meter.count_keys(cells.len());
+            return self.change_cells(key, |cells| cells.expire(upto));
+        }
         let hash = KeyHash::of(key);
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-        let cell_count = data.cells.get(key).map(KeyCells::len);
         let due = (data.versions.find(hash, key))
             .filter(|row| row.cleanup() == Some(Cleanup::Expire) && row.due_at() <= upto);
-        if let Some(position) = due.map(|row| row.position) {
+        if let Some((position, deadline)) = due.map(|row| (row.position, row.due_at())) {
             self.ledger.untrack(hash, data, position);
-            data.versions.expire(position);
+            data.versions.set_content(position, None, deadline);
             self.ledger.track(hash, data, position);
-            if cell_count.is_some() {
-                self.rebase_cells(key);
-            }
-        }
-        if let Some(count) = cell_count {
-            self.meter.count_keys(count);
-            self.change_cells(key, |cells| cells.expire(upto));
         }
     }
 

@@ -215,7 +215,7 @@ impl Store {
             let changes = patch.write.version.content.cell_changes()?.iter();
             for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
                 match replaced {
-                    Some(cell) => cells.insert(cell.clone().into()),
+                    Some(cell) => drop(cells.insert(cell.clone())),
                     None => cells.remove(change.identity().0),
                 }
             }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
-use super::cells::{NameRef, StoredCell};
+use super::cells::{CellHeader, NameRef};
 use super::recent_deletes::CopiedDeletes;
 use super::table::Row;
 use crate::core::clock::Clock;
@@ -219,9 +219,9 @@ impl Store {
         let mut bytes = 0;
         let keys = self.slots[usize::from(slot)].cells.iter();
         for (key, cells) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
-            let wanted = (cells.iter())
-                .filter(|cell| complete_upto.is_none() || !peer_clock.covers(&cell.id()))
-                .map(|cell| CellChange::storing(cell.to_cell(), |id| peer_clock.covers(id)));
+            let wanted = cells
+                .cells_where(|id| complete_upto.is_none() || !peer_clock.covers(id))
+                .map(|cell| CellChange::storing(cell, |id| peer_clock.covers(id)));
             let write = cells.write_of(key, wanted.collect());
             examined += cells.len();
             bytes += write.as_ref().map_or(0, Write::weight);
@@ -271,20 +271,19 @@ impl Store {
         let rows = data.versions.rows().filter(is_deleted);
         let mut deleted: Vec<_> = rows.map(|it| (it.key().clone(), None)).collect();
         for (key, cells) in data.cells.iter() {
-            let is_unlisted = |cell: &&StoredCell| {
-                let first = cell.first_id();
-                clock.covers(&first) && !listed.contains(&(key, cell.name(), first))
+            let is_unlisted = |it: &CellHeader| {
+                clock.covers(&it.first_id) && !listed.contains(&(key, it.name, it.first_id))
             };
-            let unlisted = cells.iter().filter(is_unlisted);
-            deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.to_name()))));
+            let unlisted = cells.headers().filter(is_unlisted);
+            deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.name.to_name()))));
         }
         deleted.sort_unstable();
         for (key, cell) in deleted {
             match cell {
-                Some(name) => self.remove_cell(&key, &name),
-                None => self.remove(&key),
+                Some(name) => self.remove_cells(&key, [&name].into_iter()),
+                None => drop(self.remove(&key)),
             }
-            self.note_changed(&key);
+            self.note_changed(&key, Timestamp::ZERO);
             // The peer may have collected a tombstone that this store has not collected yet.
             self.recent_deletes.record(key, peer.gc_horizon.highest());
         }

@@ -1,18 +1,24 @@
 //! The store's keys with cells: applying patches, reading them, and keeping the ledger in step.
 //!
 //! Cells lie beside a slot's versions, so a plain key pays one test for an empty vector.
+//!
+//! Invariant: the record of a key with cells has the value and the deadline that the version has
+//! under its lease. Counts, digests and lists therefore treat it like any other record. The cells
+//! keep the version's own deadline, for repairs and the log.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::cells::{Detail, KeyCells, PatchQuery, StoredCell};
+use super::cells::{Detail, KeyCells, PatchQuery};
+use super::table::KeyHash;
 use super::{ApplyOutcome, Store};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::slot_of;
-use crate::core::write::cell::{CellChange, CellName, ValueType};
-use crate::core::write::patch::{PatchError, PatchPlan};
+use crate::core::write::cell::{CellChange, CellName};
+use crate::core::write::patch::PatchError;
+use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Value, Version, Write};
 
 /// A key whose version and cells have fewer bytes is merged for each reader, which costs no more
@@ -38,29 +44,19 @@ impl Store {
         now: Timestamp,
         detail: Detail,
     ) -> Version {
-        let value = |value_type, fingerprint| {
-            let ready = cells.ready_value(value_type, now, detail);
-            ready.unwrap_or_else(|| self.merged_value(key, cells, value_type, fingerprint, now))
-        };
-        let mut state = cells.read(key, self.version(key).as_ref(), id, now, value);
+        let merge = |fingerprint| self.merged_value(key, cells, fingerprint, now);
+        let mut state = cells.read(key, self.version(key).as_ref(), id, now, detail, merge);
         // A part may be absent by a removal whose tombstone is gone.
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
         state
     }
 
-    fn merged_value(
-        &self,
-        key: &Key,
-        cells: &KeyCells,
-        value_type: ValueType,
-        fingerprint: u64,
-        now: Timestamp,
-    ) -> Value {
+    fn merged_value(&self, key: &Key, cells: &KeyCells, fingerprint: u64, now: Timestamp) -> Value {
         let merge = || {
             self.merges.set(self.merges.get() + 1);
             self.meter.count_bytes(cells.merge_bytes());
-            cells.merge(value_type, now)
+            cells.merge(now)
         };
         if cells.merge_bytes() < CACHED_BYTES_MIN {
             return merge();
@@ -88,7 +84,7 @@ impl Store {
     /// # Errors
     /// [`PatchError`] if the key does not take the patch.
     pub fn plan_patch(&self, key: &Key, query: PatchQuery) -> Result<PatchPlan, PatchError> {
-        self.cells_or_none(key).plan(query)
+        Ok(self.cells_or_none(key).plan(query)?.0)
     }
 
     /// True if the key has a value at `now`.
@@ -132,27 +128,35 @@ impl Store {
         self.meter.count_keys(changes.len());
         if self.journal.is_running() {
             let cells = self.key_cells(key);
-            let old = |it: &CellChange| cells?.get(it.identity().0).map(StoredCell::to_cell);
+            let old = |it: &CellChange| cells?.get(it.identity().0);
             let replaced = changes.iter().map(old).collect();
             self.journal.record_patch(write, replaced);
         }
-        if !self.change_cells(key, |cells| cells.apply(changes, &write.version.deps)) {
+        let applied = self.change_cells(key, |cells| cells.apply(changes, &write.version.deps));
+        let Some(visible_from) = applied else {
             return ApplyOutcome::Superseded;
-        }
+        };
         if let Some(change_log) = &mut self.change_log {
+            self.meter.count_bytes(write.version.content.bytes());
             change_log.record_put(write);
         }
-        self.note_changed(key);
+        self.note_changed(key, visible_from);
         ApplyOutcome::Patched
     }
 
-    /// Removes a cell without leaving a tombstone.
-    pub(super) fn remove_cell(&mut self, key: &Key, name: &CellName) {
-        if let Some(change_log) = &mut self.change_log {
-            change_log.record_remove_cell(key, name);
+    /// Removes cells without leaving tombstones.
+    pub(super) fn remove_cells<'a>(
+        &mut self,
+        key: &Key,
+        names: impl Iterator<Item = &'a CellName> + Clone,
+    ) {
+        for name in names.clone() {
+            self.meter.count_keys(1);
+            if let Some(change_log) = &mut self.change_log {
+                change_log.record_remove_cell(key, name);
+            }
         }
-        self.meter.count_keys(1);
-        self.change_cells(key, |cells| cells.remove(name));
+        self.change_cells(key, |cells| names.for_each(|name| cells.remove(name)));
     }
 
     /// Tells the cells of a key that its version has changed or gone.
@@ -166,13 +170,14 @@ impl Store {
         self.meter.count_keys(count);
     }
 
-    /// Runs `change` on the cells of a key, and updates the ledger and the index.
+    /// Runs `change` on the cells of a key, and updates its record, the ledger and the index.
     pub(super) fn change_cells<T>(
         &mut self,
         key: &Key,
         change: impl FnOnce(&mut KeyCells) -> T,
     ) -> T {
-        let slot = slot_of(key);
+        let hash = KeyHash::of(key);
+        let slot = hash.slot();
         let found = self.slots[usize::from(slot)].cells.search(key);
         let fresh = found.is_err().then(|| self.cells_over_version(key));
         let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
@@ -181,20 +186,32 @@ impl Store {
             data.cells.insert(index, key.clone(), cells);
         }
         let entry = &mut data.cells.entries_mut()[index];
-        let cells = Arc::make_mut(&mut entry.cells);
+        let cells = &mut *entry.cells;
         (self.ledger).untrack_cells(slot, &mut data.summary, key, cells);
         let result = change(cells);
+        cells.shrink();
         (self.ledger).track_cells(slot, &mut data.summary, key, cells);
         let newest = cells.newest().map(|id| id.timestamp);
         data.newest = data.newest.max(newest.unwrap_or_default());
         data.has_unpruned_cells |= cells.has_unpruned();
         let is_gone = cells.len() == 0;
+        // The times include that of the version, which the record takes over if no cell is left.
+        entry.due = cells.cleanup_times();
+        self.ledger.schedule(slot, entry.due);
+        let outdated = cells.leased_version().and_then(|(value, deadline)| {
+            let row = data.versions.find(hash, key)?;
+            let is_current = row.value().is_some() == value.is_some()
+                && row.deadline().unwrap_or(Timestamp::MAX) == deadline;
+            (!is_current).then(|| (row.position, value.cloned(), deadline))
+        });
+        if let Some((position, value, deadline)) = outdated {
+            self.ledger.untrack(hash, data, position);
+            data.versions.set_content(position, value, deadline);
+            self.ledger.track(hash, data, position);
+        }
         if is_gone {
             data.cells.remove(index);
             self.merge_cache.get_mut().forget(key);
-        } else {
-            entry.due = cells.cleanup_times();
-            self.ledger.schedule(slot, entry.due);
         }
         if found.is_err() != is_gone {
             self.update_index(key);

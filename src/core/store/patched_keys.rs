@@ -3,8 +3,6 @@
 //! Each entry repeats the times of its key's next cleanups, so that a scan for due keys follows no
 //! pointer.
 
-use std::sync::Arc;
-
 use super::cells::KeyCells;
 use super::schedule::{ByCleanup, Cleanup};
 use crate::core::id::Key;
@@ -13,7 +11,7 @@ use crate::core::id::timestamp::Timestamp;
 #[derive(Debug, Clone)]
 pub(super) struct PatchedKey {
     pub(super) key: Key,
-    pub(super) cells: Arc<KeyCells>,
+    pub(super) cells: Box<KeyCells>,
     /// A copy of [`KeyCells::cleanup_times`], so that a scan of the slot reads no cells. Each
     /// change of the cells must update it.
     pub(super) due: ByCleanup<Timestamp>,
@@ -51,7 +49,7 @@ impl PatchedKeys {
         let entry = PatchedKey {
             key,
             due: cells.cleanup_times(),
-            cells: Arc::new(cells),
+            cells: Box::new(cells),
         };
         self.0.insert(index, entry);
     }

@@ -95,12 +95,11 @@ impl Store {
         self.meter.count_scan(4 * data.cells.len());
         let entries = data.cells.entries_mut().iter_mut();
         for entry in entries.filter(|it| it.cells.has_unpruned()) {
-            if let Some(cells) = Arc::get_mut(&mut entry.cells) {
-                self.meter.count_keys(1);
-                (self.ledger).untrack_cells(slot, &mut data.summary, &entry.key, cells);
-                cells.prune(gc_horizon, stable);
-                (self.ledger).track_cells(slot, &mut data.summary, &entry.key, cells);
-            }
+            let cells = &mut entry.cells;
+            self.meter.count_keys(1);
+            (self.ledger).untrack_cells(slot, &mut data.summary, &entry.key, cells);
+            cells.prune(gc_horizon, stable);
+            (self.ledger).track_cells(slot, &mut data.summary, &entry.key, cells);
             data.has_unpruned_cells |= entry.cells.has_unpruned();
         }
     }

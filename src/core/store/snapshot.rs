@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::{Detail, SlotData, Store};
+use super::{SlotData, Store};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
@@ -100,9 +100,7 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
         }
     }
     for (key, cells) in data.cells.iter() {
-        if let Some((value_type, until)) = cells.lead(now) {
-            let ready = cells.ready_value(value_type, now, Detail::Value);
-            let value = ready.unwrap_or_else(|| cells.merge(value_type, now));
+        if let Some((value, until)) = cells.value_at(now) {
             push_line(lines, key, &value, until);
         }
     }

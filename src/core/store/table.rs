@@ -258,12 +258,16 @@ impl VersionTable {
             .filter(move |row| row.due_at() <= upto)
     }
 
-    /// Returns the time of the first `cleanup`, or [`Timestamp::MAX`] if none is needed.
-    pub(super) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
+    /// Returns the time of the first `cleanup` among the keys that `includes` selects, or
+    /// [`Timestamp::MAX`] if none is needed.
+    pub(super) fn next_due(&self, cleanup: Cleanup, includes: impl Fn(&Key) -> bool) -> Timestamp {
         let mut first = Timestamp::MAX;
         for (position, mark) in (0..).zip(&self.marks) {
             if mark.is_for(cleanup) && mark.time() < first {
-                first = first.min(self.row(position).due_at());
+                let row = self.row(position);
+                if includes(row.key()) {
+                    first = first.min(row.due_at());
+                }
             }
         }
         first
@@ -366,11 +370,20 @@ impl VersionTable {
         position
     }
 
-    /// Replaces a value that has a deadline with its tombstone.
-    pub(super) fn expire(&mut self, position: Position) {
-        let index = position as usize;
-        self.records[index].value = OptionalValue::new(None);
-        self.marks[index] = Mark::new(Cleanup::CollectExpired, self.marks[index].time());
+    /// Gives the record of a PUT this value and deadline. Without a value it is an expired one.
+    pub(super) fn set_content(
+        &mut self,
+        position: Position,
+        value: Option<Value>,
+        deadline: Timestamp,
+    ) {
+        let mark = match (&value, deadline) {
+            (Some(_), Timestamp::MAX) => Mark::default(),
+            (Some(_), _) => Mark::new(Cleanup::Expire, deadline),
+            (None, _) => Mark::new(Cleanup::CollectExpired, deadline),
+        };
+        self.records[position as usize].value = OptionalValue::new(value);
+        self.set_mark(position as usize, mark);
     }
 
     fn set_mark(&mut self, index: usize, mark: Mark) {

@@ -6,14 +6,13 @@
 //! never do: they are the bulk that made the cluster forget the node. A removed field or member
 //! counts as a DELETE.
 
-use super::cells::{KeyCells, StoredCell};
+use super::cells::{Garbage, KeyCells};
 use super::schedule::Cleanup;
 use super::{Store, StoreLimits};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
-use crate::core::write::cell::CellName;
 
 /// Whether the store must keep the tombstones of DELETEs below the GC horizon, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -35,15 +34,6 @@ pub struct Collection {
     pub tombstones: usize,
     /// True if any of them was that of a DELETE which a member that is away can now undo.
     pub has_dropped_deletes: bool,
-}
-
-/// A tombstone that can be collected.
-struct Collectable {
-    due_at: Timestamp,
-    id: WriteId,
-    key: Key,
-    /// `None` for the key's version.
-    cell: Option<CellName>,
 }
 
 impl Store {
@@ -111,21 +101,13 @@ impl Store {
         count_max: usize,
     ) -> usize {
         let count_max = count_max.min(self.meter.allowance());
-        let tombstones = self.oldest_tombstones(slot, cleanup, upto, count_max);
-        let count = tombstones.len();
-        for Collectable {
-            due_at,
-            id,
-            key,
-            cell,
-        } in tombstones
-        {
-            self.collected.raise(id.writer, id.timestamp);
-            match cell {
-                Some(name) => self.remove_cell(&key, &name),
-                None => self.remove(&key),
-            }
+        let mut count = 0;
+        for (due_at, key, garbage) in self.oldest_garbage(slot, cleanup, upto, count_max) {
+            count += self.discard(&key, &garbage);
             self.recent_deletes.record(key, due_at);
+            if count >= count_max {
+                break;
+            }
         }
         let patched = self.slots[usize::from(slot)].cells.due(cleanup, upto);
         for key in patched.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
@@ -135,33 +117,38 @@ impl Store {
         count
     }
 
-    fn oldest_tombstones(
+    /// Removes `garbage` from a key, and returns the number of its versions and cells.
+    fn discard(&mut self, key: &Key, garbage: &Garbage) -> usize {
+        let cells = self.key_cells(key);
+        let cells = cells.map_or_else(Vec::new, |cells| cells.cells_of_garbage(garbage));
+        if !cells.is_empty() {
+            self.remove_cells(key, cells.iter().map(|(name, _)| name));
+        }
+        let version = (*garbage == Garbage::Version).then(|| self.remove(key));
+        let ids = cells.iter().map(|(_, id)| *id).chain(version.flatten());
+        let raise = |id: &WriteId| self.collected.raise(id.writer, id.timestamp);
+        ids.inspect(raise).count()
+    }
+
+    fn oldest_garbage(
         &self,
         slot: Slot,
         cleanup: Cleanup,
         upto: Timestamp,
         count_max: usize,
-    ) -> Vec<Collectable> {
+    ) -> Vec<(Timestamp, Key, Garbage)> {
         let data = self.scan(slot);
         let rows = data.versions.due(cleanup, upto);
-        let mut due: Vec<(Timestamp, WriteId, &Key, Option<&StoredCell>)> =
-            (rows.map(|row| (row.due_at(), row.id(), row.key(), None))).collect();
+        let plain = rows.filter(|row| data.is_plain(row.key()));
+        let mut due: Vec<_> =
+            (plain.map(|row| (row.due_at(), row.key(), Garbage::Version))).collect();
         for (key, cells) in data.cells.due(cleanup, upto) {
             self.meter.count_scan(cells.len());
-            let tombstones = cells
-                .collectable()
-                .filter(|it| it.cleanup() == Some(cleanup));
-            let tombstones = tombstones.filter(|it| it.due_at() <= upto).take(count_max);
-            due.extend(tombstones.map(|it| (it.due_at(), it.id(), key, Some(it))));
+            let garbage = cells.garbage(cleanup, upto, count_max);
+            due.extend(garbage.map(|(due_at, garbage)| (due_at, key, garbage)));
         }
         due.sort_by_key(|(due_at, ..)| *due_at);
         let oldest = due.into_iter().take(count_max);
-        let owned = oldest.map(|(due_at, id, key, cell)| Collectable {
-            due_at,
-            id,
-            key: key.clone(),
-            cell: cell.map(StoredCell::to_name),
-        });
-        owned.collect()
+        (oldest.map(|(due_at, key, garbage)| (due_at, key.clone(), garbage))).collect()
     }
 }

@@ -18,13 +18,21 @@ pub(super) const MARK: usize = 10;
 const DEPENDENCIES: usize = 128;
 /// The allocation for dependencies that do not fit into that entry.
 const SHARED_DEPENDENCIES: usize = 48;
+/// The allocation of a clock in a key with cells, without its entries.
+pub(super) const CLOCK: usize = 32;
 pub(super) const CLOCK_ENTRY: usize = 48;
-/// The sums of a key with cells, and its entries in the slot and the key index.
-pub(super) const PATCHED_KEY: usize = 640;
+/// The version and the first lease of a key with cells, and its entry in the slot.
+pub(super) const KEY_CELLS: usize = 256;
+/// A further lease, which also moves the first one to the heap.
+pub(super) const LEASE: usize = 2 * 96;
+/// The sums of a key with cells other than leases, and the entry of such a key in the key index.
+pub(super) const PARTS: usize = 448;
+/// The sums over the cells that expire together.
+pub(super) const GROUP: usize = 112;
 /// A cell's entry in its key.
 pub(super) const CELL_ENTRY: usize = 48;
 /// The allocation of a [`Cell`](crate::core::write::cell::Cell), which members share.
-pub(super) const CELL: usize = 176;
+pub(super) const CELL: usize = 208;
 
 /// Returns the memory of a shared text with this many bytes.
 pub(super) fn allocation(bytes: usize) -> usize {
@@ -65,4 +73,9 @@ pub fn version_weight(key: &Key, version: &Version) -> usize {
 /// Returns the most that a PUT adds to a store, if its dependencies have this many entries.
 pub fn put_weight_max(key: &Key, value: &Value, dependency_entries: usize) -> usize {
     record(key, Some(value)) + MARK + dependencies(dependency_entries)
+}
+
+/// Returns the most that the tombstone of a key without a record adds.
+pub(super) fn tombstone_max(key: &Key) -> usize {
+    record(key, None) + MARK + DEPENDENCIES + SHARED_DEPENDENCIES
 }

@@ -127,6 +127,11 @@ impl Feed {
         self.due.order.len()
     }
 
+    /// Returns the time by which the feed judges expiry, if that of its replica is `now`.
+    pub(super) fn time_at(&self, now: Timestamp) -> Timestamp {
+        now.max(self.expired_upto)
+    }
+
     /// True if the feed has a reason to send an update.
     pub(super) fn has_update(&self) -> bool {
         !matches!(self.phase, Phase::Following) || self.due_keys() > 0 || self.owes_checkpoint
@@ -163,7 +168,7 @@ impl Feed {
         let mut batch = BatchBuilder {
             batch: FeedBatch::default(),
             cost: EXAMINED_COST,
-            now: progress.now.max(self.expired_upto),
+            now: self.time_at(progress.now),
             stable: &progress.stable,
             collected_upto: store.recent_deletes().collected_upto(),
             values: self.query.values,

@@ -168,9 +168,9 @@ impl Feeds {
         // A stream of changes must not keep the expiries waiting.
         self.note_expiries(store);
         while !store.meter().is_spent()
-            && let Some(key) = store.next_changed_key()
+            && let Some(change) = store.next_changed_key()
         {
-            self.note_change(&key, store.meter());
+            self.note_change(&change.key, change.visible_from, store.meter());
         }
     }
 
@@ -180,7 +180,7 @@ impl Feeds {
             && let Some(keys) = self.expiries.next_keys(now, store)
         {
             for key in &keys {
-                self.note_change(key, store.meter());
+                self.note_change(key, Timestamp::ZERO, store.meter());
             }
         }
     }
@@ -209,13 +209,16 @@ impl Feeds {
     }
 
     /// Makes `key` due in the feeds that follow it.
-    fn note_change(&mut self, key: &Key, meter: &WorkMeter) {
+    fn note_change(&mut self, key: &Key, visible_from: Timestamp, meter: &WorkMeter) {
+        let now = self.now();
         meter.count_scan(8 * self.by_prefix.len());
         let text = key.as_str();
         for (length, prefixes) in self.by_prefix.range(..=text.len()) {
             let followers = text.get(..*length).and_then(|start| prefixes.get(start));
             for id in followers.into_iter().flatten() {
-                if let Some(subscription) = self.subscriptions.get_mut(id) {
+                if let Some(subscription) = self.subscriptions.get_mut(id)
+                    && subscription.feed.time_at(now) >= visible_from
+                {
                     meter.count_keys(1);
                     subscription.feed.make_due(key);
                     subscription.enqueue_if_ready(*id, &mut self.readers);

@@ -25,7 +25,7 @@ use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
-use crate::core::request::ClientRefusal;
+use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::ListQuery;
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
@@ -67,6 +67,18 @@ impl ForwardedOperation {
             Self::Kvs(request) => !request.operation.is_write(),
             Self::KeyCount(_) | Self::List(_) | Self::OpenFeed(_) | Self::ReadPart(_) => true,
             Self::WriteRun(_) => false,
+        }
+    }
+
+    /// Returns the valid writes of the operation.
+    pub fn writes(&self) -> &[ClientWrite] {
+        match self {
+            Self::Kvs(request) => request
+                .operation
+                .as_write()
+                .map_or(&[], std::slice::from_ref),
+            Self::WriteRun(run) => &run.writes,
+            _ => &[],
         }
     }
 

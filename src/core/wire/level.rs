@@ -6,30 +6,48 @@ use super::PROTOCOL;
 
 /// The first protocol version that has patches.
 pub const PATCH_VERSION: u8 = 8;
+/// The first protocol version that has lives, and the [options](crate::core::request::WriteOptions)
+/// of a write.
+pub const LIVES_VERSION: u8 = 9;
 
 /// The kinds of write in use. It only rises, and the highest level of any node wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Level {
-    /// PUT and DELETE. Every node can go back to the previous release.
+    /// PUT and DELETE.
     #[default]
     Plain,
     /// Also PATCH.
     Mergeable,
+    /// Also touches and `if-exists`. Every new cell names its life.
+    Lives,
 }
 
 impl Level {
+    /// The level of a new cluster.
+    pub const HIGHEST: Self = Self::Lives;
+
     /// Returns the number by which operators know the level.
     pub fn number(self) -> u8 {
         match self {
             Self::Plain => 1,
             Self::Mergeable => 2,
+            Self::Lives => 3,
         }
     }
 
     /// Returns the level with this number, if there is one.
     pub fn from_number(number: u64) -> Option<Self> {
-        let mut levels = [Self::Plain, Self::Mergeable].into_iter();
+        let mut levels = [Self::Plain, Self::Mergeable, Self::Lives].into_iter();
         levels.find(|level| u64::from(level.number()) == number)
+    }
+
+    /// Returns the first release that has this level.
+    pub fn oldest_release(self) -> &'static str {
+        match self {
+            Self::Plain => "0.1.0",
+            Self::Mergeable => "0.2.0",
+            Self::Lives => "0.3.0",
+        }
     }
 
     /// Returns the oldest protocol version that has all writes of this level.
@@ -37,6 +55,7 @@ impl Level {
         match self {
             Self::Plain => PROTOCOL,
             Self::Mergeable => PATCH_VERSION,
+            Self::Lives => LIVES_VERSION,
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Level, PROTOCOL, WireError};
 
 /// The latest version of the peer protocol that this release speaks.
-const LATEST: u8 = 8;
+const LATEST: u8 = 9;
 
 /// The protocol versions that a node can speak. A link uses the latest version of both nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ impl VersionRange {
         latest: LATEST,
     };
 
-    /// Only the oldest version of this release, as the previous release speaks it.
+    /// Only the oldest version of this release, as release 0.1.0 speaks it.
     pub const OLDEST: Self = Self {
         oldest: PROTOCOL,
         latest: PROTOCOL,

@@ -6,15 +6,18 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::life::{Life, LifeTag};
 use crate::core::write::value::Value;
 
 /// The most bytes that a cell takes in a message, apart from its name and its value.
 const FIXED_BYTES: usize = 80;
+/// The most bytes that a [`Life`] takes in a message.
+const LIFE_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
 
@@ -42,6 +45,8 @@ pub enum CellName {
     Increment(Arc<str>),
     /// The running total of one writer's increments, named by the first of them.
     Total(WriteId),
+    /// The deadline of a life, as the latest touch has set it. Only from level 3 on.
+    Lease(Life),
 }
 
 impl CellName {
@@ -51,21 +56,26 @@ impl CellName {
             Self::Field(_) => ValueType::Object,
             Self::Member(_) => ValueType::Set,
             Self::Increment(_) | Self::Total(_) => ValueType::Counter,
+            Self::Lease(_) => ValueType::Other,
         }
     }
 
-    /// Returns the text of the name. That of a total is empty.
+    /// Returns the text of the name. That of a total or a lease is empty.
     pub fn label(&self) -> &str {
         match self {
             Self::Field(label) | Self::Member(label) | Self::Increment(label) => label,
-            Self::Total(_) => "",
+            Self::Total(_) | Self::Lease(_) => "",
         }
     }
 
     /// Returns the size of a cell with this name and without a value, in bytes.
     pub fn bytes(&self) -> usize {
-        let is_total = matches!(self, Self::Total(_));
-        FIXED_BYTES + self.label().len() + usize::from(is_total) * WRITE_ID_BYTES
+        FIXED_BYTES
+            + match self {
+                Self::Total(_) => WRITE_ID_BYTES,
+                Self::Lease(_) => LIFE_BYTES,
+                _ => self.label().len(),
+            }
     }
 }
 
@@ -78,17 +88,21 @@ pub enum CellContent {
     Field(Value),
     /// The set has the member.
     Member,
-    /// The tombstone of a removed field or member.
+    /// The tombstone of a removed field or member, or of a total that was folded into another.
     Removed,
-    /// The tombstone of a cell whose deadline has passed.
+    /// A lease whose deadline has passed, without its copy. Nodes of protocol 8 also leave this
+    /// tombstone in place of any other expired cell.
     Expired,
+    /// A lease, with a copy of the value if its life is that of a PUT. Another replica may have
+    /// removed that value before the lease arrives.
+    Lease(Option<Value>),
 }
 
 impl CellContent {
-    /// Returns the size of a field's value in bytes, and zero for any other content.
+    /// Returns the size of a field's value or a lease's copy in bytes, and otherwise zero.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Field(value) => value.size(),
+            Self::Field(value) | Self::Lease(Some(value)) => value.size(),
             _ => 0,
         }
     }
@@ -101,10 +115,14 @@ pub struct Cell {
     pub name: CellName,
     /// The latest write to the cell. All cells of one patch have the same.
     pub id: WriteId,
-    /// The time at which the cell expires, if it does. A removal has none.
+    /// The time at which the cell expires, unless a lease or the version overrides it. A removal
+    /// has none.
     pub deadline: Option<Timestamp>,
     /// The value or tombstone.
     pub content: CellContent,
+    /// `None` in a lease, in a tombstone, and below level 3. [`CellChange`] encodes it.
+    #[serde(skip)]
+    pub tag: Option<LifeTag>,
 }
 
 impl Cell {
@@ -122,14 +140,9 @@ impl Cell {
         matches!(self.content, CellContent::Removed | CellContent::Expired)
     }
 
-    /// Returns the time from which the cell contributes no value: zero for a tombstone, and
-    /// [`Timestamp::MAX`] if it never expires.
-    pub fn live_until(&self) -> Timestamp {
-        if self.is_tombstone() {
-            Timestamp::ZERO
-        } else {
-            self.deadline.unwrap_or(Timestamp::MAX)
-        }
+    /// True if only nodes at level 3 can store the cell.
+    pub fn has_life(&self) -> bool {
+        self.tag.is_some() || matches!(self.name, CellName::Lease(_))
     }
 
     /// Returns the cell's part of a counter.
@@ -140,7 +153,8 @@ impl Cell {
         }
     }
 
-    /// Returns a bound on the size of the cell in a message, in bytes.
+    /// Returns the size of the cell in a message, in bytes. The fixed part has room for a tag,
+    /// unless the write IDs are unusually long.
     pub fn bytes(&self) -> usize {
         self.name.bytes() + self.content.bytes()
     }
@@ -153,7 +167,7 @@ pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
 }
 
 /// The effect of a push, a repair or a log record on one cell.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CellChange {
     /// Stores the cell, unless the key has a later one with its name or a later version.
     Set(Arc<Cell>),
@@ -200,5 +214,42 @@ impl CellChange {
             Self::Set(cell) | Self::Continue(cell) => cell.bytes(),
             Self::Keep(name, _) => name.bytes(),
         }
+    }
+}
+
+/// The encoding of a [`CellChange`] in messages and in the log. Protocol 8 and format 3 have only
+/// the first three variants.
+#[derive(Serialize, Deserialize)]
+enum ChangeShape<C, N, T> {
+    Set(C),
+    Continue(C),
+    Keep(N, WriteId),
+    SetTagged(C, T),
+    ContinueTagged(C, T),
+}
+
+impl Serialize for CellChange {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let shape = match (self, self.cell().and_then(|cell| cell.tag.as_ref())) {
+            (Self::Set(cell), None) => ChangeShape::Set(cell),
+            (Self::Set(cell), Some(tag)) => ChangeShape::SetTagged(cell, tag),
+            (Self::Continue(cell), None) => ChangeShape::Continue(cell),
+            (Self::Continue(cell), Some(tag)) => ChangeShape::ContinueTagged(cell, tag),
+            (Self::Keep(name, first), _) => ChangeShape::Keep(name, *first),
+        };
+        shape.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for CellChange {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let with = |cell: Cell, tag| Arc::new(Cell { tag, ..cell });
+        Ok(match ChangeShape::deserialize(deserializer)? {
+            ChangeShape::Set(cell) => Self::Set(with(cell, None)),
+            ChangeShape::SetTagged(cell, tag) => Self::Set(with(cell, Some(tag))),
+            ChangeShape::Continue(cell) => Self::Continue(with(cell, None)),
+            ChangeShape::ContinueTagged(cell, tag) => Self::Continue(with(cell, Some(tag))),
+            ChangeShape::Keep(name, first) => Self::Keep(name, first),
+        })
     }
 }

@@ -1,20 +1,17 @@
-//! A client's patch, and the cells that it writes (protocol §22).
+//! A client's patch (protocol §22).
 
 use std::borrow::Cow;
-use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
 use crate::core::json_pairs::{Name, Pairs};
-use crate::core::write::cell::{Cell, CellChange, CellContent, CellName, ValueType};
+use crate::core::write::cell::{CellContent, CellName, ValueType};
 use crate::core::write::value::Value;
 
-/// A patch that would grow a key beyond this many bytes is refused, because a repair sends a slot
-/// in one page.
+/// A patch that would grow the visible parts of a key beyond this many bytes is refused, because a
+/// response and a repair send a key whole.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
 
 /// A change to a part of a key's value.
@@ -42,51 +39,6 @@ pub enum PatchError {
     Overflow,
     /// The key would grow beyond [`KEY_BYTES_MAX`].
     KeyFull,
-}
-
-/// The facts about a key that a replica needs to write a patch.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct PatchPlan {
-    /// The key's deadline, which the new cells copy.
-    pub deadline: Option<Timestamp>,
-    /// The writer's total that an increment without an ID continues.
-    pub total: Option<RunningTotal>,
-}
-
-/// A total that its writer may continue, and the counter to which it belongs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RunningTotal {
-    /// The first increment, which names the cell.
-    pub first: WriteId,
-    /// The amount of the cell.
-    pub amount: i128,
-    /// The value of the whole counter.
-    pub counter: i128,
-    /// The times from the check up to the next deadline of any part of the key.
-    pub valid: Range<Timestamp>,
-}
-
-impl PatchPlan {
-    /// Updates the plan after `patch` was written under it.
-    pub fn advance(&mut self, patch: &Patch) {
-        if let (Some(total), Patch::Increment { amount, .. }) = (&mut self.total, patch) {
-            total.amount = total.amount.saturating_add((*amount).into());
-            total.counter = total.counter.saturating_add((*amount).into());
-        }
-    }
-
-    /// True if a check of `patch` at `now` would accept it and continue this plan's total, given
-    /// that nothing but the patches of this plan has changed the key. A condition needs its own
-    /// check.
-    pub fn also_serves(&self, patch: &Patch, if_unchanged: Option<u64>, now: Timestamp) -> bool {
-        let (Some(total), Patch::Increment { amount, id: None }, None) =
-            (&self.total, patch, if_unchanged)
-        else {
-            return false;
-        };
-        let counter = total.counter.saturating_add((*amount).into());
-        total.valid.contains(&now) && i64::try_from(counter).is_ok()
-    }
 }
 
 impl Patch {
@@ -150,32 +102,6 @@ impl Patch {
             Self::Fields(fields) => fields.len(),
             Self::Members(members) => members.len(),
         }
-    }
-
-    /// Returns the cells that the patch writes under the write ID `id`.
-    pub fn changes(&self, plan: &PatchPlan, id: WriteId) -> Arc<[CellChange]> {
-        let cell = |name, content| {
-            let deadline = plan.deadline.filter(|_| content != CellContent::Removed);
-            Arc::new(Cell {
-                name,
-                id,
-                deadline,
-                content,
-            })
-        };
-        let Self::Increment { amount, id: label } = self else {
-            let parts = self.parts();
-            return (parts.map(|(name, content)| CellChange::Set(cell(name, content)))).collect();
-        };
-        let amount = i128::from(*amount);
-        let change = if let Some(total) = &plan.total {
-            let sum = CellContent::Amount(total.amount.saturating_add(amount));
-            CellChange::Continue(cell(CellName::Total(total.first), sum))
-        } else {
-            let name = (label.clone()).map_or(CellName::Total(id), CellName::Increment);
-            CellChange::Set(cell(name, CellContent::Amount(amount)))
-        };
-        Arc::new([change])
     }
 }
 

@@ -93,6 +93,11 @@ fn push_written(
             {
                 body.extend([r#","value":"#, itoa::Buffer::new().format(counter)]);
             }
+            if let Some(ms) = receipt.ttl_ms
+                && may_read()
+            {
+                body.extend([r#","ttl":"#, &response::seconds(ms)]);
+            }
             if let Some(version) = receipt.version(key) {
                 push_version(body, version);
             }
@@ -109,7 +114,8 @@ fn push_written(
 fn push_status(body: &mut String, outcome: KeyOutcome) {
     let (status, members) = describe(outcome);
     body.extend([r#","status":"#, status.as_str()]);
-    if outcome.is_conflict() {
+    // In the other cases the status tells the outcome.
+    if outcome.is_conflict() || outcome == KeyOutcome::DeletedAbsent {
         body.extend([",", members]);
     }
 }

@@ -1,7 +1,5 @@
 //! `GET`, `PUT`, `PATCH` and `DELETE /kvs/<key>` (contract §2).
 
-use std::time::Duration;
-
 use actix_web::HttpResponse;
 use actix_web::http::{Method, StatusCode, Uri};
 use serde_json::value::RawValue;
@@ -22,16 +20,15 @@ use crate::http::{json, target};
 use crate::service::ServiceError;
 use crate::service::availability::{self, Served};
 
-/// The longest time to live, in seconds: 100 years.
-const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
-
 /// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
 
-const PATCH_MEMBERS: [&str; 8] = [
+const PATCH_MEMBERS: [&str; 10] = [
     METADATA_MEMBER,
     "ttl",
     "if-unchanged",
+    "expire",
+    "if-exists",
     "increment",
     "id",
     "fields",
@@ -41,7 +38,7 @@ const PATCH_MEMBERS: [&str; 8] = [
 
 /// Reads the key in the path.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let served = execute(request, parse(request, KvsMethod::Get)).await?;
+    let served = execute(request, parse(request, KvsMethod::Get)?).await?;
     print(request, &served, 1)
 }
 
@@ -51,7 +48,7 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
         Method::DELETE => KvsMethod::Delete,
         _ => KvsMethod::Put,
     };
-    change(request, parse(request, method)).await
+    change(request, parse(request, method)?).await
 }
 
 /// Changes a part of the value of the key in the path. Its headers work as those of a PUT.
@@ -73,11 +70,13 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
     if response.outcome == KeyOutcome::Conflict && precondition == Precondition::KeyIsAbsent {
         return Err(ApiError::PreconditionFailed("the key exists"));
     }
-    // The key's owner does not know the token, so the value is withheld here.
+    // The key's owner does not know the token, so the value and its time are withheld here.
     let key = || target::key(request.http.uri()).decode_utf8_lossy();
-    response
-        .value
-        .take_if(|_| !request.caller.may(|grants| grants.may_read(&key())));
+    let tells_state = response.value.is_some() || response.ttl_ms.is_some();
+    if tells_state && !request.caller.may(|grants| grants.may_read(&key())) {
+        response.value = None;
+        response.ttl_ms = None;
+    }
     print(request, &served, wanted)
 }
 
@@ -98,7 +97,8 @@ async fn execute(
 
 /// Parses a request. A malformed request becomes [`KvsOperation::Invalid`] and does not fail here.
 /// The service layer may find another error, such as an unavailable shard, that takes precedence.
-fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
+/// Only a malformed `force` fails at once, because older owners know no such error.
+fn parse(request: &Request<'_>, method: KvsMethod) -> Result<KvsRequest, ApiError> {
     let key = parse_key(request.http.uri(), request.shared().limits.key_max_chars);
     let invalid = |error| KvsOperation::Invalid {
         key: key.clone().ok(),
@@ -119,6 +119,11 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
                 Err(error) => (Err(error), Metadata::default()),
             };
             let mut parsed = KvsRequest::new(operation.unwrap_or_else(invalid), metadata);
+            if let (KvsMethod::Delete, KvsOperation::Write(write)) = (method, &mut parsed.operation)
+            {
+                let force = json::boolean("force", body.force).map_err(ApiError::MalformedForce)?;
+                write.options.force = force == Some(true);
+            }
             if let Some(read) = condition {
                 // A request with a malformed condition is still routed as a conditional write.
                 parsed.require_unchanged(&read.unwrap_or_default());
@@ -127,7 +132,7 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
         }
         Err(detail) => KvsRequest::new(invalid(unreadable(method, detail)), Metadata::default()),
     };
-    with_preferences(request, parsed)
+    Ok(with_preferences(request, parsed))
 }
 
 /// Parses a PATCH. Like a batch, it may have no unknown member, and a malformed one fails at once.
@@ -137,15 +142,18 @@ fn parse_patch(request: &Request<'_>) -> Result<KvsRequest, ApiError> {
     let metadata = request.metadata(members.known[0])?;
     let known = members.only_known(&PATCH_MEMBERS);
     let [_, ttl, condition, parts @ ..] = known.map_err(ApiError::MalformedPatch)?;
-    let missing = || format!("expected one of {}", patch::KINDS);
-    let patch = patch::parse(parts).and_then(|patch| patch.ok_or_else(missing));
-    let patch = patch.map_err(ApiError::MalformedPatch)?;
-    patch::reserve_alone(&request.reservation, &patch)?;
+    let missing = || format!(r#"expected one of {}; or "expire""#, patch::KINDS);
+    let parsed = patch::parse(parts, ttl).and_then(|it| it.ok_or_else(missing));
+    let (change, options) = parsed.map_err(ApiError::MalformedPatch)?;
+    if let Some(patch) = change.as_patch() {
+        patch::reserve_alone(&request.reservation, patch)?;
+    }
     let ttl_ms = parse_ttl(ttl)?;
     let key = parse_key(request.http.uri(), request.shared().limits.key_max_chars)?;
     let operation = KvsOperation::Write(ClientWrite {
         ttl_ms,
-        ..ClientWrite::patch(key, patch)
+        options,
+        ..ClientWrite::new(key, change)
     });
     let mut parsed = KvsRequest::new(operation, metadata);
     if let Some(json) = condition {
@@ -245,22 +253,8 @@ fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidR
 
 fn parse_ttl(json: Option<&RawValue>) -> Result<Option<u64>, InvalidRequest> {
     let ttl = json.map(RawValue::get).filter(|ttl| *ttl != "null");
-    let ttl_ms = ttl.map(parse_ttl_ms).transpose();
+    let ttl_ms = ttl.map(patch::parse_ttl_ms).transpose();
     ttl_ms.map_err(InvalidRequest::MalformedTtl)
-}
-
-/// Parses a time to live in seconds, and returns it in milliseconds. Rounds down, but returns at
-/// least 1.
-pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
-    match json.parse::<f64>() {
-        Ok(seconds) if seconds > 0.0 && seconds <= TTL_MAX_S => {
-            let ms = Duration::from_secs_f64(seconds).as_millis();
-            Ok(u64::try_from(ms).unwrap_or(u64::MAX).max(1))
-        }
-        _ => Err(format!(
-            "expected a number of seconds above 0 and at most {TTL_MAX_S}, got {json}"
-        )),
-    }
 }
 
 /// Builds the HTTP response for the result of a key operation. Assembles the JSON without a
@@ -284,7 +278,7 @@ fn print(
         body.text.push_str(r#","value":"#);
         body.push_value(&stored.value);
     }
-    let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
+    let ttl_ms = stored.map_or(result.ttl_ms, |stored| stored.ttl_ms);
     push_tail(&mut body.text, served, wanted, ttl_ms, &metadata);
     if result.outcome.is_write() {
         // Its only value is a counter, which lies in the text.
@@ -302,6 +296,7 @@ pub(super) fn describe(outcome: KeyOutcome) -> (StatusCode, &'static str) {
         KeyOutcome::Patched { is_created: false } => (StatusCode::OK, r#""result":"updated""#),
         KeyOutcome::Replaced => (StatusCode::OK, r#""result":"replaced""#),
         KeyOutcome::Deleted => (StatusCode::OK, r#""result":"deleted""#),
+        KeyOutcome::DeletedAbsent => (StatusCode::OK, r#""result":"absent""#),
         KeyOutcome::Found => (StatusCode::OK, r#""result":"found""#),
         KeyOutcome::Absent => (StatusCode::NOT_FOUND, r#""error":"Key does not exist""#),
         KeyOutcome::Conflict => (StatusCode::CONFLICT, r#""error":"Key has changed""#),

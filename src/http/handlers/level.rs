@@ -16,17 +16,22 @@ pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse,
     Ok(response::json(StatusCode::OK, &json!({ "level": level })))
 }
 
-/// `PUT /level`: raises the cluster to the level in the body.
+/// `PUT /level`: raises the cluster to at least the level in the body.
 pub(in crate::http) async fn raise(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let wanted = parse(&request.body).ok_or(ApiError::MalformedLevel)?;
     let before = match wanted {
         Level::Plain => request.handle().level().await?,
-        Level::Mergeable => {
+        Level::Mergeable | Level::Lives => {
             let action = format!("raise the level to {}", wanted.number());
-            audit::record(request, action, admin::raise_level(request.handle())).await?
+            audit::record(
+                request,
+                action,
+                admin::raise_level(request.handle(), wanted),
+            )
+            .await?
         }
     };
-    if before > wanted {
+    if wanted == Level::Plain && before > wanted {
         return Err(ApiError::LevelNotLowered);
     }
     let result = if before < wanted {
@@ -34,7 +39,7 @@ pub(in crate::http) async fn raise(request: &Request<'_>) -> Result<HttpResponse
     } else {
         "unchanged"
     };
-    let body = json!({ "result": result, "level": wanted.number() });
+    let body = json!({ "result": result, "level": before.max(wanted).number() });
     Ok(response::json(StatusCode::OK, &body))
 }
 

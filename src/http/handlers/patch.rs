@@ -3,15 +3,19 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::value::RawValue;
 
+use crate::core::request::{Change, Expire, WriteOptions};
 use crate::core::write::patch::Patch;
 use crate::core::write::{Value, Write};
 use crate::http::budget::Reservation;
 use crate::http::error::ApiError;
 use crate::http::json;
 
+/// The longest time to live, in seconds: 100 years.
+const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
 /// The most fields or members in one patch.
 const PARTS_MAX: usize = 10_000;
 /// The longest `id` of an increment.
@@ -19,11 +23,56 @@ const ID_BYTES_MAX: usize = 256;
 /// The memory of a parsed field or member, apart from its text.
 const PARSED_PART_BYTES: usize = 64;
 
-/// The JSON text of `increment`, `id`, `fields`, `add` and `remove`, in that order.
-pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 5];
+/// The JSON text of `expire`, `if-exists`, `increment`, `id`, `fields`, `add` and `remove`, in that
+/// order.
+pub(super) type PatchMembers<'a> = [Option<&'a RawValue>; 7];
 
-/// Returns `None` if no member is present. The error is an explanation for the client.
-pub(super) fn parse(members: PatchMembers<'_>) -> Result<Option<Patch>, String> {
+/// Returns the patch or touch with its options, or `None` if no member asks for one. `ttl` is that
+/// member of the same object. The error is an explanation for the client.
+pub(super) fn parse(
+    members: PatchMembers<'_>,
+    ttl: Option<&RawValue>,
+) -> Result<Option<(Change, WriteOptions)>, String> {
+    let [expire, if_exists, parts @ ..] = members;
+    let options = WriteOptions {
+        expire: expire.map(parse_expire).transpose()?,
+        if_exists: json::boolean("if-exists", if_exists)? == Some(true),
+        ..WriteOptions::default()
+    };
+    if expire.is_some() && ttl.is_some_and(|json| json.get() != "null") {
+        return Err(r#""expire" also applies to a new key, so leave out "ttl""#.to_owned());
+    }
+    Ok(match parse_parts(parts)? {
+        Some(patch) => Some((Change::Patch(Arc::new(patch)), options)),
+        None if expire.is_some() => Some((Change::Touch, options)),
+        None if options.if_exists => return Err(r#"only a patch has "if-exists""#.to_owned()),
+        None => None,
+    })
+}
+
+fn parse_expire(json: &RawValue) -> Result<Expire, String> {
+    match json.get() {
+        "null" => Ok(Expire::Never),
+        seconds => (parse_ttl_ms(seconds).map(Expire::After))
+            .map_err(|detail| format!("expire: {detail}; null removes the deadline")),
+    }
+}
+
+/// Parses a time to live in seconds, and returns it in milliseconds. Rounds down, but returns at
+/// least 1.
+pub(super) fn parse_ttl_ms(json: &str) -> Result<u64, String> {
+    match json.parse::<f64>() {
+        Ok(seconds) if seconds > 0.0 && seconds <= TTL_MAX_S => {
+            let ms = Duration::from_secs_f64(seconds).as_millis();
+            Ok(u64::try_from(ms).unwrap_or(u64::MAX).max(1))
+        }
+        _ => Err(format!(
+            "expected a number of seconds above 0 and at most {TTL_MAX_S}, got {json}"
+        )),
+    }
+}
+
+fn parse_parts(members: [Option<&RawValue>; 5]) -> Result<Option<Patch>, String> {
     let present = members.map(|member| member.filter(|json| json.get() != "null"));
     Ok(Some(match present {
         [None, None, None, None, None] => return Ok(None),

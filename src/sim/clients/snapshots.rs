@@ -82,6 +82,7 @@ impl Clients {
             read.key = key;
             read.end_ms = Some(now_ms);
             parents.push(read.id);
+            (self.sent_timestamps).insert(read.id, snapshot.metadata.timestamp);
             self.operations.push(read);
         }
         if snapshot.is_consistent {

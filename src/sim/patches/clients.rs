@@ -253,6 +253,10 @@ impl PatchClients {
                 let is_created = response.outcome == KeyOutcome::Created;
                 answer = self.acknowledge(sent, id, is_created, None, now_ms);
             }
+            KeyOutcome::DeletedAbsent => {
+                self.count("forced deletes of absent keys");
+                answer = self.acknowledge(sent, id, true, None, now_ms);
+            }
         }
         let answer = self.history.push(answer);
         self.continue_session(sent, metadata.clone(), vec![answer]);
@@ -280,6 +284,9 @@ impl PatchClients {
         let effect = Effect::of(&request.planned.edit);
         let expected = sent.expected_token;
         let expected = expected.and_then(|token| self.history.view_with(&key, token));
+        if self.history.requests[id].planned.options.expire.is_some() {
+            self.count("touches acknowledged");
+        }
         if !effect.is_reset {
             self.count("patches acknowledged");
             if let Some(expected) = &expected {

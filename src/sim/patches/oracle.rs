@@ -6,14 +6,16 @@
 //! so depends on all that they have in common. That may oblige other parts, in all keys of the
 //! answer, so the check repeats until it finds no further dependency.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ends::Ends;
 use super::history::{Answer, History, RequestId, View};
-use super::writes::{Excuses, Write, executed};
+use super::writes::{Deadline, Excuses, Write, executed};
 use crate::core::id::Key;
+use crate::core::write::life::Basis;
 use crate::sim::ledger::RecordedWrite;
-use crate::sim::plan::ValueType;
+use crate::sim::plan::{Edit, ValueType};
 use crate::sim::reach::MARGIN_MS;
 use crate::sim::violation::Violation;
 
@@ -52,6 +54,8 @@ pub(in crate::sim) fn judge(
 #[derive(Default)]
 struct KeyWrites<'a> {
     resets: Vec<&'a Write>,
+    /// The touches, and the patches with a tag. Below level 3 there are none.
+    with_lives: Vec<&'a Write>,
     /// For each part, the writes that name it and all resets.
     parts: BTreeMap<PartName<'a>, Vec<&'a Write>>,
 }
@@ -61,6 +65,9 @@ impl<'a> KeyWrites<'a> {
         if write.effect.is_reset {
             self.resets.push(write);
             self.parts.values_mut().for_each(|it| it.push(write));
+        }
+        if write.tag.is_some() || !write.leases.is_empty() {
+            self.with_lives.push(write);
         }
         let names = write.effect.contents.keys().map(String::as_str);
         for name in write.effect.value_type.into_iter().cycle().zip(names) {
@@ -130,6 +137,7 @@ impl<'a> Oracle<'a> {
                     answer,
                     view,
                     past,
+                    ends: OnceCell::new(),
                 };
                 revealed.append(&mut reading.check()?);
             }
@@ -154,6 +162,7 @@ struct Reading<'a> {
     answer: &'a Answer,
     view: &'a View,
     past: &'a Past,
+    ends: OnceCell<Ends<'a>>,
 }
 
 /// Returns the content that a write gives a part, or `None` if it removes the part.
@@ -221,11 +230,43 @@ impl<'a> Reading<'a> {
     }
 
     fn may_be_live(&self, write: &Write) -> bool {
-        *self.answer.time_ms.start() < write.deadline.latest_ms
+        *self.answer.time_ms.start() < self.end_of(write).latest_ms
     }
 
     fn may_have_expired(&self, write: &Write) -> bool {
-        write.deadline.earliest_ms <= *self.answer.time_ms.end()
+        self.end_of(write).earliest_ms <= *self.answer.time_ms.end()
+    }
+
+    /// Returns the bounds of the time at which the parts of `write` expire.
+    fn end_of(&self, write: &Write) -> Deadline {
+        let key = &self.oracle.keys[&write.key];
+        if key.with_lives.is_empty() {
+            return write.deadline;
+        }
+        self.ends.get_or_init(|| self.ends_of(key)).of(write)
+    }
+
+    fn ends_of(&self, key: &KeyWrites<'a>) -> Ends<'a> {
+        let included = || {
+            key.with_lives
+                .iter()
+                .copied()
+                .filter(|it| self.may_include(it))
+        };
+        let touches = included().filter(|it| !it.leases.is_empty());
+        let requests = &self.oracle.history.requests;
+        let is_increment =
+            |it: &&Write| matches!(requests[it.request].planned.edit, Edit::Increment(_));
+        let versions = self.candidates(&key.resets, |it| !it.effect.is_put());
+        Ends {
+            touches: touches.map(|it| (it, self.must_include(it))).collect(),
+            versions: versions.writes,
+            may_lack_version: versions.required.is_none(),
+            increments: included().filter(is_increment).collect(),
+            revived: (included().filter(|it| !it.excuses.separations.is_empty()))
+                .filter_map(|it| Some(it.tag.as_ref()?.life))
+                .collect(),
+        }
     }
 
     /// Selects from the `writes` of a part. `is_removal` tells which of them leave it absent.
@@ -250,13 +291,27 @@ impl<'a> Reading<'a> {
     /// `returning` was out of reach. That of a write which is no removal stems from its expiry.
     fn may_undo(&self, returning: &Write, later: &Write, is_removal: bool) -> bool {
         let is_protected = is_removal && !later.effect.is_put() && !later.excuses.was_over_budget;
-        let leaves_tombstone = (is_removal && !later.effect.is_put()) || later.deadline.may_come();
+        let leaves_tombstone = (is_removal && !later.effect.is_put()) || self.may_end(later);
         let mut separations = returning.excuses.separations.iter();
         leaves_tombstone
             && separations.any(|it| {
                 self.answer.at_ms >= it.from_ms.max(later.at_ms + MARGIN_MS)
                     && it.allows_collection(later.at_ms, is_protected)
             })
+    }
+
+    /// True if the parts of `write` can expire at any replica, by its own deadline or by another.
+    fn may_end(&self, write: &Write) -> bool {
+        let key = &self.oracle.keys[&write.key];
+        let mut touches = key.with_lives.iter().filter(|it| !it.leases.is_empty());
+        let ends_followers = |it: &&Write| !it.effect.is_put() || it.deadline.may_come();
+        write.deadline.may_come()
+            || touches.any(|it| it.deadline.may_come())
+            || write.tag.is_some() && key.resets.iter().any(ends_followers)
+            || write
+                .tag
+                .as_ref()
+                .is_some_and(|it| it.basis != Basis::Nothing)
     }
 
     /// Checks that a live PUT gives the key its type, or else its parts. Returns true if a PUT may.
@@ -379,7 +434,6 @@ mod tests {
     use super::*;
     use crate::core::id::timestamp::Timestamp;
     use crate::core::request::Change;
-    use crate::core::sharding::placement::slot_of;
     use crate::core::testing::write_id;
     use crate::sim::plan::{Edit, PlannedWrite};
 
@@ -393,29 +447,17 @@ mod tests {
     impl Story {
         /// Adds an unanswered write that follows the answers `parents`, and returns its request.
         fn write(&mut self, key: u32, edit: Edit, parents: &[usize]) -> &mut Request {
-            let planned = PlannedWrite {
-                key,
-                edit,
-                ttl_ms: None,
-                is_conditional: false,
-            };
+            let planned = PlannedWrite::new(key, edit);
             let id = self.history.requests.len();
             let sent = request_for(&planned);
             self.ledger.push(RecordedWrite {
-                id: write_id(1, tag_of(id)),
-                slot: slot_of(&sent.key),
-                key: sent.key,
-                at_ms: 0,
-                sent_timestamp: Timestamp::ZERO,
                 sent_token: tag_of(id),
                 value: match &sent.change {
                     Change::Put(value) => Some(value.json().to_owned()),
-                    Change::Delete | Change::Patch(_) => None,
+                    _ => None,
                 },
                 patch: sent.change.as_patch().cloned(),
-                deadline: None,
-                bytes: 0,
-                value_bytes: 0,
+                ..RecordedWrite::blank(write_id(1, tag_of(id)), sent.key)
             });
             self.history.requests.push(Request {
                 planned,
@@ -520,6 +562,7 @@ mod tests {
     fn a_part_is_not_shown_after_its_deadline() {
         let mut story = Story::default();
         story.write(0, Edit::Increment(0), &[]).planned.ttl_ms = Some(100);
+        story.ledger[0].deadline = Some(Timestamp::from_ms(100));
         let late = story.read(&["1"], &[]);
         story.history.answers[late].time_ms = 101..=101;
         assert_eq!(story.violations(), ["expired part shown"]);

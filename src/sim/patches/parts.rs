@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::core::id::Key;
-use crate::core::request::ClientWrite;
+use crate::core::request::{Change, ClientWrite};
 use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 use crate::sim::plan::{Edit, PATCH_PREFIX, PlannedWrite, ValueType};
@@ -92,7 +92,7 @@ fn digits(sum: i128) -> Result<BTreeMap<String, u32>, Violation> {
 pub(super) struct Effect {
     /// True for a PUT or DELETE, which also removes all other parts.
     pub(super) is_reset: bool,
-    /// `None` for a DELETE.
+    /// `None` for a DELETE or a touch.
     pub(super) value_type: Option<ValueType>,
     /// `None` removes the part.
     pub(super) contents: BTreeMap<String, Option<u32>>,
@@ -121,7 +121,7 @@ impl Effect {
                 let parts = parts.map(|(name, content)| (name, Some(content)));
                 (Some(*value_type), parts.collect())
             }
-            Edit::Delete => (None, BTreeMap::new()),
+            Edit::Delete | Edit::Touch => (None, BTreeMap::new()),
         };
         Self {
             is_reset: matches!(edit, Edit::Put(..) | Edit::Delete),
@@ -165,9 +165,11 @@ pub(super) fn request_for(planned: &PlannedWrite) -> ClientWrite {
             ClientWrite::put(key, value(put_json(*value_type, *number)))
         }
         Edit::Delete => ClientWrite::delete(key),
+        Edit::Touch => ClientWrite::new(key, Change::Touch),
     };
     ClientWrite {
         ttl_ms: planned.ttl_ms,
+        options: planned.options,
         ..write
     }
 }

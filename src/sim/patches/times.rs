@@ -29,6 +29,11 @@ impl TimeBounds {
         }
     }
 
+    /// Returns the greatest offset.
+    pub(in crate::sim) fn highest_ms(self) -> i64 {
+        self.highest_ms
+    }
+
     /// Returns the earliest time of a request that was sent at `sent_ms` with this `stamp`.
     pub(super) fn earliest_ms(self, sent_ms: u64, stamp: Timestamp) -> u64 {
         let slowest_ms = (EPOCH_MS + self.lowest_ms).unsigned_abs() + sent_ms;

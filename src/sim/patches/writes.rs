@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::history::{History, Outcome, Request, RequestId};
 use super::parts::{Effect, is_patch_key, request_for};
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::request::Change;
+use crate::core::request::{Change, Expire};
+use crate::core::write::life::{Life, LifeTag};
 use crate::sim::ledger::RecordedWrite;
 use crate::sim::plan::Edit;
 use crate::sim::reach::Separation;
@@ -24,6 +26,8 @@ pub(in crate::sim) struct Excuses {
     pub(in crate::sim) separations: Vec<Separation>,
     /// True if a replica may have dropped the write's tombstones for lack of room.
     pub(in crate::sim) was_over_budget: bool,
+    /// True if the run had a merge. A touch may then have met a key that was collected elsewhere.
+    pub(in crate::sim) may_be_late: bool,
 }
 
 /// The bounds of the time at which the parts of a write expire.
@@ -34,11 +38,27 @@ pub(super) struct Deadline {
 }
 
 impl Deadline {
-    fn or(self, other: Self) -> Self {
+    /// The end of a part that is hidden from the start.
+    pub(super) const PASSED: Self = Self::at(0);
+
+    const fn at(ms: u64) -> Self {
+        Self {
+            earliest_ms: ms,
+            latest_ms: ms,
+        }
+    }
+
+    pub(super) fn or(self, other: Self) -> Self {
         Self {
             earliest_ms: self.earliest_ms.min(other.earliest_ms),
             latest_ms: self.latest_ms.max(other.latest_ms),
         }
+    }
+
+    /// Returns the deadline as a cell has it, if the bounds are equal.
+    pub(super) fn exact(self) -> Option<Timestamp> {
+        self.may_come()
+            .then(|| Timestamp::from_ms(self.earliest_ms))
     }
 
     pub(super) fn may_come(self) -> bool {
@@ -55,7 +75,11 @@ pub(super) struct Write {
     /// The virtual time of the write.
     pub(super) at_ms: u64,
     pub(super) effect: Effect,
+    /// The deadline that the write has set or copied. A touch or a PUT may override it.
     pub(super) deadline: Deadline,
+    pub(super) tag: Option<LifeTag>,
+    /// See [`RecordedWrite::leases`].
+    pub(super) leases: Vec<(Life, bool)>,
     /// A reset above this ID may erase the write. It is below `id` only for an increment that may
     /// have continued a total.
     pub(super) dated: WriteId,
@@ -72,7 +96,7 @@ pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<Req
             let sent = request_for(&request.planned);
             let value = match &sent.change {
                 Change::Put(value) => Some(value.json()),
-                Change::Delete | Change::Patch(_) => None,
+                Change::Delete | Change::Patch(_) | Change::Touch => None,
             };
             sent.key == write.key
                 && value == write.value.as_deref()
@@ -106,13 +130,25 @@ pub(super) fn executed(
             continue;
         };
         let earlier: Vec<&Write> = (writes.values().filter(|it| it.key == recorded.key)).collect();
+        let request = &history.requests[id];
+        let effect = Effect::of(&request.planned.edit);
+        let allowed = deadline(request, recorded.id, &earlier);
+        let deadline_ms = recorded.deadline.map_or(NEVER, Timestamp::ms);
+        let has_deadline =
+            effect.contents.values().any(Option::is_some) || !recorded.leases.is_empty();
+        if has_deadline && !(allowed.earliest_ms..=allowed.latest_ms).contains(&deadline_ms) {
+            let text = format!("{request:?} allows {allowed:?}, but made {recorded:?}");
+            history.report("wrong deadline", text);
+        }
         let write = Write {
             request: id,
             id: recorded.id,
             key: recorded.key.clone(),
             at_ms: recorded.at_ms,
-            effect: Effect::of(&history.requests[id].planned.edit),
-            deadline: deadline(&history.requests[id], recorded.id, &earlier),
+            effect,
+            deadline: Deadline::at(deadline_ms),
+            tag: recorded.tag.clone(),
+            leases: recorded.leases.clone(),
             dated: total_start(history, id, recorded.id, &earlier),
             excuses: excuses(recorded),
         };
@@ -146,15 +182,22 @@ fn check_outcomes(history: &mut History, writes: &BTreeMap<RequestId, Write>) {
     }
 }
 
-/// A reset, and a patch that creates its key, expire by their own `ttl`. Any other patch copies the
-/// deadline of an earlier write that was still live.
+/// A reset, and a patch that creates its key, expire by their own `ttl`, and a touch by its
+/// `expire`. Any other patch copies the deadline of an earlier write that was still live.
 fn deadline(request: &Request, id: WriteId, earlier: &[&Write]) -> Deadline {
-    let after = |ms: u64| request.planned.ttl_ms.map_or(NEVER, |ttl_ms| ms + ttl_ms);
+    let expire = request.planned.options.expire;
+    let ttl_ms = match expire {
+        Some(Expire::After(ms)) => Some(ms),
+        Some(Expire::Never) => None,
+        None => request.planned.ttl_ms,
+    };
+    let after = |ms: u64| ttl_ms.map_or(NEVER, |ttl_ms| ms + ttl_ms);
     let own = Deadline {
         earliest_ms: after(request.earliest_ms),
         latest_ms: after(id.timestamp.ms()),
     };
-    let sets_part = |it: &&&Write| it.effect.contents.values().any(Option::is_some);
+    let sets_part =
+        |it: &&&Write| it.effect.contents.values().any(Option::is_some) || !it.leases.is_empty();
     let deadlines = earlier.iter().filter(sets_part).map(|it| it.deadline);
     let live = deadlines.filter(|it| it.latest_ms >= request.earliest_ms);
     let copied = live.reduce(Deadline::or).map(|it| Deadline {
@@ -162,7 +205,10 @@ fn deadline(request: &Request, id: WriteId, earlier: &[&Write]) -> Deadline {
         ..it
     });
     let is_reset = matches!(request.planned.edit, Edit::Put(..) | Edit::Delete);
-    match (&request.outcome, copied.filter(|_| !is_reset)) {
+    match (
+        &request.outcome,
+        copied.filter(|_| !is_reset && expire.is_none()),
+    ) {
         (Outcome::Acknowledged { is_created, .. }, Some(copied)) if !is_created => copied,
         (Outcome::Unknown, Some(copied)) => own.or(copied),
         _ => own,

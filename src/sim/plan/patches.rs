@@ -5,6 +5,7 @@
 
 mod bursts;
 mod contests;
+mod touches;
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -12,15 +13,19 @@ use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
 pub(super) use self::bursts::with_bursts;
+pub(super) use self::touches::with_touches;
 use super::builder::PlanBuilder;
 use super::{MetadataSource, Plan, Timed};
+use crate::core::request::WriteOptions;
 
 /// The prefix of the patch clients' keys. No other key has it.
 pub const PATCH_PREFIX: &str = "p";
 /// The number of the patch clients' keys.
-pub const PATCH_KEYS: u32 = 16;
-/// The number of keys that random requests use. The others are for contests.
+pub const PATCH_KEYS: u32 = 22;
+/// The number of keys that random requests use. The next ones are for contests.
 const RANDOM_KEYS: u32 = 10;
+/// The first key after those of contests. It and the rest are for logins.
+const FIRST_LOGIN_KEY: u32 = 16;
 /// The number of distinct amounts of one counter whose sums fit into 64 bits.
 const DIGITS: u32 = 40;
 /// The approximate number of requests that a plan gains.
@@ -83,6 +88,21 @@ pub struct PlannedWrite {
     pub ttl_ms: Option<u64>,
     /// True if the key must be unchanged since the client's last response about it.
     pub is_conditional: bool,
+    /// The `expire`, `if-exists` and `force` of the request.
+    pub options: WriteOptions,
+}
+
+impl PlannedWrite {
+    /// Returns an unconditional write without options.
+    pub fn new(key: u32, edit: Edit) -> Self {
+        Self {
+            key,
+            edit,
+            ttl_ms: None,
+            is_conditional: false,
+            options: WriteOptions::default(),
+        }
+    }
 }
 
 /// A change to a key.
@@ -100,6 +120,8 @@ pub enum Edit {
     Put(ValueType, u32),
     /// Deletes the key.
     Delete,
+    /// Only moves the deadline, as the options say.
+    Touch,
 }
 
 /// The type of a value. Without a live PUT, the least type of a key's live parts hides the others.
@@ -242,6 +264,7 @@ impl Generator {
             ttl_ms: (has_ttl && edit != Edit::Delete).then(|| self.rng.random_range(200..6_000)),
             edit,
             is_conditional: !is_batched && self.rng.random_ratio(1, 8),
+            options: WriteOptions::default(),
         })
     }
 

@@ -36,7 +36,11 @@ impl Run {
             Fault::Remount(node) => self.change_disk(node, Cluster::remount).await,
             Fault::Restore(node) => self.change_disk(node, Cluster::restore).await,
             Fault::Snapshot(node) => self.cluster.snapshot(node),
-            Fault::Start(node) => self.cluster.start(node),
+            Fault::Start(node) => {
+                self.cluster.start(node);
+                // The members on its disk may be in use for less than the time between two checks.
+                self.check_forgotten_members().await;
+            }
             Fault::Stop(node) => self.stop(node).await,
             Fault::Pause(node, ms) => {
                 self.network.pause(address(node), Duration::from_millis(ms));

@@ -10,13 +10,15 @@ use super::super::plan::{Durability, PATCH_PREFIX};
 use super::super::propagation;
 use super::super::samples::{counter_name, parse_samples};
 use super::{Run, RunReport};
-use crate::checker::{self, Absence, FinalState, Held};
+use crate::checker::{self, Absence, FinalState, Held, History};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::Slot;
 use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse, LossReport};
 use crate::service::NodeHandle;
+use crate::sim::expiry::ExpiryJudge;
+use crate::sim::patches::TimeBounds;
 
 /// The final checks resend the metadata of at most this many earlier responses.
 const METADATA_SAMPLES: usize = 100;
@@ -24,6 +26,7 @@ const METADATA_SAMPLES: usize = 100;
 impl Run {
     pub(super) async fn judge(mut self) -> RunReport {
         self.check_copies().await;
+        let final_reads_ms = self.now_ms();
         let final_states = self.final_states().await;
         let writes = self.ledger.writes().to_vec();
         let mut plain = writes.clone();
@@ -44,6 +47,7 @@ impl Run {
         excused.extend(separated.map(|it| it.id));
         let mut history = self.clients.borrow_mut().history(&plain, &excused);
         history.final_states = final_states;
+        self.judge_expiry(&mut history, &plain, &excused, final_reads_ms);
         self.violations.extend(self.clients.borrow().violations());
         let report = checker::check_with_snapshots(&history, self.clients.borrow().snapshots());
         for violation in &report.violations {
@@ -55,6 +59,42 @@ impl Run {
             events: self.network.history(),
             simulated_ms: self.now_ms(),
             violations: self.violations,
+        }
+    }
+
+    /// Checks that no value expired too early, and takes the reads that a wrong clock excuses out
+    /// of `history`. The final reads began at `final_reads_ms`.
+    fn judge_expiry(
+        &mut self,
+        history: &mut History,
+        writes: &[RecordedWrite],
+        excused: &BTreeSet<WriteId>,
+        final_reads_ms: u64,
+    ) {
+        let clients = self.clients.clone();
+        let clients = clients.borrow();
+        let judge = ExpiryJudge {
+            writes,
+            reads: &self.ledger.reads(),
+            excused,
+            acknowledged: clients.acknowledged(),
+            stamps: clients.stamps(),
+            highest_offset_ms: TimeBounds::of(&self.plan).highest_ms(),
+            majority_offset_ms: self.clocks.majority_offset_ms(),
+        };
+        let (violation, mut count) = judge.judge(history);
+        self.violations.extend(violation);
+        let stamp = clients.newest().timestamp;
+        let may_return = |put| judge.may_return(put, stamp, final_reads_ms..=self.now_ms());
+        // `judge_losses` has already compared these values with all later writes.
+        for held in (history.final_states.iter_mut()).flat_map(|it| it.held.values_mut()) {
+            if matches!(held, Held::Value(value) if judge.put_of(value).is_some_and(may_return)) {
+                *held = Held::Absent(Absence::Unnamed);
+                count += 1;
+            }
+        }
+        if count > 0 {
+            (self.events).insert("values read with an ignored stamp".to_owned(), count);
         }
     }
 

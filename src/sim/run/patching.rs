@@ -14,7 +14,7 @@ use crate::core::metadata::Metadata;
 use crate::core::request::ClientRefusal;
 use crate::core::store::{KeyOrder, ListQuery, Selection};
 use crate::core::wire::forward::WriteConcern;
-use crate::service::{Batch, RequestContext, Router, ServiceError, availability};
+use crate::service::{Batch, NodeHandle, RequestContext, Router, ServiceError, availability};
 
 impl Run {
     pub(super) fn request_patch(&mut self, planned: PlannedPatchRequest) {
@@ -50,10 +50,14 @@ impl Run {
         for (index, watcher) in self.watchers.iter().enumerate() {
             history.add_sightings(index, &watcher.take_sightings());
         }
+        let has_merged = |node: &NodeHandle| node.metrics().merges.get() > 0;
+        let may_be_late = self.cluster.processes().any(has_merged)
+            || writes.iter().any(|it| !self.separations(it).is_empty());
         let verdict = patches::judge(history, writes, |write| Excuses {
             is_lost: self.losses.lost().contains(&write.id),
             separations: self.separations(write),
             was_over_budget: self.reach.was_over_budget(&write.id),
+            may_be_late,
         });
         self.violations.extend(verdict.violations);
         let counts = verdict.counts.into_iter();

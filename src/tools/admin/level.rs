@@ -14,8 +14,8 @@ use crate::status::level::LEVEL_MIN;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LevelOutcome {
     Raised,
-    /// The cluster already had that level.
-    Unchanged,
+    /// The cluster already had this level, which may be a higher one.
+    Unchanged(u64),
     /// These members are down or run an older release. Nothing was changed.
     Blocked(Vec<Address>),
     /// The responding node runs a release without levels. Nothing was changed.
@@ -67,7 +67,7 @@ impl AdminClient {
         let body = Body::of(&response);
         match (response.status, body.result.as_str()) {
             (200, "raised") => Ok(LevelOutcome::Raised),
-            (200, "unchanged") => Ok(LevelOutcome::Unchanged),
+            (200, "unchanged") => Ok(LevelOutcome::Unchanged(body.level.unwrap_or(level))),
             (503, _) if !body.nodes.is_empty() => Ok(LevelOutcome::Blocked(body.nodes)),
             _ if lacks_route(&response) => Ok(LevelOutcome::Outdated),
             _ => Err(AdminError::unexpected(node, response)),

@@ -68,6 +68,7 @@ sum_of_messages! {
 
 /// The actor's configuration in these tests: the default intervals and timeouts, with small queues.
 pub(super) const CONFIG: CausalityConfig = CausalityConfig {
+    may_found: false,
     replica: ReplicaConfig {
         margin_ms: 2_000,
         bootstrap_ms: 500,
@@ -418,6 +419,7 @@ impl Harness {
     /// Returns a heartbeat of peer `n` with this report.
     pub(super) fn heartbeat(&self, n: u8, report: ProgressReport) -> Heartbeat {
         Heartbeat {
+            is_founding: false,
             from: NodeIdentity {
                 member: member(n),
                 generation: self.cluster.generation(member(n)),

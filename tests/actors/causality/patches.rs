@@ -9,7 +9,8 @@ use causet::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
 use causet::core::store::WritePlan;
 use causet::core::wire::Level;
 use causet::core::write::Content;
-use causet::core::write::patch::{Patch, PatchError, PatchPlan, RunningTotal};
+use causet::core::write::patch::{Patch, PatchError};
+use causet::core::write::plan::{PatchPlan, RunningTotal};
 use causet::messages::causality::{RaiseLevel, StoreLimitCrossed};
 use causet::messages::peers::LinkChanged;
 use causet::messages::store::{CheckWrite, WriteChecked};
@@ -65,12 +66,14 @@ impl Harness {
             counter: amount,
             valid: Timestamp::ZERO..Timestamp::MAX,
         });
-        let deadline = None;
         let CheckWrite(check) = only(self.checks());
         let verdict = Ok(WritePlan {
             added_bytes: 0,
-            patch: PatchPlan { deadline, total },
-            creates_key: false,
+            patch: PatchPlan {
+                total,
+                ..PatchPlan::default()
+            },
+            outcome: None,
         });
         self.send(WriteChecked { check, verdict }).await;
         let written = take!(self.store, ToStore::ApplyLocalWrite);
@@ -181,7 +184,7 @@ fn a_peers_patch_repeats_only_the_check_of_a_conditional_patch() {
                 id: None,
             };
             let mut pushed = write(id(2, 500), &[]);
-            let changes = patch.changes(&PatchPlan::default(), pushed.id());
+            let changes = PatchPlan::default().changes(Some(&patch), pushed.id());
             Arc::make_mut(&mut pushed.version).content = Content::Patch(changes);
             let request = ClientWrite {
                 if_unchanged,

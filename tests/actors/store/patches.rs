@@ -2,7 +2,8 @@
 
 use causet::core::gate::{ClientOutcome, ClientResponse};
 use causet::core::request::{ClientWrite, KeyOutcome};
-use causet::core::write::patch::{Patch, PatchError, PatchPlan};
+use causet::core::write::patch::{Patch, PatchError};
+use causet::core::write::plan::PatchPlan;
 use causet::core::write::{Content, Value};
 use causet::messages::store::{ApplyLocalWrite, WriteChecked};
 use tokio::sync::oneshot;
@@ -45,11 +46,11 @@ impl Fixture {
     async fn finish_increment(&self, checked: CheckedPatch, ms: u64) -> (String, bool) {
         let (WriteChecked { check, verdict }, response) = checked;
         let plan = verdict.unwrap();
-        let changes = INCREMENT.changes(&plan.patch, put("k", ms).id());
+        let changes = plan.patch.changes(Some(&INCREMENT), put("k", ms).id());
         self.actor.tell(ApplyLocalWrite {
             reserved_bytes: 0,
             write: write_by(1, "k", ms, Content::Patch(changes)),
-            creates_key: plan.creates_key,
+            outcome: plan.outcome,
             reply: check.pending.reply,
         });
         match response.await.unwrap().outcome {
@@ -83,7 +84,7 @@ fn a_patch_reports_a_creation_even_if_a_peers_patch_arrives_after_its_check() {
         let store = Fixture::new();
         let checked = store.begin_patch(INCREMENT, None).await;
         let id = write_by(2, "k", 1, Content::Tombstone).id();
-        let content = Content::Patch(INCREMENT.changes(&PatchPlan::default(), id));
+        let content = Content::Patch(PatchPlan::default().changes(Some(&INCREMENT), id));
         store.apply([write_by(2, "k", 1, content)]);
         let outcome = store.finish_increment(checked, 2).await;
         assert_eq!(outcome, ("10".to_owned(), true));

@@ -135,7 +135,7 @@ fn a_write_of_a_run_is_answered_at_once_and_signals_when_it_is_persisted() {
         let response = store.actor.ask(|sender| ApplyLocalWrite {
             reserved_bytes: 0,
             write: put("k", 1),
-            creates_key: false,
+            outcome: None,
             reply: ClientReply::before_persisting(sender, signal),
         });
         assert_eq!(Outcome::of(&response.await), Created(1));

@@ -1,8 +1,10 @@
 //! `PATCH /kvs/KEY`: counters, fields and sets, whose concurrent changes merge (contract §2).
 
 mod clusters;
+mod deadlines;
 mod level;
 mod refusals;
+mod resets;
 mod values;
 
 use crate::support::{Metadata, Replica, Response};

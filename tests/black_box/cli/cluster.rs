@@ -93,14 +93,10 @@ fn the_cluster_has_the_requested_number_of_shards() {
 }
 
 #[test]
-fn the_replicas_rise_to_level_2_unless_they_have_directories_or_a_chosen_level() {
+fn the_replicas_of_a_new_cluster_take_the_highest_level() {
     let directory = tempfile::TempDir::new().unwrap();
     let on_disk = ("CAUSET_DATA_DIR", directory.path().to_str().unwrap());
-    for (variable, level) in [
-        (None, 2),
-        (Some(("CAUSET_LEVEL", "1")), 1),
-        (Some(on_disk), 1),
-    ] {
+    for variable in [None, Some(("CAUSET_LEVEL", "2")), Some(on_disk)] {
         let ports = ports::take_range(2);
         let mut command = cluster(&ports);
         command.envs(variable);
@@ -109,7 +105,7 @@ fn the_replicas_rise_to_level_2_unless_they_have_directories_or_a_chosen_level()
         until(TIMEOUT, "the cluster is well at that level", || {
             let status = run(causet(&["status", "--json", &node]));
             let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
-            status["well"] == true && status["level"] == level
+            status["well"] == true && status["level"] == 3
         });
         cluster.process.kill();
         await_nothing_left(&cluster.pids, &ports);

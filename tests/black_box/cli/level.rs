@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{await_output, scripted_node};
-use crate::support::{Cluster, Replica, causet, run};
+use crate::support::directories::upgraded_cluster_in;
+use crate::support::files::temp_dir;
+use crate::support::{Replica, causet, run};
 
 const NOTE: &str = "\nnote: at level 1, ";
 
@@ -15,10 +17,11 @@ fn levels(status: &str) -> Vec<&str> {
 
 #[test]
 fn status_suggests_the_level_until_it_is_raised() {
-    let cluster = Cluster::start(2);
+    let dir = temp_dir();
+    let cluster = upgraded_cluster_in(&dir, 2);
     let level = |arguments: &[&str]| cluster[0].cli(&[&["level"], arguments].concat());
     let status = await_output(&cluster[0], &["status"], 0, NOTE).stdout;
-    assert!(status.ends_with("run causet level 2\n"), "{status}");
+    assert!(status.ends_with("run causet level 3\n"), "{status}");
     assert_eq!(levels(&status), ["1", "1"]);
     assert_eq!(level(&[]).expect_code(0).stdout, "1\n");
     assert_eq!(level(&["1"]).stdout, "the level is already 1\n");
@@ -27,27 +30,30 @@ fn status_suggests_the_level_until_it_is_raised() {
     assert_eq!(raised.stdout, "the level is raised to 2\n");
     let read = await_output(&cluster[1], &["level", "--json"], 0, "2");
     assert_eq!(read.stdout, "{\"level\":2}\n");
+    await_output(&cluster[0], &["status"], 0, "\nnote: at level 2, ");
+    assert_eq!(level(&["3"]).stdout, "the level is raised to 3\n");
     let again: Value = serde_json::from_str(&level(&["2", "--json"]).stdout).unwrap();
-    assert_eq!(again, json!({"result": "unchanged", "level": 2}));
+    assert_eq!(again, json!({"result": "unchanged", "level": 3}));
     let status = await_output(&cluster[0], &["status"], 0, "well").stdout;
     assert!(!status.contains("note:"), "{status}");
-    assert_eq!(levels(&status), ["2", "2"]);
+    assert_eq!(levels(&status), ["3", "3"]);
     let status = cluster[1].fetch("/status").json();
     assert_eq!(
         [&status["level"], &status["notes"]],
-        [&json!(2), &json!([])]
+        [&json!(3), &json!([])]
     );
 
     let lowered = level(&["1"]).expect_code(1);
     assert!(lowered.stderr.contains("cannot be lowered"), "{lowered:?}");
-    for mistake in ["0", "3", "two"] {
+    for mistake in ["0", "4", "two"] {
         level(&[mistake]).expect_code(2);
     }
 }
 
 #[test]
 fn a_member_that_is_down_is_named_and_keeps_the_level() {
-    let mut cluster = Cluster::start(3);
+    let dir = temp_dir();
+    let mut cluster = upgraded_cluster_in(&dir, 3);
     cluster[2].kill();
     let status = await_output(&cluster[0], &["status"], 1, "is down").stdout;
     assert!(!status.contains("note:"), "{status}");

@@ -6,9 +6,11 @@ mod crashes;
 mod disk_faults;
 mod dns;
 mod links;
+mod logins;
 mod lost_writes;
 mod open_files;
 #[cfg(target_os = "linux")]
 mod outages;
 mod partitions;
 mod roaming;
+mod wrong_clocks;

@@ -1,5 +1,5 @@
-//! The level, with real nodes of 8518843, the last release without PATCH. `scripts/upgrade-check`
-//! runs these tests. They pass without checks if the earlier release has levels itself.
+//! The level, with real nodes of an earlier release. `scripts/upgrade-check` runs these tests. Some
+//! need 0.1.0, which has no PATCH, and others 0.2.0. They pass without checks beside the other one.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -10,9 +10,10 @@ use serde_json::json;
 use crate::api::patches::LEVEL_BLOCKED;
 use crate::support::directories::{assert_found, format_of, persistent};
 use crate::support::files::{TempDir, path_in, read_files, temp_dir};
-use crate::support::requests::raise_level;
+use crate::support::outages::await_problem;
+use crate::support::requests::{batch_write, forced_delete, raise_level, raise_level_to};
 use crate::support::{
-    Cluster, Metadata, Replica, TIMEOUT, causet, eventually, http, timeouts, until,
+    Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, causet, eventually, http, timeouts, until,
 };
 
 const INCREMENT: &str = r#""increment":1"#;
@@ -24,18 +25,23 @@ fn release_without_levels() -> Option<OsString> {
     (replica.fetch("/level").status == 404).then_some(earlier)
 }
 
+/// Returns the path of the earlier release, if its highest level is 2.
+fn release_without_touches() -> Option<OsString> {
+    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
+    let replica = Replica::builder().program(&earlier).start();
+    (replica.request(&raise_level_to(3)).status == 400).then_some(earlier)
+}
+
 fn current() -> OsString {
     causet(&[]).get_program().to_owned()
 }
 
-/// Starts one node for each program. Its data directory is named after its index.
+/// Starts one node for each program, at level 1. Its data directory is named after its index.
 fn start(dir: &TempDir, programs: [&OsStr; 3]) -> Cluster {
     // The two builds must work together with the timeouts that operators have.
     timeouts::use_defaults();
     let node = |n: usize| persistent(&path_in(dir, &n.to_string())).program(programs[n]);
-    let cluster = Cluster::spawn((0..programs.len()).map(node).collect());
-    cluster.await_connected();
-    cluster
+    Cluster::upgraded((0..programs.len()).map(node).collect())
 }
 
 fn formats(dir: &TempDir) -> [u32; 3] {
@@ -163,4 +169,84 @@ fn at_level_2_the_old_release_neither_opens_a_directory_nor_joins() {
     cluster[2].restart_as(&current);
     cluster[2].await_ready();
     assert_found(&cluster[2], "n", "2", &metadata);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn a_touch_names_the_node_of_0_2_0_and_level_3_refuses_it() {
+    let Some(earlier) = release_without_touches() else {
+        return;
+    };
+    let dir = temp_dir();
+    let current = current();
+    let mut cluster = start(&dir, [&current, &current, &earlier]);
+    cluster.await_links(TIMEOUT);
+    let created = cluster[2].patch("n", r#""increment":1,"ttl":600"#, &Metadata::none());
+    let metadata = created.expect_status(201).metadata();
+    let touch = r#""expire":null"#;
+    cluster[0].get_waiting("n", &metadata).expect_status(200);
+    for refusal in [
+        cluster[0].patch("n", touch, &metadata),
+        cluster[1].request(&raise_level_to(3)),
+    ] {
+        let body = refusal.expect_error(503, LEVEL_BLOCKED).json();
+        assert_eq!(body["nodes"], json!([cluster[2].name()]));
+    }
+
+    replace_program(&mut cluster, 2, &current);
+    let metadata = cluster[0]
+        .patch("n", touch, &metadata)
+        .expect_status(200)
+        .metadata();
+    assert_eq!(cluster[2].get_waiting("n", &metadata).member("ttl"), None);
+    until(TIMEOUT, "all directories have format 4", || {
+        formats(&dir) == [4; 3]
+    });
+
+    cluster[2].stop();
+    cluster[2].restart_as(&earlier);
+    assert_eq!(cluster[2].await_exit(TIMEOUT).code(), Some(1));
+    assert!(
+        cluster[2].log().contains("format 4"),
+        "{}",
+        cluster[2].log()
+    );
+    cluster[2].restart_with(&[("data-dir", &path_in(&dir, "empty"))]);
+    await_problem(&cluster[0], &[&cluster[2].name(), "incompatible"]);
+    cluster[2].get("n", &Metadata::none()).expect_status(503);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn an_owner_of_0_2_0_performs_a_forced_delete_as_a_plain_one_and_forwards_patches() {
+    let Some(earlier) = release_without_touches() else {
+        return;
+    };
+    timeouts::use_defaults();
+    // The first shard map deals the nodes to the shards in turn, in the order of their addresses.
+    let mut nodes: Vec<_> = (0..4)
+        .map(|_| Replica::builder().settings(&[("shard-count", "2")]))
+        .collect();
+    nodes.sort_by_key(ReplicaBuilder::address);
+    let nodes = (0..)
+        .zip(nodes)
+        .map(|(n, it)| if n % 2 == 0 { it.program(&earlier) } else { it });
+    let cluster = Cluster::spawn(nodes.collect());
+    cluster.await_connected();
+    cluster.await_links(TIMEOUT);
+    let none = Metadata::none();
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        let is_old_shard = cluster[1].get(key, &none).json()["shard-id"] == "s0";
+        let single = cluster[1].request(&forced_delete(key, &none));
+        let batch = json!([{"key": key, "delete": true, "force": true}]);
+        let batch = cluster[1].request(&batch_write(&batch, &none)).json();
+        let status = if is_old_shard { 404 } else { 200 };
+        assert_eq!(
+            json!([single.status, batch["results"][0]["status"]]),
+            json!([status, status])
+        );
+        let patched = cluster[0].patch(key, r#""add":["x"],"ttl":600"#, &none);
+        assert_eq!(patched.expect_status(201).member("value"), None);
+    }
+    assert!(cluster.iter().all(|it| it.level() <= 2));
 }

@@ -5,6 +5,8 @@ use std::env;
 use std::ffi::OsStr;
 
 use crate::support::library_load::{CLIENTS, Load, sessions};
+use crate::support::requests::raise_level;
+use crate::support::until;
 use crate::support::{
     Cluster, Credentials, Process, Replica, Signal, TIMEOUT, causet, eventually, http, slots,
     timeouts,
@@ -53,6 +55,13 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     });
     let mut cluster = Cluster::spawn(builders.collect());
     cluster.await_connected();
+    // From level 2 on, `verify` also patches counters and sets.
+    let has_patches = cluster[0].fetch("/level").status == 200;
+    if has_patches {
+        until(TIMEOUT, "the level is raised", || {
+            cluster[0].request(&raise_level()).status == 200
+        });
+    }
     let mut load = Load::start(sessions(&cluster, &credentials));
     // A conditional write may conflict with its own first attempt at an owner that is stopping.
     load.set_conditional_writes(false);
@@ -64,10 +73,11 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
 
     assert_eq!(verify.exit_status(), None, "verify has seen every step");
     verify.signal(Signal::TERM);
-    print!(
-        "{}",
-        verify.finish_within(6 * TIMEOUT).expect_code(0).stdout
-    );
+    let report = verify.finish_within(6 * TIMEOUT).expect_code(0).stdout;
+    print!("{report}");
+    assert_eq!(report.contains("skipped"), !has_patches);
+    cluster.await_convergence(TIMEOUT);
+    cluster.await_level(1 + u64::from(has_patches));
     load.finish(&sessions(&cluster, &credentials));
     for node in cluster.iter() {
         let metrics = node.metrics();

@@ -93,6 +93,8 @@ fn check_patches(reader: &Endpoint, writer: &Endpoint) {
     for (caller, key) in [(reader, "app%2Fn"), (writer, "app")] {
         let response = caller.request(&patch(key, increment, &none));
         response.expect_error(403, NOT_GRANTED);
+        let touch = caller.request(&patch(key, r#""expire":60"#, &none));
+        touch.expect_error(403, NOT_GRANTED);
     }
     for (key, is_readable) in [("app/0n", true), ("app/n", false)] {
         let send =
@@ -102,6 +104,13 @@ fn check_patches(reader: &Endpoint, writer: &Endpoint) {
         let created = created.expect_status(201);
         assert_eq!(created.json().get("value").cloned(), shown(7), "{key}");
         assert_eq!(created.member("ttl").is_some(), is_readable, "{key}");
+
+        let touched = send(patch(&encoded(key), r#""expire":600"#, &created.metadata()));
+        assert_eq!(
+            touched.expect_status(200).member("ttl").is_some(),
+            is_readable,
+            "{key}"
+        );
 
         let if_absent = r#""increment":1,"if-unchanged":null"#;
         let conflict = send(patch(&encoded(key), if_absent, &created.metadata()));
@@ -113,6 +122,7 @@ fn check_patches(reader: &Endpoint, writer: &Endpoint) {
         let result = batch.json()["results"][0].take();
         assert_eq!(result["status"], 200, "{result}");
         assert_eq!(result.get("value").cloned(), shown(8), "{key}");
+        assert_eq!(result.get("ttl").is_some(), is_readable, "{key}");
         send(delete(&encoded(key), &batch.metadata())).expect_status(200);
     }
 }

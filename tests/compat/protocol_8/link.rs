@@ -9,7 +9,7 @@ use super::forwarding::{more_kvs_requests, responses};
 use super::{FIXTURES, patches};
 use crate::samples::forwarding::kvs_requests;
 use crate::samples::{self, at, link};
-use crate::variants::every_variant;
+use crate::variants::every_variant_before;
 
 /// The versions that a released node offers at each level.
 const AT_LEVEL_1: VersionRange = VersionRange {
@@ -51,6 +51,23 @@ fn a_link_to_a_released_node_has_this_version_at_both_levels() {
 }
 
 #[test]
+fn a_cluster_at_level_3_has_no_version_in_common_with_a_released_node() {
+    let offered = VersionRange::SUPPORTED.at(Level::Lives);
+    assert_eq!(offered.negotiate(AT_LEVEL_2), None);
+}
+
+#[test]
+fn the_heartbeat_of_a_founding_node_has_the_bytes_of_any_other() {
+    let plain = link::heartbeat(ServingStatus::Serving);
+    let founding = Heartbeat {
+        is_founding: true,
+        ..plain.clone()
+    };
+    let [plain, founding] = [plain, founding].map(|it| link::table().encode_heartbeat(&it));
+    assert_eq!(founding.progress_in(FIXTURES.version), plain.progress);
+}
+
+#[test]
 fn every_frame_keeps_its_bytes() {
     let mut frames = link::frames();
     frames.push(Frame::Push(WriteBatch {
@@ -74,6 +91,7 @@ fn the_progress_in_a_heartbeat_frame_keeps_its_bytes() {
         ..link::heartbeat(ServingStatus::Serving)
     };
     let mut heartbeats = link::heartbeats();
-    heartbeats.extend(every_variant([Level::Plain, Level::Mergeable]).map(at_level));
+    heartbeats
+        .extend(every_variant_before([Level::Plain, Level::Mergeable], &["Lives"]).map(at_level));
     FIXTURES.assert_progress(&heartbeats);
 }

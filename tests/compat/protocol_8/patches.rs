@@ -35,6 +35,7 @@ pub(super) fn patches() -> impl Iterator<Item = Arc<Patch>> {
 
 fn cell(name: CellName, content: CellContent) -> Arc<Cell> {
     Arc::new(Cell {
+        tag: None,
         name,
         id: write_id(14),
         deadline: (content != CellContent::Removed).then(|| at(60_001)),

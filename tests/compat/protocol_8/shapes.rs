@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::FIXTURES;
+use crate::protocol_9::APPENDED;
 use crate::shape::Shape;
 
 /// The lengths of what precedes the fields of a call's message and of a frame.
@@ -29,7 +30,7 @@ const FRAME_LENGTH_BYTES: usize = 4;
 #[track_caller]
 fn assert_shape<M: DeserializeOwned>(name: &str, head_bytes: usize) {
     let messages = FIXTURES.messages(name);
-    let shape = Shape::of::<M>(messages.iter().map(|it| &it[head_bytes..]));
+    let shape = Shape::without::<M>(messages.iter().map(|it| &it[head_bytes..]), APPENDED);
     assert!(shape.gaps.is_empty(), "{name}.hex: {:#?}", shape.gaps);
     let changes = shape.changes_since(&FIXTURES.read(&format!("{name}.shape")));
     assert!(changes.is_empty(), "{name}.shape: {changes:#?}");

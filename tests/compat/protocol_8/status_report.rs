@@ -19,6 +19,7 @@ use crate::samples::{address, key, value};
 
 fn two_nodes() -> ClusterConfig {
     ClusterConfig {
+        is_new: false,
         nodes: 2,
         starts_ms: vec![0; 2],
         skews_ms: vec![0; 2],

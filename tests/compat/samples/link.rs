@@ -62,6 +62,7 @@ pub(crate) fn heartbeat(status: ServingStatus) -> Heartbeat {
         expiring_before: at(50),
     };
     Heartbeat {
+        is_founding: false,
         from: samples::identity(0),
         cluster: table().cluster().clone(),
         report: Arc::new(ProgressReport {

@@ -24,6 +24,8 @@ use serde_json::{Value, json};
 use super::tls_front::{Authorities, FrontSettings, TlsFront};
 use super::{Driver, Mode, Step, assert_none_failed, read_file};
 use crate::support::credentials::{Authority, Credentials};
+use crate::support::directories::upgraded_cluster_in;
+use crate::support::files::{TempDir, temp_dir};
 use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
 use crate::support::proxy::Proxy;
@@ -115,6 +117,7 @@ struct Backends {
     guarded: Replica,
     outdated: Replica,
     blocked: Cluster,
+    _directories: TempDir,
     authorities: Authorities,
     /// The values of the placeholders that all cases share.
     placeholders: Vec<(String, String)>,
@@ -139,7 +142,8 @@ impl Backends {
     fn start() -> Self {
         let sharded = Cluster::with_settings(4, &[("shard-count", "2")]);
         allow_patches(&sharded);
-        let mut blocked = Cluster::start(2);
+        let directories = temp_dir();
+        let mut blocked = upgraded_cluster_in(&directories, 2);
         blocked[1].kill();
         blocked.await_views(TIMEOUT, &[0], &[0]);
         // Only the nodes that start from here on need to notice a partition.
@@ -171,6 +175,7 @@ impl Backends {
             credentials,
             pair,
             blocked,
+            _directories: directories,
             full: full_replica(),
             sharded,
             _partition: partition,

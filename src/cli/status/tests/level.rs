@@ -6,7 +6,9 @@ use super::{Diagnosis, LinkDetail, as_json, cluster, text_of};
 
 const OLD: &str = "causet_keys 0\n";
 const LOW: &str = "causet_level 1\n";
-const HIGH: &str = "causet_level 2\n";
+const MIDDLE: &str = "causet_level 2\n";
+const MIDDLE_OLD: &str = "causet_level 2\ncauset_build_info{version=\"0.2.0\"} 1\n";
+const HIGH: &str = "causet_level 3\n";
 const SILENT: &str = "";
 
 #[test]
@@ -15,8 +17,10 @@ fn the_note_appears_only_if_every_member_could_rise_and_leaves_the_verdict() {
         ([LOW, LOW], 1, json!(1), true),
         ([LOW, OLD], 1, json!(1), false),
         ([LOW, SILENT], 1, Value::Null, false),
-        ([LOW, HIGH], 2, json!(2), false),
-        ([HIGH, HIGH], 2, json!(2), false),
+        ([LOW, MIDDLE], 2, json!(2), false),
+        ([MIDDLE, MIDDLE], 2, json!(2), true),
+        ([MIDDLE, MIDDLE_OLD], 2, json!(2), false),
+        ([HIGH, HIGH], 3, json!(3), false),
     ] {
         let snapshot = cluster(&metrics);
         let json = as_json(&snapshot, &Diagnosis::of(&snapshot));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::stored::{NameRef, StoredCell};
 use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellName};
+use crate::core::write::cell::{Cell, CellContent, CellName};
 
 /// A run with this many cells is split before it takes another.
 const RUN_LENGTH_MAX: usize = 64;
@@ -38,7 +38,7 @@ pub(super) struct CellList {
     /// No run is empty.
     runs: Vec<Run>,
     len: usize,
-    /// The templates of the members, each with its number of members.
+    /// The templates of the members in the order of their traits, each with its number of members.
     templates: Vec<(Arc<Cell>, usize)>,
 }
 
@@ -148,33 +148,33 @@ impl CellList {
         if !cell.is_member() {
             return;
         }
-        let own = &cell.shared;
-        let is_alike = |(it, _): &(Arc<Cell>, usize)| {
-            it.id.writer == own.id.writer
-                && it.deadline == own.deadline
-                && it.content == own.content
-        };
-        let index = self
-            .templates
-            .iter()
-            .rposition(is_alike)
-            .unwrap_or_else(|| {
-                let template = Cell {
-                    name: CellName::Member(Arc::default()),
-                    ..Cell::clone(own)
-                };
-                self.templates.reserve_exact(1);
-                self.templates.push((Arc::new(template), 0));
-                self.templates.len() - 1
-            });
+        let index = self.find_template(&cell.shared).unwrap_or_else(|index| {
+            let template = Cell {
+                name: CellName::Member(Arc::default()),
+                ..Cell::clone(&cell.shared)
+            };
+            self.templates.reserve_exact(self.templates.len() / 8 + 1);
+            self.templates.insert(index, (Arc::new(template), 0));
+            index
+        });
         let (template, members) = &mut self.templates[index];
         *members += 1;
         cell.shared = template.clone();
     }
 
+    /// Each touch gives later members another deadline, so a set may have many templates.
+    fn find_template(&self, member: &Cell) -> Result<usize, usize> {
+        fn traits(cell: &Cell) -> impl Ord {
+            let kind = (cell.is_tombstone(), cell.content == CellContent::Removed);
+            (cell.deadline, kind, cell.id.writer, &cell.tag)
+        }
+        (self.templates).binary_search_by(|(it, _)| traits(it).cmp(&traits(member)))
+    }
+
     fn release_template(&mut self, cell: &StoredCell) {
-        let is_own = |(it, _): &(Arc<Cell>, usize)| Arc::ptr_eq(it, &cell.shared);
-        if let Some(index) = self.templates.iter().rposition(is_own) {
+        if cell.is_member()
+            && let Ok(index) = self.find_template(&cell.shared)
+        {
             self.templates[index].1 -= 1;
             if self.templates[index].1 == 0 {
                 self.templates.remove(index);
@@ -206,6 +206,7 @@ mod tests {
             };
             let (old, expected_old) = if step / 700 % 2 == 0 {
                 let cell = Arc::new(Cell {
+                    tag: None,
                     name: name.clone(),
                     id: write_id(step % 3 + 1, u64::from(step) + 1),
                     deadline: None,

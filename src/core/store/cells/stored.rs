@@ -1,16 +1,18 @@
 //! The form in which a key keeps a cell.
 //!
 //! The members of a set differ only in their texts and timestamps. Each keeps those two, and shares
-//! a *template* for the rest: the writer, the deadline and the content.
+//! a *template* for the rest: the writer, the deadline, the tag and the content.
 
 use std::sync::Arc;
 
+use super::CellHeader;
 use crate::core::id::text::CompactText;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::Cleanup;
 use crate::core::store::weights;
 use crate::core::write::cell::{Cell, CellContent, CellName, ValueType, hash_with_id};
+use crate::core::write::life::{Basis, Life, LifeTag};
 
 /// A borrowed [`CellName`], with the same order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +21,7 @@ pub(in crate::core::store) enum NameRef<'a> {
     Member(&'a [u8]),
     Increment(&'a [u8]),
     Total(&'a WriteId),
+    Lease(&'a Life),
 }
 
 impl<'a> From<&'a CellName> for NameRef<'a> {
@@ -28,16 +31,29 @@ impl<'a> From<&'a CellName> for NameRef<'a> {
             CellName::Member(label) => Self::Member(label.as_bytes()),
             CellName::Increment(label) => Self::Increment(label.as_bytes()),
             CellName::Total(first) => Self::Total(first),
+            CellName::Lease(life) => Self::Lease(life),
         }
     }
 }
 
 impl<'a> NameRef<'a> {
-    /// Returns the text of the name. That of a total is empty.
+    pub(in crate::core::store) fn to_name(self) -> CellName {
+        // Every label stems from a `str`.
+        let text = || String::from_utf8_lossy(self.label()).into();
+        match self {
+            Self::Field(_) => CellName::Field(text()),
+            Self::Member(_) => CellName::Member(text()),
+            Self::Increment(_) => CellName::Increment(text()),
+            Self::Total(first) => CellName::Total(*first),
+            Self::Lease(life) => CellName::Lease(*life),
+        }
+    }
+
+    /// Returns the text of the name. That of a total or a lease is empty.
     pub(super) fn label(self) -> &'a [u8] {
         match self {
             Self::Field(label) | Self::Member(label) | Self::Increment(label) => label,
-            Self::Total(_) => &[],
+            Self::Total(_) | Self::Lease(_) => &[],
         }
     }
 
@@ -46,13 +62,14 @@ impl<'a> NameRef<'a> {
             Self::Field(_) => ValueType::Object,
             Self::Member(_) => ValueType::Set,
             Self::Increment(_) | Self::Total(_) => ValueType::Counter,
+            Self::Lease(_) => ValueType::Other,
         }
     }
 }
 
-/// A cell in the store.
+/// A cell in the store, other than a lease.
 #[derive(Debug, Clone)]
-pub(in crate::core::store) struct StoredCell {
+pub(super) struct StoredCell {
     /// The text of a member. Empty for any other cell.
     member: CompactText,
     timestamp: Timestamp,
@@ -79,7 +96,7 @@ impl StoredCell {
         matches!(self.shared.name, CellName::Member(_))
     }
 
-    pub(in crate::core::store) fn name(&self) -> NameRef<'_> {
+    pub(super) fn name(&self) -> NameRef<'_> {
         if self.is_member() {
             NameRef::Member(self.member.as_bytes())
         } else {
@@ -87,7 +104,7 @@ impl StoredCell {
         }
     }
 
-    pub(in crate::core::store) fn to_name(&self) -> CellName {
+    pub(super) fn to_name(&self) -> CellName {
         if self.is_member() {
             CellName::Member(self.member.as_str().into())
         } else {
@@ -95,7 +112,7 @@ impl StoredCell {
         }
     }
 
-    pub(in crate::core::store) fn to_cell(&self) -> Arc<Cell> {
+    pub(super) fn to_cell(&self) -> Arc<Cell> {
         if !self.is_member() {
             return self.shared.clone();
         }
@@ -104,6 +121,7 @@ impl StoredCell {
             id: self.id(),
             deadline: self.deadline(),
             content: self.content().clone(),
+            tag: self.tag().cloned(),
         })
     }
 
@@ -115,7 +133,7 @@ impl StoredCell {
         }
     }
 
-    pub(in crate::core::store) fn id(&self) -> WriteId {
+    pub(super) fn id(&self) -> WriteId {
         WriteId {
             timestamp: self.timestamp,
             writer: self.shared.id.writer,
@@ -123,7 +141,7 @@ impl StoredCell {
     }
 
     /// See [`Cell::first_id`].
-    pub(in crate::core::store) fn first_id(&self) -> WriteId {
+    pub(super) fn first_id(&self) -> WriteId {
         match self.shared.name {
             CellName::Total(first) => first,
             _ => self.id(),
@@ -142,8 +160,20 @@ impl StoredCell {
         self.shared.is_tombstone()
     }
 
-    pub(super) fn live_until(&self) -> Timestamp {
-        self.shared.live_until()
+    pub(super) fn tag(&self) -> Option<&LifeTag> {
+        self.shared.tag.as_ref()
+    }
+
+    /// Returns the life that the cell names, or else that of all untagged cells with its deadline.
+    pub(super) fn life(&self) -> Life {
+        (self.tag()).map_or_else(|| Life::ending_at(self.deadline()), |tag| tag.life)
+    }
+
+    pub(super) fn header(&self) -> CellHeader<'_> {
+        CellHeader {
+            name: self.name(),
+            first_id: self.first_id(),
+        }
     }
 
     pub(super) fn amount(&self) -> i128 {
@@ -151,7 +181,7 @@ impl StoredCell {
     }
 
     /// Returns the cleanup that a tombstone needs, and `None` for any other cell.
-    pub(in crate::core::store) fn cleanup(&self) -> Option<Cleanup> {
+    pub(super) fn cleanup(&self) -> Option<Cleanup> {
         match self.content() {
             CellContent::Expired => Some(Cleanup::CollectExpired),
             CellContent::Removed => Some(Cleanup::CollectDeleted),
@@ -160,14 +190,8 @@ impl StoredCell {
     }
 
     /// Returns the time from which a tombstone can be collected.
-    pub(in crate::core::store) fn due_at(&self) -> Timestamp {
+    pub(super) fn due_at(&self) -> Timestamp {
         self.deadline().unwrap_or_default().max(self.timestamp)
-    }
-
-    /// Returns the tombstone that replaces the cell at its deadline.
-    pub(super) fn into_expired(mut self) -> Self {
-        Arc::make_mut(&mut self.shared).content = CellContent::Expired;
-        self
     }
 
     /// See [`Cell::bytes`].
@@ -180,7 +204,7 @@ impl StoredCell {
         let name = self.name();
         let rest = match name {
             NameRef::Member(text) => weights::text(text.len()),
-            NameRef::Total(_) => weights::CELL,
+            NameRef::Total(_) | NameRef::Lease(_) => weights::CELL,
             NameRef::Field(label) | NameRef::Increment(label) => {
                 weights::CELL + weights::allocation(size_of::<usize>() + label.len())
             }
@@ -189,7 +213,11 @@ impl StoredCell {
             CellContent::Field(value) => weights::allocation(value.size()),
             _ => 0,
         };
-        weights::CELL_ENTRY + rest + value
+        let basis = match self.tag().map(|tag| &tag.basis) {
+            Some(Basis::Patch(_)) if !self.is_member() => size_of::<WriteId>(),
+            _ => 0,
+        };
+        weights::CELL_ENTRY + rest + value + basis
     }
 
     /// Hashes the name and the write ID. The result is the same on every replica.

@@ -4,8 +4,10 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::core::testing::{fields, increment, members, patch_write, text_at};
-use crate::core::write::patch::{Patch, PatchPlan};
+use crate::core::request::{ClientWrite, Expire, WriteOptions};
+use crate::core::testing::{fields, increment, members, patch_write, text_at, write_for};
+use crate::core::write::patch::Patch;
+use crate::core::write::plan::PatchPlan;
 
 const KEYS: u64 = 3;
 
@@ -27,7 +29,7 @@ fn random_patch(rng: &mut ChaCha8Rng) -> Patch {
 }
 
 /// Makes one random change at `ms`. A version may be late, and erase only some of the cells.
-fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
+fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_lives: bool) {
     let number = rng.random_range(0..KEYS);
     let n = rng.random_range(1..3);
     let ttl_ms = rng.random_bool(0.4).then(|| rng.random_range(1..15));
@@ -36,7 +38,7 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
     let author = 10 + u16::try_from(number).unwrap();
     let json = ["5", r#"["a","c"]"#, r#"{"a":0,"b":0}"#][rng.random_range(0..3)];
     let value = Value::new(json).unwrap();
-    match rng.random_range(0..12) {
+    match rng.random_range(0..if has_lives { 16 } else { 12 }) {
         0 => drop(store.apply(delete(number, author, earlier))),
         1 => {
             let deadline = ttl_ms.map(|ttl_ms| Timestamp::from_ms(ms + ttl_ms));
@@ -55,6 +57,24 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
         }
         4 if ms.is_multiple_of(5) => {
             drop(store.release(&[slot_of(&key(number))].into_iter().collect()));
+        }
+        kind @ 10.. if has_lives => {
+            let expire = ttl_ms.map_or(Expire::Never, Expire::After);
+            let mut request = ClientWrite::patch(key(number), random_patch(rng));
+            request.options.if_exists = rng.random();
+            match kind {
+                10 | 11 => request = ClientWrite::touch(key(number), expire),
+                12 => request.options.expire = Some(expire),
+                _ => request.ttl_ms = ttl_ms,
+            }
+            // A check at an earlier time stands for a replica with a slow clock.
+            let write = write_for(
+                store,
+                &request,
+                write_id(n, ms),
+                Timestamp::from_ms(earlier),
+            );
+            store.apply_all(write.into_iter().collect());
         }
         kind => {
             let patch = random_patch(rng);
@@ -80,24 +100,32 @@ fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
 }
 
 fn assert_consistent(store: &Store, ms: u64) {
-    let rebuilt = store_with(store.writes());
+    // Expired cells travel whole, and each replica counts them as removed at its own moment.
+    let mut rebuilt = store_with(store.writes());
+    let mut store_copy = Store::default();
+    store_copy.slots.clone_from(&store.slots);
+    store_copy.ledger.summary = store.ledger.summary;
+    store_copy.ledger.cutoff = store.ledger.cutoff;
+    for cleanup in Cleanup::ALL {
+        store_copy.ledger.queues[cleanup].absorb(&store.ledger.queues[cleanup]);
+    }
+    rebuilt.expire(Timestamp::from_ms(ms));
+    store_copy.expire(Timestamp::from_ms(ms));
     let sums = |it: &Store| StoreSummary {
         bytes: 0,
         expiring_hash: 0,
         ..it.summary()
     };
-    assert_eq!(sums(store), sums(&rebuilt));
-    assert_eq!(store.tombstone_bytes(), rebuilt.tombstone_bytes());
+    assert_eq!(sums(&store_copy), sums(&rebuilt));
     assert_eq!(appearance(store, ms), appearance(&rebuilt, ms));
     for number in 0..KEYS {
         let slot = slot_of(&key(number));
         let data = &store.slots[usize::from(slot)];
         for cleanup in Cleanup::ALL {
-            let tombstones = data.cells.iter().flat_map(|(_, cells)| cells.collectable());
-            let times = tombstones
-                .filter(|it| it.cleanup() == Some(cleanup))
-                .map(crate::core::store::cells::StoredCell::due_at);
-            let first = times.fold(data.versions.next_due(cleanup), Timestamp::min);
+            let garbage = data.cells.iter();
+            let garbage = garbage.flat_map(|it| it.1.garbage(cleanup, Timestamp::MAX, usize::MAX));
+            let times = garbage.map(|(due_at, _)| due_at);
+            let first = times.fold(data.next_due(cleanup), Timestamp::min);
             assert!(store.ledger.queues[cleanup].time_of(slot) <= first);
         }
     }
@@ -112,14 +140,14 @@ fn assert_consistent(store: &Store, ms: u64) {
 
 #[test]
 fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
-    for seed in 0..40 {
+    for seed in 0..120 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut store = Store::default();
         let mut replayed = Store::default();
         build_index(&mut store);
         store.start_change_log(slot_of(&key(seed % KEYS)));
         for ms in 10..200 {
-            step(&mut store, &mut rng, ms);
+            step(&mut store, &mut rng, ms, seed >= 40);
             if ms % 10 == 0 {
                 assert_consistent(&store, ms);
                 replayed
@@ -148,13 +176,11 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
 /// Returns the plan of an increment of `key` by writer 1 at `ms`.
 fn plan_increment(store: &Store, key: &Key, patch: &Patch, ms: u64) -> Option<PatchPlan> {
     let query = PatchQuery {
-        patch,
+        patch: Some(patch),
         ttl_ms: Some(7),
+        options: WriteOptions::default(),
         now: Timestamp::from_ms(ms),
-        totals: OpenTotals {
-            writer: write_id(1, ms).writer,
-            ended_upto: Timestamp::ZERO,
-        },
+        context: PatchContext::of(write_id(1, ms).writer),
     };
     store.plan_patch(key, query).ok()
 }
@@ -170,7 +196,7 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
         let mut plan = PatchPlan::default();
         for ms in 10..200 {
             if rng.random_bool(0.4) {
-                step(&mut store, &mut rng, ms);
+                step(&mut store, &mut rng, ms, false);
                 plan = PatchPlan::default();
                 continue;
             }
@@ -178,9 +204,13 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
             let id = write_id(1, ms);
             let patch = increment(amount);
             let checked = plan_increment(&store, &key, &patch, ms);
-            if plan.also_serves(&patch, None, id.timestamp) {
-                let expected = checked.map(|it| patch.changes(&it, id));
-                assert_eq!(Some(patch.changes(&plan, id)), expected, "seed {seed}");
+            if plan.also_serves(&patch, id.timestamp) {
+                let expected = checked.map(|it| it.changes(Some(&patch), id));
+                assert_eq!(
+                    Some(plan.changes(Some(&patch), id)),
+                    expected,
+                    "seed {seed}"
+                );
                 assert!(store.has_value(&key, id.timestamp), "seed {seed}");
                 shared += 1;
             } else {

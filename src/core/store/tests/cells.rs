@@ -1,7 +1,8 @@
 //! The rules for the cells of one key, `k1`.
 
 use super::*;
-use crate::core::testing::{fields, increment, members, patch_write, text_at};
+use crate::core::request::ClientWrite;
+use crate::core::testing::{fields, increment, members, patch_write, text_at, write_for};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
 
 fn key() -> Key {
@@ -41,6 +42,12 @@ impl Store {
 
     fn patch(&mut self, patch: &Patch, n: u16, ms: u64) -> Write {
         self.try_patch(patch, n, ms, None).unwrap()
+    }
+
+    fn room_for(&self, patch: &Patch) -> usize {
+        let write = ClientWrite::patch(key(), patch.clone());
+        let plan = self.check_write(&write, PatchContext::of(write_id(1, 1).writer), at(0));
+        plan.unwrap().added_bytes
     }
 
     fn text(&self) -> String {
@@ -280,6 +287,38 @@ fn a_full_key_takes_only_patches_that_do_not_grow_it() {
 }
 
 #[test]
+fn only_the_visible_parts_fill_a_key() {
+    let name = |number: usize| format!("{number:0100}");
+    let names = |numbers: std::ops::Range<usize>, is_added| {
+        Patch::Members(numbers.map(|it| (name(it).into(), is_added)).collect())
+    };
+    let imported: Vec<_> = (0..40_000).map(name).collect();
+    let mut store = holding(&serde_json::to_string(&imported).unwrap());
+    store.patch(&names(0..40_000, false), 1, 2);
+    assert_eq!(store.text(), "[]");
+    store.patch(&names(40_000..60_000, true), 1, 3);
+    store.patch(&names(40_000..60_000, false), 1, 4);
+    store.patch(&members(&["a"]), 1, 5);
+    assert_eq!(store.text(), r#"["a"]"#);
+
+    // A node of protocol 8 could not fetch a larger key, and may be a member below level 3.
+    let more = ClientWrite::patch(key(), names(60_000..80_000, true));
+    let refused = store.try_patch(&names(60_000..80_000, true), 1, 6, None);
+    assert_eq!(refused.err(), Some(PatchError::KeyFull));
+    assert!(write_for(&store, &more, write_id(1, 6), at(6)).is_some());
+}
+
+#[test]
+fn a_repeated_id_keeps_its_first_amount() {
+    let mut store = Store::default();
+    store.patch(&increment(1_000), 1, 1);
+    store.patch(&with_id(-1_000, "reset"), 1, 2);
+    store.patch(&increment(3), 1, 3);
+    store.patch(&with_id(-3, "reset"), 2, 4);
+    assert_eq!(store.text(), "3");
+}
+
+#[test]
 fn readers_share_one_merge_of_a_large_set_until_it_changes_or_a_part_expires() {
     let names: Vec<String> = (10..30).map(|number| number.to_string()).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -307,7 +346,7 @@ fn readers_share_one_merge_of_a_large_set_until_it_changes_or_a_part_expires() {
 fn only_the_removal_of_something_that_the_key_lacks_needs_room() {
     let mut store = holding(r#"["a"]"#);
     store.patch(&members(&["b"]), 1, 2);
-    let room = |names: &[&str]| store.cells_or_none(&key()).room_for(&members(names));
+    let room = |names: &[&str]| store.room_for(&members(names));
     assert_eq!(room(&["-a", "-b"]), 0);
     assert!(room(&["-a", "-c"]) > 0 && room(&["b"]) > 0);
 }
@@ -322,7 +361,7 @@ fn no_patch_adds_more_than_it_has_reserved() {
         fields(&[("a", "1"), (&long, "")]),
     ] {
         let mut store = Store::default();
-        let reserved = store.cells_or_none(&key()).room_for(&patch);
+        let reserved = store.room_for(&patch);
         store.patch(&patch, 1, 1);
         assert!(store.summary().bytes <= reserved as u64, "{patch:?}");
     }

@@ -291,11 +291,7 @@ fn read(store: &mut Store, selection: &Selection) -> Result<Versions, ReadError>
 }
 
 fn check(store: &mut Store, write: &ClientWrite) -> Result<WritePlan, KeyResult> {
-    let totals = OpenTotals {
-        writer: writer(1),
-        ended_upto: Timestamp::ZERO,
-    };
-    store.check_write(write, totals, Timestamp::ZERO)
+    store.check_write(write, PatchContext::of(writer(1)), Timestamp::ZERO)
 }
 
 #[test]
@@ -311,8 +307,8 @@ fn each_kind_of_request() {
     }
     let requests: [fn(&mut Store); 9] = [
         |store| drop(store.read_key(&name(1), Timestamp::ZERO)),
-        |store| drop(store.apply_local(put(1, 1, END_MS), false, Timestamp::ZERO)),
-        |store| drop(store.apply_local(delete(2, 1, END_MS), false, Timestamp::ZERO)),
+        |store| drop(store.apply_local(put(1, 1, END_MS), None, Timestamp::ZERO)),
+        |store| drop(store.apply_local(delete(2, 1, END_MS), None, Timestamp::ZERO)),
         |store| drop(check(store, &ClientWrite::delete(name(3)))),
         |store| drop(check(store, &ClientWrite::patch(name(4), increment(1)))),
         |store| drop(read(store, &page(KeyOrder::Ascending))),

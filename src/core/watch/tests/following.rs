@@ -4,9 +4,11 @@ use super::*;
 use crate::core::clock::Clock;
 use crate::core::clock::range_state::RangeState;
 use crate::core::metadata::read_token;
+use crate::core::request::{ClientWrite, Expire};
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{RepairPage, RepairPart};
+use crate::core::testing::{write_for, write_id};
 
 #[test]
 fn a_listing_has_the_existing_keys_of_the_prefix_and_names_the_deletes_that_it_omits() {
@@ -109,6 +111,23 @@ fn an_expiry_is_sent_once_as_soon_as_the_value_is_hidden() {
     assert_eq!(batch.changes[0].metadata.timestamp, at(10));
     owner.tick(20, 15);
     assert_eq!(owner.drain(feed), NOTHING);
+}
+
+#[test]
+fn a_touch_sends_an_event_only_if_it_restores_an_expired_key() {
+    let mut owner = Owner::new();
+    owner.put_until("k", 1, 10);
+    let feed = owner.follow("");
+    let request = ClientWrite::touch(Key::new("k").unwrap(), Expire::After(20));
+    let [timely, late] =
+        [2, 9].map(|ms| write_for(&owner.store, &request, write_id(2, ms), at(ms)).unwrap());
+    owner.apply(timely);
+    owner.tick(21, 0);
+    assert_eq!(owner.drain(feed), NOTHING);
+    owner.tick(22, 0);
+    assert_eq!(owner.drain(feed), ["-k"]);
+    owner.apply(late);
+    assert_eq!(owner.drain(feed), ["k=1"]);
 }
 
 #[test]

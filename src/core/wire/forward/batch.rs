@@ -106,6 +106,8 @@ pub struct WriteReceipt {
     pub tag: Option<VersionTag>,
     /// The counter after an increment.
     pub counter: Option<i128>,
+    /// The time left after a patch, in milliseconds, if the key has a deadline.
+    pub ttl_ms: Option<u64>,
 }
 
 /// Identifies a state of a key, for `if-unchanged`.
@@ -128,13 +130,14 @@ impl VersionTag {
 }
 
 impl WriteReceipt {
-    /// Returns a receipt without a tag or a counter.
+    /// Returns a receipt without a tag, a counter or a time.
     pub fn new(outcome: KeyOutcome, id: Option<WriteId>) -> Self {
         Self {
             outcome,
             id,
             tag: None,
             counter: None,
+            ttl_ms: None,
         }
     }
 
@@ -163,6 +166,7 @@ impl WriteReceipt {
                 .value()
                 .filter(|_| write.change.is_increment());
             receipt.counter = counter.and_then(|value| value.json().parse().ok());
+            receipt.ttl_ms = state.ttl_ms(now);
         }
         receipt
     }
@@ -171,7 +175,9 @@ impl WriteReceipt {
     pub fn version(self, key: &Key) -> Option<VersionTag> {
         match self.outcome {
             KeyOutcome::Created | KeyOutcome::Replaced => Some(VersionTag::of(key, self.id)),
-            KeyOutcome::Deleted | KeyOutcome::Absent => Some(VersionTag::of(key, None)),
+            KeyOutcome::Deleted | KeyOutcome::DeletedAbsent | KeyOutcome::Absent => {
+                Some(VersionTag::of(key, None))
+            }
             _ => self.tag,
         }
     }

@@ -1,8 +1,10 @@
-//! The shapes in which protocols 7 and 8 carry a client's write and its outcome.
+//! The shapes in which protocols 7 to 9 carry a client's write and its outcome.
 //!
 //! Released nodes read these shapes, so they never change. The types that the rest of the node uses
 //! are converted here, while they are encoded or decoded, and nowhere else. A request for one key
 //! and a batch have different shapes for the same write, and for the same outcome.
+//!
+//! A later protocol only appends variants. Each value has the oldest shape that can hold it.
 #![expect(
     missing_docs,
     reason = "each field is documented in the type to which it converts"
@@ -21,7 +23,7 @@ use super::{LossReport, MetadataFields, Wait};
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
-use crate::core::request::{Change, ClientWrite, KeyOutcome};
+use crate::core::request::{Change, ClientWrite, KeyOutcome, WriteOptions};
 use crate::core::write::Value;
 use crate::core::write::patch::{Patch, PatchError};
 
@@ -85,6 +87,17 @@ pub enum FrozenOperation {
         patch: Arc<Patch>,
         ttl_ms: Option<u64>,
     },
+    WithOptions {
+        key: Key,
+        change: Change,
+        ttl_ms: Option<u64>,
+        options: WriteOptions,
+    },
+}
+
+/// True if a write needs the shapes of protocol 9.
+fn has_options(change: &Change, options: WriteOptions) -> bool {
+    options != WriteOptions::default() || matches!(change, Change::Touch)
 }
 
 fn freeze_request(request: KvsRequest) -> FrozenRequest {
@@ -95,10 +108,17 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
             change,
             ttl_ms,
             if_unchanged,
+            options,
         }) => {
             let operation = match change {
+                _ if has_options(&change, options) => FrozenOperation::WithOptions {
+                    key,
+                    change,
+                    ttl_ms,
+                    options,
+                },
                 Change::Put(value) => FrozenOperation::Put { key, value, ttl_ms },
-                Change::Delete => FrozenOperation::Delete { key },
+                Change::Delete | Change::Touch => FrozenOperation::Delete { key },
                 Change::Patch(patch) => FrozenOperation::Patch { key, patch, ttl_ms },
             };
             (operation, if_unchanged)
@@ -126,14 +146,17 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
 impl From<FrozenRequest> for KvsRequest {
     fn from(frozen: FrozenRequest) -> Self {
         let if_unchanged = frozen.expected_token;
-        let write = |key, change, ttl_ms| {
+        let with_options = |key, change, ttl_ms, options| {
             KvsOperation::Write(ClientWrite {
                 key,
                 change,
                 ttl_ms,
                 if_unchanged,
+                options,
             })
         };
+        let write =
+            |key, change, ttl_ms| with_options(key, change, ttl_ms, WriteOptions::default());
         let operation = match frozen.operation {
             FrozenOperation::Get { key } => KvsOperation::Get { key },
             FrozenOperation::Put { key, value, ttl_ms } => write(key, Change::Put(value), ttl_ms),
@@ -141,6 +164,12 @@ impl From<FrozenRequest> for KvsRequest {
             FrozenOperation::Patch { key, patch, ttl_ms } => {
                 write(key, Change::Patch(patch), ttl_ms)
             }
+            FrozenOperation::WithOptions {
+                key,
+                change,
+                ttl_ms,
+                options,
+            } => with_options(key, change, ttl_ms, options),
             FrozenOperation::Invalid { key, method, error } => KvsOperation::Invalid {
                 key,
                 method,
@@ -182,6 +211,11 @@ pub enum FrozenOutcome {
         counter: Option<StoredValue>,
     },
     Rejected(PatchError),
+    DeletedAbsent,
+    PatchedExpiring {
+        is_created: bool,
+        ttl_ms: u64,
+    },
 }
 
 fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
@@ -192,9 +226,13 @@ fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
         KeyOutcome::Found => FrozenOutcome::Found(response.value?),
         KeyOutcome::Absent => FrozenOutcome::Absent,
         KeyOutcome::Conflict => FrozenOutcome::Conflict(response.value),
-        KeyOutcome::Patched { is_created } => FrozenOutcome::Patched {
-            is_created,
-            counter: response.value,
+        KeyOutcome::DeletedAbsent => FrozenOutcome::DeletedAbsent,
+        KeyOutcome::Patched { is_created } => match response.ttl_ms {
+            Some(ttl_ms) => FrozenOutcome::PatchedExpiring { is_created, ttl_ms },
+            None => FrozenOutcome::Patched {
+                is_created,
+                counter: response.value,
+            },
         },
         KeyOutcome::Rejected(error) => FrozenOutcome::Rejected(error),
     };
@@ -209,6 +247,10 @@ fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
 
 impl From<FrozenResponse> for KvsResponse {
     fn from(frozen: FrozenResponse) -> Self {
+        let ttl_ms = match frozen.outcome {
+            FrozenOutcome::PatchedExpiring { ttl_ms, .. } => Some(ttl_ms),
+            _ => None,
+        };
         let (outcome, value) = match frozen.outcome {
             FrozenOutcome::Created => (KeyOutcome::Created, None),
             FrozenOutcome::Replaced => (KeyOutcome::Replaced, None),
@@ -221,10 +263,15 @@ impl From<FrozenResponse> for KvsResponse {
                 counter,
             } => (KeyOutcome::Patched { is_created }, counter),
             FrozenOutcome::Rejected(error) => (KeyOutcome::Rejected(error), None),
+            FrozenOutcome::DeletedAbsent => (KeyOutcome::DeletedAbsent, None),
+            FrozenOutcome::PatchedExpiring { is_created, .. } => {
+                (KeyOutcome::Patched { is_created }, None)
+            }
         };
         Self {
             outcome,
             value,
+            ttl_ms,
             metadata: frozen.metadata,
             shard: frozen.shard,
             replicas: frozen.replicas,
@@ -238,9 +285,28 @@ impl From<FrozenResponse> for KvsResponse {
 pub struct FrozenWrite {
     pub key: Key,
     pub value: Option<Value>,
-    pub patch: Option<Arc<Patch>>,
+    pub patch: Option<FrozenPatch>,
     pub ttl_ms: Option<u64>,
     pub if_unchanged: Option<u64>,
+}
+
+/// The shape of a [`Patch`] in a batch, or of any change that has options.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum FrozenPatch {
+    Increment { amount: i64, id: Option<Arc<str>> },
+    Fields(Vec<(Arc<str>, Option<Value>)>),
+    Members(Vec<(Arc<str>, bool)>),
+    WithOptions(Change, WriteOptions),
+}
+
+impl From<Arc<Patch>> for FrozenPatch {
+    fn from(patch: Arc<Patch>) -> Self {
+        match Arc::unwrap_or_clone(patch) {
+            Patch::Increment { amount, id } => Self::Increment { amount, id },
+            Patch::Fields(fields) => Self::Fields(fields),
+            Patch::Members(members) => Self::Members(members),
+        }
+    }
 }
 
 fn freeze_write(write: ClientWrite) -> FrozenWrite {
@@ -249,11 +315,15 @@ fn freeze_write(write: ClientWrite) -> FrozenWrite {
         change,
         ttl_ms,
         if_unchanged,
+        options,
     } = write;
     let (value, patch) = match change {
+        _ if has_options(&change, options) => {
+            (None, Some(FrozenPatch::WithOptions(change, options)))
+        }
         Change::Put(value) => (Some(value), None),
-        Change::Delete => (None, None),
-        Change::Patch(patch) => (None, Some(patch)),
+        Change::Delete | Change::Touch => (None, None),
+        Change::Patch(patch) => (None, Some(patch.into())),
     };
     FrozenWrite {
         key,
@@ -266,16 +336,24 @@ fn freeze_write(write: ClientWrite) -> FrozenWrite {
 
 impl From<FrozenWrite> for ClientWrite {
     fn from(frozen: FrozenWrite) -> Self {
-        let change = match (frozen.patch, frozen.value) {
-            (Some(patch), _) => Change::Patch(patch),
-            (None, Some(value)) => Change::Put(value),
-            (None, None) => Change::Delete,
+        let key = frozen.key;
+        let write = match (frozen.patch, frozen.value) {
+            (Some(FrozenPatch::Increment { amount, id }), _) => {
+                Self::patch(key, Patch::Increment { amount, id })
+            }
+            (Some(FrozenPatch::Fields(fields)), _) => Self::patch(key, Patch::Fields(fields)),
+            (Some(FrozenPatch::Members(members)), _) => Self::patch(key, Patch::Members(members)),
+            (Some(FrozenPatch::WithOptions(change, options)), _) => Self {
+                options,
+                ..Self::new(key, change)
+            },
+            (None, Some(value)) => Self::put(key, value),
+            (None, None) => Self::delete(key),
         };
         Self {
-            key: frozen.key,
-            change,
             ttl_ms: frozen.ttl_ms,
             if_unchanged: frozen.if_unchanged,
+            ..write
         }
     }
 }
@@ -295,6 +373,14 @@ pub enum FrozenReceipt {
         counter: Option<i128>,
     },
     Rejected(PatchError),
+    DeletedAbsent(WriteId),
+    PatchedExpiring {
+        id: WriteId,
+        token: u64,
+        is_created: bool,
+        counter: Option<i128>,
+        ttl_ms: u64,
+    },
 }
 
 fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
@@ -304,12 +390,27 @@ fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
         KeyOutcome::Deleted => FrozenReceipt::Deleted(receipt.id?),
         KeyOutcome::Absent => FrozenReceipt::Absent,
         KeyOutcome::Conflict => FrozenReceipt::Conflict(receipt.tag?),
-        KeyOutcome::Patched { is_created } => FrozenReceipt::Patched {
-            id: receipt.id?,
-            token: receipt.tag?.token,
-            is_created,
-            counter: receipt.counter,
-        },
+        KeyOutcome::DeletedAbsent => FrozenReceipt::DeletedAbsent(receipt.id?),
+        KeyOutcome::Patched { is_created } => {
+            let id = receipt.id?;
+            let token = receipt.tag?.token;
+            let counter = receipt.counter;
+            match receipt.ttl_ms {
+                None => FrozenReceipt::Patched {
+                    id,
+                    token,
+                    is_created,
+                    counter,
+                },
+                Some(ttl_ms) => FrozenReceipt::PatchedExpiring {
+                    id,
+                    token,
+                    is_created,
+                    counter,
+                    ttl_ms,
+                },
+            }
+        }
         KeyOutcome::Rejected(error) => FrozenReceipt::Rejected(error),
         KeyOutcome::Found => return None,
     })
@@ -317,6 +418,10 @@ fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
 
 impl From<FrozenReceipt> for WriteReceipt {
     fn from(frozen: FrozenReceipt) -> Self {
+        let ttl_ms = match frozen {
+            FrozenReceipt::PatchedExpiring { ttl_ms, .. } => Some(ttl_ms),
+            _ => None,
+        };
         match frozen {
             FrozenReceipt::Created(id) => Self::new(KeyOutcome::Created, Some(id)),
             FrozenReceipt::Replaced(id) => Self::new(KeyOutcome::Replaced, Some(id)),
@@ -331,6 +436,13 @@ impl From<FrozenReceipt> for WriteReceipt {
                 token,
                 is_created,
                 counter,
+            }
+            | FrozenReceipt::PatchedExpiring {
+                id,
+                token,
+                is_created,
+                counter,
+                ..
             } => Self {
                 outcome: KeyOutcome::Patched { is_created },
                 id: Some(id),
@@ -339,7 +451,9 @@ impl From<FrozenReceipt> for WriteReceipt {
                     token,
                 }),
                 counter,
+                ttl_ms,
             },
+            FrozenReceipt::DeletedAbsent(id) => Self::new(KeyOutcome::DeletedAbsent, Some(id)),
             FrozenReceipt::Rejected(error) => Self::new(KeyOutcome::Rejected(error), None),
         }
     }
@@ -368,6 +482,7 @@ mod tests {
             (Change::Patch(increment(1).into()), Some(5)),
         ] {
             let write = ClientWrite {
+                options: WriteOptions::default(),
                 key: Key::placeholder(),
                 change,
                 ttl_ms,
@@ -393,6 +508,7 @@ mod tests {
             KeyOutcome::Rejected(PatchError::Overflow),
         ] {
             let response = KvsResponse {
+                ttl_ms: None,
                 outcome,
                 value: None,
                 metadata: Metadata::default(),

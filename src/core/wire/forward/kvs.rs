@@ -82,7 +82,7 @@ impl KvsRequest {
             KvsOperation::Write(write) => match &write.change {
                 Change::Put(value) => value.size(),
                 Change::Patch(patch) => patch.bytes(),
-                Change::Delete => 0,
+                Change::Delete | Change::Touch => 0,
             },
             KvsOperation::Invalid { error, .. } => error.explanation().len(),
             KvsOperation::Get { .. } => 0,
@@ -235,6 +235,9 @@ pub struct KvsResponse {
     /// The value that a GET has found, the current value after a conflict, or the counter after an
     /// increment.
     pub value: Option<StoredValue>,
+    /// The time left after a patch that returns no value, in milliseconds. `None` if the key has no
+    /// deadline, and after any other request.
+    pub ttl_ms: Option<u64>,
     /// The client's new metadata. It combines the request's metadata with the version that the
     /// request read or wrote.
     pub metadata: Metadata,

@@ -6,7 +6,7 @@
 //! timestamp for all members of that state, as it normally does, is sent as that one timestamp.
 //!
 //! A level above the lowest follows the other fields. No node of protocol 7 has a link at that
-//! level.
+//! level. In protocol 9, a founding node always sends its level, and then the flag.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::placement::SLOTS;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{
-    Digest, Heartbeat, Level, ProgressReport, ServingStatus, WireError, decode_exactly,
+    Digest, Heartbeat, LIVES_VERSION, Level, ProgressReport, ServingStatus, WireError,
+    decode_exactly,
 };
 
 /// A cluster state together with its encoding. Cheap to clone.
@@ -43,8 +44,21 @@ pub struct EncodedHeartbeat {
     pub table: ClusterTable,
     /// The rest of the heartbeat, encoded relative to `table`.
     pub progress: Bytes,
+    /// The length of the part of `progress` that protocols 7 and 8 have.
+    common_length: usize,
     /// The sender's level, which is also part of `progress`.
     pub level: Level,
+}
+
+impl EncodedHeartbeat {
+    /// Returns the progress for a link in this protocol version.
+    pub fn progress_in(&self, version: u8) -> Bytes {
+        if version >= LIVES_VERSION {
+            self.progress.clone()
+        } else {
+            self.progress.slice(..self.common_length)
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -139,13 +153,18 @@ impl ClusterTable {
             digest: heartbeat.digest,
             merge_mark: heartbeat.merge_mark,
         };
+        // The level and the flag take one byte each.
+        let progress = encode(&(packed, heartbeat.level, heartbeat.is_founding));
+        let common_length = progress.len() - 1 - usize::from(heartbeat.level == Level::Plain);
         EncodedHeartbeat {
             from: heartbeat.from,
             table: self.clone(),
-            progress: match heartbeat.level {
-                Level::Plain => encode(&packed),
-                level @ Level::Mergeable => encode(&(packed, level)),
+            progress: if heartbeat.is_founding {
+                progress
+            } else {
+                progress.slice(..common_length)
             },
+            common_length,
             level: heartbeat.level,
         }
     }
@@ -157,8 +176,11 @@ impl ClusterTable {
     pub fn decode_heartbeat(&self, progress: &[u8]) -> Result<Heartbeat, WireError> {
         let (packed, rest) = postcard::take_from_bytes::<PackedHeartbeat>(progress)
             .map_err(|error| WireError::Malformed(error.to_string()))?;
-        let level = (!rest.is_empty()).then(|| decode_exactly(rest));
-        let level = level.transpose()?.unwrap_or_default();
+        let (level, is_founding) = match rest {
+            [] => (Level::Plain, false),
+            [_] => (decode_exactly(rest)?, false),
+            _ => decode_exactly(rest)?,
+        };
         if packed.range_states.len() > usize::from(SLOTS) {
             return Err(WireError::Inconsistent("more range states than slots"));
         }
@@ -180,6 +202,7 @@ impl ClusterTable {
             digest: packed.digest,
             merge_mark: packed.merge_mark,
             level,
+            is_founding,
         })
     }
 

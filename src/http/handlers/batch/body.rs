@@ -3,8 +3,6 @@
 //! Unlike the body of a single request, a batch may have no unknown member: a misspelt `ttl` or
 //! `if-unchanged` would change the effect of many writes.
 
-use std::sync::Arc;
-
 use serde_json::value::RawValue;
 
 use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
@@ -14,19 +12,21 @@ use crate::core::request::{Change, ClientWrite};
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Value;
 use crate::http::error::ApiError;
-use crate::http::handlers::keys::parse_ttl_ms;
-use crate::http::handlers::patch;
-use crate::http::json;
+use crate::http::handlers::patch::{self, parse_ttl_ms};
+use crate::http::json::{self, boolean};
 use crate::http::request::{METADATA_MEMBER, Request};
 use crate::security::tokens::Grants;
 use crate::service::Batch;
 
-const WRITE_MEMBERS: [&str; 10] = [
+const WRITE_MEMBERS: [&str; 13] = [
     "key",
     "value",
     "ttl",
     "if-unchanged",
     "delete",
+    "force",
+    "expire",
+    "if-exists",
     "increment",
     "id",
     "fields",
@@ -129,14 +129,15 @@ impl BatchParser<'_> {
     fn write(&self, json: &RawValue, metadata: &mut Metadata) -> Result<ClientWrite, String> {
         let members = json::members(json.get().as_bytes(), WRITE_MEMBERS);
         let members = members.map_err(|_| "expected an object, with each member once")?;
-        let [key, value, ttl, condition, delete, patch @ ..] =
+        let [key, value, ttl, condition, delete, force, patch @ ..] =
             members.only_known(&WRITE_MEMBERS)?;
-        let patch = patch::parse(patch)?.map(Arc::new);
+        let (patch, options) = patch::parse(patch, ttl)?.unzip();
+        let mut options = options.unwrap_or_default();
         let key = self.key(key.ok_or("there is no member \"key\"")?)?;
         let ttl = ttl.map(RawValue::get).filter(|it| *it != "null");
         let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
         let change = match (patch, value, boolean("delete", delete)? == Some(true)) {
-            (Some(patch), None, false) => Change::Patch(patch),
+            (Some(patch), None, false) => patch,
             (Some(_), ..) => return Err("a patch has neither \"value\" nor \"delete\"".to_owned()),
             (None, Some(json), false) => {
                 Change::Put(Value::within(&self.0.body, json.get()).ok_or_else(too_deep)?)
@@ -147,6 +148,10 @@ impl BatchParser<'_> {
             }
             (None, _, true) => return Err("a delete has neither \"value\" nor \"ttl\"".to_owned()),
         };
+        options.force = boolean("force", force)? == Some(true);
+        if options.force && change != Change::Delete {
+            return Err("only a delete has \"force\"".to_owned());
+        }
         let ttl_ms = ttl.map(parse_ttl_ms).transpose();
         let ttl_ms = ttl_ms.map_err(|detail| format!("ttl is malformed: {detail}"))?;
         let read = condition
@@ -161,6 +166,7 @@ impl BatchParser<'_> {
             key,
             change,
             ttl_ms,
+            options,
         })
     }
 
@@ -193,9 +199,4 @@ fn entries<'a>(
 
 fn malformed_entry(name: &str, index: usize, defect: &str) -> ApiError {
     ApiError::MalformedBatch(format!("{name}[{index}]: {defect}"))
-}
-
-fn boolean(name: &str, json: Option<&RawValue>) -> Result<Option<bool>, String> {
-    let parsed = json.map_or(Ok(None), |json| serde_json::from_str(json.get()));
-    parsed.map_err(|_| format!("{name} must be true or false"))
 }

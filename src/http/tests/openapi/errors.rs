@@ -91,7 +91,7 @@ fn public_errors() -> Vec<ApiError> {
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),
-        MalformedPatch(String::new()), MalformedLevel, LevelNotLowered,
+        MalformedPatch(String::new()), MalformedForce(String::new()), MalformedLevel, LevelNotLowered,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
         CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Refused(ClientRefusal::Starting)),

@@ -9,7 +9,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::{
-    Edit, PATCH_KEYS, PatchAction, PlannedPatchRequest, PlannedWrite, RANDOM_KEYS, ValueType,
+    Edit, FIRST_LOGIN_KEY, PatchAction, PlannedPatchRequest, PlannedWrite, RANDOM_KEYS, ValueType,
 };
 use crate::sim::plan::{CLIENTS, Fault, MetadataSource, Plan, Timed};
 
@@ -32,7 +32,7 @@ pub(super) fn add_contests(plan: &mut Plan, rng: &mut ChaCha8Rng) {
     let nodes = usize::from(plan.cluster.nodes);
     let opponents = |it: &Timed<Fault>| Some((it.at_ms, opponents(&it.event, nodes, rng)?));
     let partitions: Vec<_> = partitions.iter().filter_map(opponents).collect();
-    for (key, (at_ms, nodes)) in (RANDOM_KEYS..PATCH_KEYS).step_by(2).zip(partitions) {
+    for (key, (at_ms, nodes)) in (RANDOM_KEYS..FIRST_LOGIN_KEY).step_by(2).zip(partitions) {
         let mut contest = Contest {
             plan,
             rng,
@@ -48,7 +48,11 @@ pub(super) fn add_contests(plan: &mut Plan, rng: &mut ChaCha8Rng) {
 }
 
 /// Returns two nodes that the fault separates, if it is a partition.
-fn opponents(fault: &Fault, nodes: usize, rng: &mut ChaCha8Rng) -> Option<(usize, usize)> {
+pub(super) fn opponents(
+    fault: &Fault,
+    nodes: usize,
+    rng: &mut ChaCha8Rng,
+) -> Option<(usize, usize)> {
     let separates = |(one, other): &(usize, usize)| match fault {
         Fault::Partition(groups) => groups.get(*one) != groups.get(*other),
         Fault::CutOff(side) => side.contains(one) != side.contains(other),
@@ -95,12 +99,7 @@ impl Contest<'_> {
 
     /// A write has no dependencies, so that either side takes it.
     fn write(&mut self, at_ms: u64, node: usize, key: u32, edit: Edit) {
-        let write = PlannedWrite {
-            key,
-            edit,
-            ttl_ms: None,
-            is_conditional: false,
-        };
+        let write = PlannedWrite::new(key, edit);
         self.send(
             at_ms,
             node,

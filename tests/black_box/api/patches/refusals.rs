@@ -4,6 +4,8 @@ use serde_json::json;
 
 use super::{INCREMENT, assert_value, patch, value};
 use crate::api::batches::column;
+use crate::support::directories::upgraded_cluster_in;
+use crate::support::files::temp_dir;
 use crate::support::requests::batch_write;
 use crate::support::{Metadata, Replica, Request, Response, slots};
 
@@ -23,7 +25,9 @@ fn additions(count: usize) -> String {
 
 #[test]
 fn a_malformed_patch_gets_400_and_does_not_raise_the_level() {
-    let replica = Replica::start();
+    let dir = temp_dir();
+    let cluster = upgraded_cluster_in(&dir, 1);
+    let replica = &cluster[0];
     let long_id = format!(r#""increment":1,"id":"{}x""#, "é".repeat(128));
     for members in [
         r#""ttl":1"#,
@@ -49,13 +53,13 @@ fn a_malformed_patch_gets_400_and_does_not_raise_the_level() {
         r#""add":["a"],"remove":["a"]"#,
         &additions(10_001),
     ] {
-        let response = patch(&replica, "k", members);
+        let response = patch(replica, "k", members);
         assert_eq!(response.status, 400, "{members:.80}: {response:?}");
         let body = response.expect_error(400, "Patch is malformed").json();
         assert!(body["detail"].is_string(), "{members:.80}");
     }
-    assert_eq!((value(&replica, "k"), replica.level()), (None, 1));
-    patch(&replica, "k", &additions(10_000)).expect_status(201);
+    assert_eq!((value(replica, "k"), replica.level()), (None, 1));
+    patch(replica, "k", &additions(10_000)).expect_status(201);
 }
 
 #[test]

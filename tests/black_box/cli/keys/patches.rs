@@ -173,3 +173,45 @@ fn a_batch_takes_patches_and_stops_at_one_that_does_not_fit() {
         "n\t3\no\t{\"a\":1}\ns\t[\"y\"]\n"
     );
 }
+
+#[test]
+fn a_ttl_that_has_no_effect_gets_a_warning_with_the_remaining_time() {
+    let fixture = Fixture::new();
+    let created = fixture.run(&["update", "o", r#"{"a":1}"#, "--ttl=600"]);
+    assert_eq!(created.expect_code(0).stderr, "");
+    let updated = fixture.run(&["update", "o", r#"{"a":2}"#, "--ttl=3600", "--json"]);
+    let updated = updated.expect_code(0);
+    let words = ["warning", "--ttl had no effect", "expires in", "--expire"];
+    assert!(
+        words.iter().all(|it| updated.stderr.contains(it)),
+        "{}",
+        updated.stderr
+    );
+    let line: serde_json::Value = serde_json::from_str(&updated.stdout).unwrap();
+    assert!(line["ttl"].as_f64().is_some_and(|it| it <= 600.0), "{line}");
+}
+
+#[test]
+fn touch_expire_if_exists_and_force_work_alone_and_in_a_batch() {
+    let fixture = Fixture::new();
+    let ttl_of = |key| fixture.json(&["get", key, "--json"])["ttl"].as_f64();
+    for arguments in [
+        &["touch", "k", "60"][..],
+        &["add", "k", "a", "--if-exists"],
+        &["delete", "k"],
+    ] {
+        fixture.run(arguments).expect_code(3);
+    }
+    fixture.run(&["delete", "k", "--force"]).expect_code(0);
+    fixture.stdout_of(&["increment", "k", "--expire=600"]);
+    assert!(fixture.json(&["touch", "k", "3600", "--json"])["ttl"].as_f64() > Some(600.0));
+    fixture.stdout_of(&["touch", "k", "never"]);
+    assert_eq!(ttl_of("k"), None);
+    fixture.run(&["touch", "k", "soon"]).expect_code(2);
+
+    let writes = r#"{"key":"k","expire":600} {"key":"none","increment":1,"if-exists":true}
+        {"key":"other","delete":true,"force":true} {"key":"s","add":["a"],"expire":null}"#;
+    run_with_input(fixture.command(&["batch"]), writes).expect_code(0);
+    assert!(ttl_of("k").is_some() && ttl_of("s").is_none());
+    fixture.run(&["get", "none"]).expect_code(3);
+}

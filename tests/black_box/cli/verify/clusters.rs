@@ -3,6 +3,7 @@
 use causet::checker::{check, text};
 
 use super::{spawn_verify, verdict};
+use crate::support::directories::upgraded_cluster_in;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::workloads::{
     VERIFY_FLAGS, VERIFY_STARTED, await_requests, finish_verify, key_requests,
@@ -37,7 +38,7 @@ const CLAIMS: [&str; 10] = [
 fn a_cluster_passes_and_the_history_file_can_be_checked_again() {
     slots::HEAVY.take_slot();
     let dir = temp_dir();
-    let cluster = Cluster::start(3);
+    let cluster = upgraded_cluster_in(&dir, 3);
     let path = path_in(&dir, "history");
     let run = spawn_against(&cluster, &["--history", &path]);
     let output = finish_verify(run, 600, || key_requests(cluster.iter())).expect_code(0);

@@ -128,5 +128,6 @@ fn a_token_that_may_not_read_the_level_sends_no_patch_and_the_report_says_so() {
     let verify = Process::spawn(command);
     let output = finish_verify(verify, 100, || key_requests([&replica])).expect_code(0);
     assert!(verdict(&output, ALL).contains("--monitor"), "{output:?}");
-    assert_eq!(replica.level(), 1);
+    let patches = ["causet_http_requests_total", r#"method="PATCH""#];
+    assert!(replica.metrics().sum(&patches) < 1.0);
 }

@@ -1,0 +1,62 @@
+//! A set of writes that takes two words once all of them are stable.
+
+use crate::core::clock::Clock;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::store::weights;
+use crate::core::write::Dependencies;
+
+/// [`Dependencies`] in a compact form.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Causes {
+    base: Timestamp,
+    /// `None` in place of an empty clock.
+    clock: Option<Box<Clock>>,
+}
+
+impl Causes {
+    pub(super) fn merge(&mut self, other: &Dependencies) {
+        self.base = self.base.max(other.base);
+        if !other.clock.is_empty() {
+            self.clock.get_or_insert_default().merge(&other.clock);
+        }
+    }
+
+    pub(super) fn add(&mut self, id: WriteId) {
+        let clock = self.clock.get_or_insert_default();
+        clock.raise(id.writer, id.timestamp);
+        clock.shrink_to_fit();
+    }
+
+    /// Replaces the stable entries up to `gc_horizon` with a `base`.
+    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
+        let Some(clock) = &mut self.clock else {
+            return;
+        };
+        let entries = clock.len();
+        clock.retain(|writer, upto| upto > gc_horizon.min(stable.get(&writer.member)));
+        if clock.len() < entries {
+            self.base = self.base.max(stable.highest());
+            clock.shrink_to_fit();
+        }
+        self.clock.take_if(|clock| clock.is_empty());
+    }
+
+    pub(super) fn has_entries(&self) -> bool {
+        self.clock.is_some()
+    }
+
+    pub(super) fn to_dependencies(&self) -> Dependencies {
+        Dependencies {
+            base: self.base,
+            clock: self.clock.as_deref().cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the memory of the clock.
+    pub(super) fn weight(&self) -> usize {
+        let weight = |clock: &Clock| weights::CLOCK + clock.len() * weights::CLOCK_ENTRY;
+        self.clock.as_deref().map_or(0, weight)
+    }
+}

@@ -1,0 +1,302 @@
+//! The fields, members and increments of one key, and the sums over them.
+//!
+//! Each cell counts in one place. A cell with a value counts in its group. A tombstone counts as
+//! garbage, unless it hides a part of the version. All methods that take the [`Lives`] rely on
+//! getting those by which the cells were counted.
+
+use std::collections::BTreeSet;
+
+use super::base::Base;
+use super::causes::Causes;
+use super::groups::{Group, GroupKey, Groups};
+use super::list::CellList;
+use super::lives::{Lives, Ruler, Term};
+use super::stored::{NameRef, StoredCell};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::store::schedule::{ByCleanup, Cleanup};
+use crate::core::store::weights;
+
+/// Sums over the fields or members of the version that a cell overrides.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Hidden {
+    pub(super) count: usize,
+    pub(super) hash: u64,
+    /// Their size in the version's text.
+    pub(super) bytes: usize,
+}
+
+/// Sums over the tombstones that hide no part of the version's value.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tombstones {
+    pub(super) count: usize,
+    /// The number of those that a removal has left.
+    pub(super) removals: usize,
+    pub(super) weight: usize,
+    /// For each kind of tombstone, a time at or before that of the first collection.
+    pub(super) due: ByCleanup<Timestamp>,
+}
+
+impl Default for Tombstones {
+    fn default() -> Self {
+        Self {
+            count: 0,
+            removals: 0,
+            weight: 0,
+            due: ByCleanup::NEVER,
+        }
+    }
+}
+
+/// The deadlines of the version under which every cell keeps its [`Ruler`].
+#[derive(Debug, Clone, Copy)]
+struct RulerBounds {
+    /// No cell that follows the version by its date is dated later.
+    above: Timestamp,
+    /// No other tagged cell is dated earlier.
+    upto: Timestamp,
+}
+
+impl Default for RulerBounds {
+    fn default() -> Self {
+        Self {
+            above: Timestamp::ZERO,
+            upto: Timestamp::MAX,
+        }
+    }
+}
+
+/// The cells of a key that are no leases.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Parts {
+    base: Base,
+    cells: CellList,
+    groups: Groups,
+    hidden: Hidden,
+    tombstones: Tombstones,
+    bounds: RulerBounds,
+    /// The size of all cells in a message.
+    bytes: usize,
+    /// The memory of all cells.
+    cell_weight: usize,
+    /// The latest deadline of a cell that a node of protocol 8 has turned into a tombstone.
+    expired_upto: Timestamp,
+    /// The patches that were applied. They outlast overwritten cells.
+    pub(super) writes: Causes,
+    pub(super) newest: Option<WriteId>,
+}
+
+fn adjust(sum: &mut usize, part: usize, is_added: bool) {
+    *sum = if is_added { *sum + part } else { *sum - part };
+}
+
+/// Changes.
+impl Parts {
+    /// Returns no cells over the version. Takes time in proportion to the size of its value.
+    pub(super) fn over(lives: &Lives) -> Self {
+        Self {
+            base: Base::of(lives),
+            ..Self::default()
+        }
+    }
+
+    /// Stores a cell in place of any with its name.
+    pub(super) fn insert(&mut self, cell: StoredCell, lives: &Lives) {
+        self.writes.add(cell.id());
+        self.newest = self.newest.max(Some(cell.id()));
+        self.store(cell, lives);
+    }
+
+    fn store(&mut self, cell: StoredCell, lives: &Lives) {
+        self.count(&cell, lives, true);
+        if let Some(old) = self.cells.insert(cell) {
+            self.count(&old, lives, false);
+        }
+    }
+
+    pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) {
+        if let Some(old) = self.cells.remove(name) {
+            self.count(&old, lives, false);
+        }
+    }
+
+    /// Counts all cells again under `lives`, and drops those that its version erases.
+    pub(super) fn recount(&mut self, lives: &Lives) {
+        let old = std::mem::replace(self, Self::over(lives));
+        for cell in old.cells.into_cells() {
+            if !lives.erases(cell.first_id()) {
+                self.store(cell, lives);
+            }
+        }
+        let expired = old.groups.as_slice().iter().filter(|it| it.is_expired);
+        let passed: BTreeSet<_> = expired.map(|group| group.key.deadline).collect();
+        self.groups.expire(|deadline| passed.contains(&deadline));
+        self.expired_upto = old.expired_upto;
+        self.writes = old.writes;
+        self.newest = old.newest;
+    }
+
+    /// Adapts the sums to a new lease or to the removal of a value. `before` is the version's
+    /// earlier state. Returns the earliest time at which a reader can tell the change.
+    pub(super) fn follow(&mut self, before: Term, lives: &Lives) -> Timestamp {
+        let term = lives.term();
+        let RulerBounds { above, upto } = self.bounds;
+        let keeps_rulers =
+            term.deadline == before.deadline || above < term.deadline && term.deadline <= upto;
+        // The cells that have ended with a removed value are told by its deadline.
+        let keeps_base = term == before || term.has_value && before.has_value;
+        if keeps_rulers && keeps_base {
+            self.groups.retime(lives)
+        } else {
+            self.recount(lives);
+            Timestamp::ZERO
+        }
+    }
+
+    /// Makes the cells whose deadline is at most `upto` count as removed.
+    pub(super) fn expire(&mut self, upto: Timestamp) {
+        (self.groups).expire(|deadline| deadline <= upto && deadline < Timestamp::MAX);
+    }
+
+    /// Makes the times of the next collections exact, after tombstones have gone.
+    pub(super) fn refresh_collection_times(&mut self) {
+        let mut due = ByCleanup::NEVER;
+        for (cleanup, tombstone) in self.unhiding_tombstones() {
+            due[cleanup] = due[cleanup].min(tombstone.due_at());
+        }
+        self.tombstones.due = due;
+    }
+
+    /// Adds a cell to all sums, or takes it out of them.
+    fn count(&mut self, cell: &StoredCell, lives: &Lives, is_added: bool) {
+        adjust(&mut self.bytes, cell.bytes(), is_added);
+        adjust(&mut self.cell_weight, cell.weight(), is_added);
+        let hidden = self.base.part(cell.name());
+        if let Some(part) = hidden {
+            adjust(&mut self.hidden.count, 1, is_added);
+            adjust(&mut self.hidden.bytes, part.bytes, is_added);
+            let sign = if is_added { 1 } else { u64::MAX };
+            self.hidden.hash = self.hidden.hash.wrapping_add(part.hash.wrapping_mul(sign));
+        }
+        match cell.cleanup() {
+            Some(cleanup) => {
+                self.expired_upto = self.expired_upto.max(cell.deadline().unwrap_or_default());
+                if hidden.is_none() {
+                    self.count_tombstone(cell, cleanup, is_added);
+                }
+            }
+            None => self.count_value(cell, hidden.is_some(), lives, is_added),
+        }
+    }
+
+    fn count_tombstone(&mut self, cell: &StoredCell, cleanup: Cleanup, is_added: bool) {
+        let sums = &mut self.tombstones;
+        let is_removal = cleanup == Cleanup::CollectDeleted;
+        adjust(&mut sums.count, 1, is_added);
+        adjust(&mut sums.removals, is_removal.into(), is_added);
+        adjust(&mut sums.weight, cell.weight(), is_added);
+        if is_added {
+            sums.due[cleanup] = sums.due[cleanup].min(cell.due_at());
+        }
+    }
+
+    fn count_value(&mut self, cell: &StoredCell, hides: bool, lives: &Lives, is_added: bool) {
+        let ruler = lives.ruler(cell);
+        let key = group_key(cell, ruler, hides, lives);
+        if !is_added {
+            return self.groups.subtract(key, cell);
+        }
+        self.groups.add(key, cell, lives.term());
+        let date = cell.first_id().timestamp;
+        match ruler {
+            Ruler::VersionByDate => self.bounds.above = self.bounds.above.max(date),
+            Ruler::Life if cell.tag().is_some() => self.bounds.upto = self.bounds.upto.min(date),
+            Ruler::Life | Ruler::VersionByBasis => {}
+        }
+    }
+}
+
+fn group_key(cell: &StoredCell, ruler: Ruler, hides: bool, lives: &Lives) -> GroupKey {
+    let follows_version = ruler != Ruler::Life;
+    let life = cell.life();
+    let own_deadline = cell.deadline().unwrap_or(Timestamp::MAX);
+    GroupKey {
+        follows_version,
+        life,
+        deadline: lives.deadline_of(life, follows_version, own_deadline),
+        value_type: cell.name().value_type(),
+        hides,
+    }
+}
+
+/// Queries.
+impl Parts {
+    pub(super) fn base(&self) -> &Base {
+        &self.base
+    }
+
+    pub(super) fn cells(&self) -> &CellList {
+        &self.cells
+    }
+
+    pub(super) fn groups(&self) -> &[Group] {
+        self.groups.as_slice()
+    }
+
+    pub(super) fn hidden(&self) -> Hidden {
+        self.hidden
+    }
+
+    pub(super) fn tombstones(&self) -> &Tombstones {
+        &self.tombstones
+    }
+
+    pub(super) fn expired_upto(&self) -> Timestamp {
+        self.expired_upto
+    }
+
+    /// Returns the size of all cells in a message.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the group of one of these cells, unless it is a tombstone.
+    pub(super) fn group_of(&self, cell: &StoredCell, lives: &Lives) -> Option<&Group> {
+        if cell.is_tombstone() {
+            return None;
+        }
+        let hides = self.base.part(cell.name()).is_some();
+        (self.groups).get(group_key(cell, lives.ruler(cell), hides, lives))
+    }
+
+    /// Returns a test of whether one of these cells has a value at `now`.
+    pub(super) fn is_live_at<'a>(
+        &'a self,
+        now: Timestamp,
+        lives: &'a Lives,
+    ) -> impl Fn(&StoredCell) -> bool + 'a {
+        let is_live = move |group: &Group| now < group.live_until();
+        let are_all_live = self.groups().iter().all(is_live);
+        move |cell| {
+            !cell.is_tombstone()
+                && (are_all_live || self.group_of(cell, lives).is_some_and(is_live))
+        }
+    }
+
+    /// Returns the tombstones that hide no part of the version's value, each with its kind.
+    pub(super) fn unhiding_tombstones(&self) -> impl Iterator<Item = (Cleanup, &StoredCell)> {
+        let tombstones = self.cells.tombstones();
+        let unhiding = tombstones.filter(|cell| self.base.part(cell.name()).is_none());
+        unhiding.filter_map(|cell| Some((cell.cleanup()?, cell)))
+    }
+
+    /// Returns the memory of all that this value owns.
+    pub(super) fn weight(&self) -> usize {
+        weights::PARTS
+            + self.writes.weight()
+            + self.base.weight()
+            + self.groups.weight()
+            + self.cells.shared_weight()
+            + self.cell_weight
+    }
+}

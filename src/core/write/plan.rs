@@ -1,0 +1,166 @@
+//! The cells that a patch or a touch writes, given the state of its key (protocol §22).
+//!
+//! The store makes a plan when it checks a request. The cells follow from the plan and the write
+//! ID, which the request gets afterwards.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
+use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::patch::Patch;
+use crate::core::write::value::Value;
+
+/// The facts about a key that a replica needs to write a patch or a touch.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PatchPlan {
+    /// The key's deadline after the write, which the new cells copy.
+    pub deadline: Option<Timestamp>,
+    /// The life of the new cells.
+    pub life: PlannedLife,
+    /// The lives that a touch extends. That of the version has a copy of its value.
+    pub leases: Vec<(Life, Option<Value>)>,
+    /// The writer's total that an increment without an ID continues.
+    pub total: Option<RunningTotal>,
+    /// The writer's stable totals that the increment turns into one.
+    pub fold: Option<Box<Fold>>,
+    /// The amount that the ID of an increment already has, and keeps.
+    pub repeated_amount: Option<i128>,
+    /// The key's version and leases, on which the write depends. It leaves out those that are
+    /// stable, or that the same writer has made.
+    pub causes: Vec<WriteId>,
+    /// The write must be dated after this time, or it would belong to an expired version.
+    pub after: Timestamp,
+}
+
+/// The life to which the cells of a patch belong.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum PlannedLife {
+    /// The cells have no tag, because the level is below 3.
+    #[default]
+    Untagged,
+    /// The key is absent, and the patch begins a life.
+    New,
+    /// The cells get this tag.
+    Joined(LifeTag),
+}
+
+/// A total that its writer may continue, and the counter to which it belongs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunningTotal {
+    /// The first increment, which names the cell.
+    pub first: WriteId,
+    /// The amount of the cell, after any fold into it.
+    pub amount: i128,
+    /// The value of the whole counter.
+    pub counter: i128,
+    /// The times from the check up to the next deadline of any part of the key.
+    pub valid: Range<Timestamp>,
+}
+
+/// Several totals of one writer, each named by its first increment, that become one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fold {
+    /// The earliest total, which remains.
+    pub into: WriteId,
+    /// The sum of all.
+    pub amount: i128,
+    /// The other totals, which become tombstones.
+    pub removed: Vec<WriteId>,
+}
+
+impl PatchPlan {
+    /// Returns the cells of a request with the write ID `id`. A touch alone has no `patch`.
+    pub fn changes(&self, patch: Option<&Patch>, id: WriteId) -> Arc<[CellChange]> {
+        let cells = CellFactory { plan: self, id };
+        let lease = |(life, copy): &(Life, Option<Value>)| {
+            CellChange::Set(cells.make(CellName::Lease(*life), CellContent::Lease(copy.clone())))
+        };
+        let leases = self.leases.iter().map(lease);
+        match patch {
+            None => leases.collect(),
+            Some(Patch::Increment { amount, id: label }) => {
+                let increment = cells.increment((*amount).into(), label.as_ref());
+                let others = leases.chain(cells.folded());
+                others.chain([increment]).collect()
+            }
+            Some(patch) => {
+                let part = |(name, content)| CellChange::Set(cells.make(name, content));
+                leases.chain(patch.parts().map(part)).collect()
+            }
+        }
+    }
+
+    /// Updates the plan after `patch` was written under it.
+    pub fn advance(&mut self, patch: &Patch) {
+        self.leases.clear();
+        self.fold = None;
+        if let (Some(total), Patch::Increment { amount, .. }) = (&mut self.total, patch) {
+            total.amount = total.amount.saturating_add((*amount).into());
+            total.counter = total.counter.saturating_add((*amount).into());
+        }
+    }
+
+    /// True if a check of `patch` at `now` would accept it and continue this plan's total, given
+    /// that nothing but the patches of this plan has changed the key, and that the options of all
+    /// are the same.
+    pub fn also_serves(&self, patch: &Patch, now: Timestamp) -> bool {
+        let (Some(total), Patch::Increment { amount, id: None }) = (&self.total, patch) else {
+            return false;
+        };
+        let counter = total.counter.saturating_add((*amount).into());
+        total.valid.contains(&now) && i64::try_from(counter).is_ok()
+    }
+}
+
+/// Makes the cells of one write.
+struct CellFactory<'a> {
+    plan: &'a PatchPlan,
+    id: WriteId,
+}
+
+impl CellFactory<'_> {
+    fn make(&self, name: CellName, content: CellContent) -> Arc<Cell> {
+        let tag = match (&content, &self.plan.life) {
+            (CellContent::Removed | CellContent::Lease(_), _) | (_, PlannedLife::Untagged) => None,
+            (_, PlannedLife::New) => Some(LifeTag {
+                life: Life::begun_by(self.id),
+                basis: Basis::Nothing,
+            }),
+            (_, PlannedLife::Joined(tag)) => Some(tag.clone()),
+        };
+        let is_removal = content == CellContent::Removed;
+        Arc::new(Cell {
+            name,
+            id: self.id,
+            deadline: self.plan.deadline.filter(|_| !is_removal),
+            content,
+            tag,
+        })
+    }
+
+    fn increment(&self, amount: i128, label: Option<&Arc<str>>) -> CellChange {
+        if let Some(total) = &self.plan.total {
+            let sum = CellContent::Amount(total.amount.saturating_add(amount));
+            return CellChange::Continue(self.make(CellName::Total(total.first), sum));
+        }
+        let name = (label.cloned()).map_or(CellName::Total(self.id), CellName::Increment);
+        let amount = self.plan.repeated_amount.unwrap_or(amount);
+        CellChange::Set(self.make(name, CellContent::Amount(amount)))
+    }
+
+    /// Returns the changes of the fold, apart from that of the total which the increment continues.
+    fn folded(&self) -> Vec<CellChange> {
+        let Some(fold) = &self.plan.fold else {
+            return Vec::new();
+        };
+        let is_continued = (self.plan.total.as_ref()).is_some_and(|it| it.first == fold.into);
+        let sum = (!is_continued).then_some((fold.into, CellContent::Amount(fold.amount)));
+        let removed = fold.removed.iter().map(|it| (*it, CellContent::Removed));
+        let total =
+            |(first, content)| CellChange::Continue(self.make(CellName::Total(first), content));
+        removed.chain(sum).map(total).collect()
+    }
+}

@@ -1,0 +1,239 @@
+//! Three replicas of one key, with their gates, in which a test decides what arrives when.
+
+use std::sync::Arc;
+
+use causet::core::Millis;
+use causet::core::gate::{
+    ClientOutcome, Gate, GateConfig, GateEffect, GateEvent, GateRequest, NodeState, Operation,
+    ReplyChannel, ReplyTo,
+};
+use causet::core::id::Key;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::Generation;
+use causet::core::membership::cluster::{ClusterState, ForgetDecision};
+use causet::core::membership::liveness::LinkStatus;
+use causet::core::metadata::Metadata;
+use causet::core::replica::ReplicaCheckpoint;
+use causet::core::request::{ClientWrite, KeyOutcome};
+use causet::core::store::{Store, StoreSummary};
+use causet::core::wire::{LIVES_VERSION, Level, ServingStatus, WriteBatch};
+use causet::core::write::Write;
+
+use crate::harness::Node;
+use crate::harness::scripted::{self, forget_decision};
+use crate::testing::{CONFIG, member, text_at};
+
+pub(super) const ALL: &[usize] = &[0, 1, 2];
+
+pub(super) fn key() -> Key {
+    scripted::key("k")
+}
+
+struct Client;
+
+impl ReplyChannel for Client {
+    fn is_closed(&self) -> bool {
+        false
+    }
+}
+
+/// The content of a data directory.
+pub(super) struct Disk(ReplicaCheckpoint, Vec<Write>);
+
+pub(super) struct Story {
+    pub(super) nodes: [Node; 3],
+    pub(super) now: Millis,
+    /// For each node, the pushes that it has not received.
+    pushes: [Vec<WriteBatch>; 3],
+}
+
+fn number(at: usize) -> u16 {
+    u16::try_from(at).unwrap() + 1
+}
+
+impl Story {
+    /// Returns a cluster at this level, whose nodes know each other.
+    pub(super) fn at(level: Level) -> Self {
+        let nodes =
+            [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])].map(|(n, others)| Node::empty(n, &others));
+        let mut story = Self {
+            nodes,
+            now: 100_000,
+            pushes: Default::default(),
+        };
+        for node in &mut story.nodes {
+            node.replica.end_founding();
+        }
+        story.raise(level);
+        story.settle(ALL);
+        story
+    }
+
+    pub(super) fn new() -> Self {
+        Self::at(Level::Lives)
+    }
+
+    pub(super) fn raise(&mut self, level: Level) {
+        let link = LinkStatus {
+            version: Some(LIVES_VERSION),
+            ..LinkStatus::default()
+        };
+        for node in &mut self.nodes {
+            (1..=3).for_each(|n| node.replica.set_link(member(n), Some(link)));
+            node.replica.raise_level(level).unwrap();
+        }
+    }
+
+    /// Passes a request of a new client through the node's gate and store.
+    pub(super) fn write(&mut self, at: usize, write: ClientWrite) -> KeyOutcome {
+        self.now += 1;
+        let config = GateConfig {
+            parked_max: 1,
+            wait_max_ms: 0,
+            wait_default_ms: Some(0),
+            max_drift_ms: CONFIG.max_drift_ms,
+            tick_ms: 250,
+        };
+        let mut gate = Gate::new(config, self.now);
+        let Node { replica, store, .. } = &mut self.nodes[at];
+        let mut event = GateEvent::Request(GateRequest {
+            operation: Operation::Write(write),
+            metadata: Metadata::default(),
+            wait: None,
+            reply: ReplyTo::over(Client),
+        });
+        let commit = loop {
+            let mut node = NodeState {
+                replica,
+                disk: None,
+                status: ServingStatus::Serving,
+                room: usize::MAX,
+                has_tombstone_room: true,
+                now: self.now,
+                raw_wall_ms: self.now,
+            };
+            gate.handle(event, &mut node);
+            match gate.next_effect().expect("the request does not wait") {
+                GateEffect::Check(check) => {
+                    let pending = &check.pending;
+                    let verdict =
+                        store.check_write(&pending.write, check.context, pending.reply.now());
+                    event = GateEvent::Checked(check, verdict);
+                }
+                GateEffect::Commit(commit) => break commit,
+                GateEffect::Respond(_, ClientOutcome::Key(outcome, _)) => return outcome,
+                _ => panic!("the write was refused"),
+            }
+        };
+        let write = commit.pushed.write;
+        for other in ALL.iter().filter(|it| **it != at) {
+            self.pushes[*other].push(WriteBatch {
+                writer: write.id().writer,
+                previous_timestamp: commit.pushed.previous_timestamp,
+                writes: vec![write.clone()],
+            });
+        }
+        (store.apply_local(write, commit.outcome, commit.reply.now())).outcome
+    }
+
+    /// Delivers the pushes of `from` to `to`.
+    pub(super) fn deliver(&mut self, from: usize, to: usize) {
+        let is_selected = |it: &mut WriteBatch| it.writer.member == member(number(from));
+        for push in self.pushes[to].extract_if(.., is_selected) {
+            self.nodes[to].deliver(push);
+        }
+    }
+
+    /// Lets `to` hear `from` and fetch what it lacks. A node that learns that it was forgotten
+    /// takes a new generation.
+    pub(super) fn repair(&mut self, to: usize, from: usize) {
+        // Only one peer counts as reachable at a time.
+        self.now += CONFIG.silence_ms;
+        let [node, peer] = self.nodes.get_disjoint_mut([to, from]).unwrap();
+        let mut cluster = ClusterState::clone(node.replica.cluster());
+        cluster.merge(peer.replica.cluster());
+        if cluster.has_ended(node.replica.identity()) {
+            let generation = Generation::new(self.now, 0);
+            cluster.record_generation(node.member(), generation);
+            node.replica.renew(generation);
+        }
+        let up = cluster.members().collect();
+        node.set_cluster(cluster, up, self.now);
+        if !node.replica.cluster().has_ended(peer.replica.identity()) {
+            node.repair_from(peer, self.now);
+        }
+    }
+
+    /// Lets these nodes exchange all their writes, advance their watermarks, and collect.
+    pub(super) fn settle(&mut self, group: &[usize]) {
+        for _ in 0..12 {
+            for &to in group {
+                self.nodes[to].tick(self.now);
+                for &from in group.iter().filter(|it| **it != to) {
+                    self.repair(to, from);
+                }
+            }
+        }
+    }
+
+    /// Lets time pass without any message. Each node removes the values that have expired.
+    pub(super) fn wait(&mut self, seconds: u64) {
+        self.now += seconds * 1_000;
+        for node in &mut self.nodes {
+            node.tick(self.now);
+        }
+    }
+
+    /// Makes nodes 0 and 1 forget node 2, as an operator does, so that they collect everything.
+    pub(super) fn forget_last(&mut self) {
+        let decision = ForgetDecision {
+            decided_at: Timestamp::from_ms(self.now),
+            by_operator: true,
+            ..forget_decision()
+        };
+        for node in &mut self.nodes[..2] {
+            node.change_cluster(&[1, 2], self.now, |it| it.forget(member(3), decision));
+        }
+    }
+
+    pub(super) fn disk(&self, at: usize) -> Disk {
+        let node = &self.nodes[at];
+        Disk(node.checkpoint(self.now), node.store.writes().collect())
+    }
+
+    pub(super) fn restart(&mut self, at: usize, disk: &Disk) {
+        self.now += 1;
+        let node = &mut self.nodes[at];
+        node.store = Store::default();
+        node.store.apply_all(disk.1.clone());
+        node.restart(&disk.0, Generation::new(self.now, 0));
+        node.tick(self.now);
+        self.pushes[at].clear();
+        self.wait(1);
+    }
+
+    /// Returns the value at a node, or an empty text if the key is absent.
+    pub(super) fn text(&self, at: usize) -> String {
+        text_at(&self.nodes[at].store, &key(), self.now)
+    }
+
+    pub(super) fn summary(&self, at: usize) -> StoreSummary {
+        self.nodes[at].store.summary()
+    }
+
+    /// Reunites the nodes, and returns the value on which they agree. An absent key must have left
+    /// no trace.
+    #[track_caller]
+    pub(super) fn outcome(&mut self) -> String {
+        self.settle(ALL);
+        self.settle(ALL);
+        let text = self.text(0);
+        for &at in ALL {
+            assert_eq!(self.text(at), text, "node {at} differs from node 0");
+            assert_eq!(self.nodes[at].replica.pending_merge(), None);
+            let writes: Vec<Arc<_>> = self.nodes[at].store.writes().map(|it| it.version).collect();
+            assert!(!text.is_empty() || writes.is_empty(), "{writes:?}");
+        }
+        text
+    }
+}
