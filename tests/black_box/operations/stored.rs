@@ -5,16 +5,19 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use crate::support::contents::{Contents, assert_absent, assert_serves, await_settled};
 use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, ports};
+use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, Response, TIMEOUT, ports};
 
 const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
 
 const FORMAT_2: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-2");
 
 const FORMAT_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-3");
+
+const FORMAT_4: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-4");
 
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -48,6 +51,31 @@ const PATCHED_KEYS: [(&str, &str); 10] = [
     ("ttl-object", r#"{"a":1}"#),
     ("ttl-set", r#"["a"]"#),
 ];
+
+/// The deadline of the keys of [`FORMAT_3`] that expire, in seconds since the epoch.
+const FORMAT_3_DEADLINE: f64 = 4_798_514_421.0;
+
+/// The keys of [`FORMAT_4`] that have leases, with their values and whether they expire.
+const TOUCHED_KEYS: [(&str, &str, bool); 6] = [
+    ("old-object", r#"{"a":1,"b":2}"#, true),
+    ("old-counter", "6", false),
+    ("session", r#"{"n":1.50,"theme":"dark"}"#, true),
+    ("kept", r#"{"user":"ann","n":1.50}"#, false),
+    ("visits", "3141", true),
+    ("members", r#"["ann"]"#, true),
+];
+
+/// The deadline of the keys of [`FORMAT_4`] that expire.
+const FORMAT_4_DEADLINE: f64 = 4_794_518_013.0;
+
+/// Asserts that a response has this deadline, or none. An hour is ample for a test's own duration.
+fn assert_deadline(found: &Response, expected: Option<f64>) {
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+    let deadline = found.json()["ttl"].as_f64().map(|ttl| now + ttl);
+    assert_eq!(deadline.is_some(), expected.is_some(), "{found:?}");
+    let error = deadline.unwrap_or_default() - expected.unwrap_or_default();
+    assert!(error.abs() < 3_600.0, "{found:?}");
+}
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
@@ -122,8 +150,7 @@ fn format_3_opens_with_its_merged_values_and_a_returning_replica_restores_nothin
             for (key, value) in PATCHED_KEYS {
                 let found = replica.get_waiting(key, &metadata).expect_status(200);
                 assert_eq!(found.member("value").unwrap(), value, "{key}");
-                let expires = found.member("ttl").is_some();
-                assert_eq!(expires, key.starts_with("ttl-"), "{key}");
+                assert_deadline(&found, key.starts_with("ttl-").then_some(FORMAT_3_DEADLINE));
             }
         }
         for (key, members, sum) in [
@@ -135,6 +162,45 @@ fn format_3_opens_with_its_merged_values_and_a_returning_replica_restores_nothin
                 sum
             );
         }
+    }
+}
+
+#[test]
+fn the_cells_of_format_3_can_be_touched() {
+    let dir = temp_dir();
+    let cluster = start(FORMAT_3, &dir, 3);
+    cluster.await_convergence(TIMEOUT);
+    for (key, value) in PATCHED_KEYS {
+        let touched = cluster[0].patch(key, r#""expire":null"#, &metadata_of(FORMAT_3));
+        let metadata = touched.expect_result(200, "updated").metadata();
+        let found = cluster[1].get_waiting(key, &metadata).expect_status(200);
+        assert_eq!(found.member("value").unwrap(), value, "{key}");
+        assert_deadline(&found, None);
+    }
+    assert_eq!(cluster[0].level(), 3);
+}
+
+#[test]
+fn format_4_opens_with_its_deadlines_and_a_returning_replica_restores_nothing() {
+    for count in [3, 4] {
+        let dir = temp_dir();
+        let cluster = start(FORMAT_4, &dir, count);
+        let metadata = metadata_of(FORMAT_4);
+        cluster.await_convergence(TIMEOUT);
+        assert_has_keys(FORMAT_4, &cluster);
+        for replica in cluster.iter() {
+            assert_eq!(replica.level(), 3);
+            for (key, value, expires) in TOUCHED_KEYS {
+                let found = replica.get_waiting(key, &metadata).expect_status(200);
+                assert_eq!(found.member("value").unwrap(), value, "{key}");
+                assert_deadline(&found, expires.then_some(FORMAT_4_DEADLINE));
+            }
+            for key in ["logout", "shortened", "expired", "never"] {
+                replica.get_waiting(key, &metadata).expect_status(404);
+            }
+        }
+        let repeated = cluster[0].patch("visits", r#""increment":7,"id":"order-1""#, &metadata);
+        assert_eq!(repeated.json()["value"], 3141);
     }
 }
 
