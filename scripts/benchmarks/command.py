@@ -2,11 +2,11 @@
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
-  patches     CPU time for an increment of one key and for an add to a set, beside a PUT
+  patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
-  memory      memory of one server for a session with a TTL, and for a member of a set
+  memory      memory of one server for a session with a TTL, a touched one, and a member of a set
   pauses      the longest pause during background work on three million keys; one run
   python      CPU time of a read in a Python program, beside redis-py
 

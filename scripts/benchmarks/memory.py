@@ -1,4 +1,4 @@
-"""Measures the memory of one server for a session's key, and for a member of a set."""
+"""Measures the memory of one server for a session's key before and after a touch, and for a member of a set."""
 
 # mypy: allow-untyped-calls
 
@@ -17,7 +17,7 @@ from .plan import Plan
 from .processes import free_addresses, resident_bytes
 from .results import Run, Section, record
 
-SESSION, MEMBER = "a session", "a member of a set"
+SESSION, TOUCHED, MEMBER = "a session", "a touched session", "a member of a set"
 SESSIONS, TTL_SECONDS = 500_000, 3_600
 SETS, MEMBERS, MEMBERS_IN_ADD = 100, 9_000, 900
 
@@ -57,7 +57,7 @@ def redis_growth(plan: Plan, commands: Sequence[str]) -> int:
 
 def measure(plan: Plan) -> Section:
     keys, adds = session_keys(int(SESSIONS * plan.scale)), list(set_adds(int(SETS * plan.scale)))
-    counts = {SESSION: len(keys), MEMBER: len(adds) * MEMBERS_IN_ADD}
+    counts = {SESSION: len(keys), TOUCHED: len(keys), MEMBER: len(adds) * MEMBERS_IN_ADD}
     batches: dict[str, Sequence[Sequence[str]]] = {
         SESSION: list(chunks([json.dumps({"key": key, "value": VALUE, "ttl": TTL_SECONDS}) for key in keys])),
         MEMBER: [[json.dumps({"key": key, "add": members})] for key, members in adds],
@@ -66,6 +66,8 @@ def measure(plan: Plan) -> Section:
         SESSION: [f"SET {key} {VALUE} EX {TTL_SECONDS}" for key in keys],
         MEMBER: [f"SADD {key} {' '.join(members)}" for key, members in adds],
     }
+    batches[TOUCHED] = [*batches[SESSION], *chunks([json.dumps({"key": key, "expire": TTL_SECONDS}) for key in keys])]
+    commands[TOUCHED] = [*commands[SESSION], *(f"EXPIRE {key} {TTL_SECONDS}" for key in keys)]
     has_redis = plan.has_redis()
 
     def measure_pass() -> Run:

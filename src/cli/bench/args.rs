@@ -44,7 +44,7 @@ pub(in crate::cli) struct BenchArgs {
     /// The share of reads; the other requests are writes
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100))]
     reads: u32,
-    /// The kind of write: put a value, increment a counter, update one field, or add one member to a set
+    /// The kind of write: put a value, increment a counter, update one field, add one member to a set, or touch a value
     #[arg(long, value_name = "KIND", value_enum, default_value_t = WriteKind::Put)]
     writes: WriteKind,
     /// The number of fields of each object, or members of each set; writes repeat them in turn [default: 10]
@@ -93,8 +93,8 @@ Examples:
   causet bench --writes increment --keys 1 --reads 0
   causet bench --writes add --members 50000 --keys 1 --reads 0
 
-Writes other than put raise the cluster to level 2, from which it cannot go back to the previous \
-release; see causet level --help.
+Writes other than put raise the cluster to level 2, and touches to level 3. It then cannot go \
+back to a release without them; see causet level --help.
 
 A token needs the grants read and write on bench-. With a token for another prefix, such as app/, add \
 --prefix app/bench/.

@@ -140,6 +140,7 @@ fn describe_writes(settings: &Settings) -> String {
         WriteKind::Increment => "increments".to_owned(),
         WriteKind::Update => format!("updates of objects with {} of {bytes}", members("field")),
         WriteKind::Add => format!("adds to sets of {}", members("member")),
+        WriteKind::Touch => format!("touches of values of {bytes}"),
     }
 }
 

@@ -85,7 +85,7 @@ impl Requests {
         match (self.api, operation) {
             (Api::Causet, Read) => "GET /kvs/",
             (Api::Causet, Delete) => "DELETE /kvs/",
-            (Api::Causet, _) if self.changes.is_patch() => "PATCH /kvs/",
+            (Api::Causet, _) if self.changes.is_patch(operation) => "PATCH /kvs/",
             (Api::Causet, _) => "PUT /kvs/",
             (Api::Webdis, Read) => "GET /GET/",
             (Api::Webdis, Delete) => "GET /DEL/",

@@ -1,7 +1,8 @@
 //! The change that each write makes to its key, as members of a JSON object.
 //!
 //! The fill gives an object all its fields, and a set all its members. The load then writes these
-//! again, one in each request. The size of a key thus stays the same however long a run takes.
+//! again, one in each request. The size of a key thus stays the same however long a run takes. For
+//! touches, the fill puts a value.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -18,7 +19,7 @@ pub(super) struct Changes {
     kind: WriteKind,
     /// The number of fields or members of each key. At least 1.
     members: usize,
-    /// The value of a field as a JSON string, or the whole change of a PUT.
+    /// The value of a field as a JSON string, or else the whole change of a PUT.
     text: String,
     /// The field or member that the load writes next.
     next: Cell<usize>,
@@ -27,7 +28,11 @@ pub(super) struct Changes {
 impl Changes {
     /// `value` must need no escapes in a JSON string.
     pub(super) fn new(kind: WriteKind, members: usize, value: &str) -> Self {
-        let name = if kind.is_patch() { "" } else { r#""value":"# };
+        let name = if kind.has_members() {
+            ""
+        } else {
+            r#""value":"#
+        };
         Self {
             kind,
             members: if kind.has_members() { members } else { 1 },
@@ -36,8 +41,15 @@ impl Changes {
         }
     }
 
-    pub(super) fn is_patch(&self) -> bool {
-        self.kind.is_patch()
+    pub(super) fn is_patch(&self, operation: Operation) -> bool {
+        self.kind_of(operation).is_patch()
+    }
+
+    fn kind_of(&self, operation: Operation) -> WriteKind {
+        match (self.kind, operation) {
+            (WriteKind::Touch, Operation::Fill { .. }) => WriteKind::Put,
+            (kind, _) => kind,
+        }
     }
 
     /// Returns the operations that fill one key.
@@ -53,13 +65,14 @@ impl Changes {
             let items: Vec<String> = self.numbers(operation).map(item).collect();
             items.join(",")
         };
-        match self.kind {
+        match self.kind_of(operation) {
             WriteKind::Put => self.text.as_str().into(),
             WriteKind::Increment => r#""increment":1"#.into(),
             WriteKind::Update => {
                 format!(r#""fields":{{{}}}"#, list(&format!(":{}", self.text))).into()
             }
             WriteKind::Add => format!(r#""add":[{}]"#, list("")).into(),
+            WriteKind::Touch => r#""expire":3600"#.into(),
         }
     }
 
@@ -91,6 +104,7 @@ mod tests {
             (WriteKind::Increment, json!({"increment": 1})),
             (WriteKind::Update, json!({"fields": {name: "v"}})),
             (WriteKind::Add, json!({"add": [name]})),
+            (WriteKind::Touch, json!({"expire": 3600})),
         ] {
             let changes = Changes::new(kind, 10, "v");
             assert_eq!(parsed(&changes, Operation::Write), expected);

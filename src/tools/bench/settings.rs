@@ -50,6 +50,7 @@ pub(crate) enum WriteKind {
     Increment,
     Update,
     Add,
+    Touch,
 }
 
 impl WriteKind {

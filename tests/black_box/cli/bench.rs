@@ -212,6 +212,17 @@ fn a_hot_counter_has_its_fill_and_every_increment_that_succeeded() {
 }
 
 #[test]
+fn touches_give_the_values_of_the_fill_a_deadline() {
+    let replica = Replica::start();
+    let flags = "--writes=touch --keys=1 --value-bytes=7 --reads=0 --prefix=t --keep --json";
+    let result = result(&measure(&replica, flags));
+    assert_eq!(count(&result, "/succeeded"), count(&result, "/requests"));
+    let found = replica.fetch(&format!("/kvs/t{:016}", 0)).json();
+    assert_eq!(found["value"].as_str().map(str::len), Some(7));
+    assert!(found["ttl"].is_number(), "{found}");
+}
+
+#[test]
 fn objects_and_sets_keep_their_size_during_a_run_and_are_cleaned_up() {
     let replica = Replica::start();
     for kind in ["update", "add"] {
