@@ -212,7 +212,7 @@ fn a_touch_names_the_node_of_0_2_0_and_level_3_refuses_it() {
         cluster[2].log()
     );
     cluster[2].restart_with(&[("data-dir", &path_in(&dir, "empty"))]);
-    await_problem(&cluster[0], &[&cluster[2].name(), "incompatible"]);
+    await_problem(&cluster[0], &[&cluster[2].name(), "no protocol version"]);
     cluster[2].get("n", &Metadata::none()).expect_status(503);
 }
 

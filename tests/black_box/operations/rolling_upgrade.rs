@@ -76,9 +76,9 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     let report = verify.finish_within(6 * TIMEOUT).expect_code(0).stdout;
     print!("{report}");
     assert_eq!(report.contains("skipped"), !has_patches);
+    load.finish(&sessions(&cluster, &credentials));
     cluster.await_convergence(TIMEOUT);
     cluster.await_level(1 + u64::from(has_patches));
-    load.finish(&sessions(&cluster, &credentials));
     for node in cluster.iter() {
         let metrics = node.metrics();
         assert!(metrics.sum(&["causet_peer_messages_malformed_total"]) < 1.0);

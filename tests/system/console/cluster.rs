@@ -2,6 +2,8 @@
 
 use super::{node, six_nodes};
 use crate::rigs::browser::Browser;
+use crate::support::directories::upgraded_cluster_in;
+use crate::support::files::temp_dir;
 use crate::support::{Cluster, Request};
 
 #[test]
@@ -12,7 +14,6 @@ fn the_views_follow_a_frozen_node_a_killed_node_and_a_reshard() {
     let mut cluster = six_nodes(&[]);
     browser.open(&cluster[0].url());
     shows_a_healthy_cluster(&browser, &cluster);
-    suggests_the_level_until_it_is_raised(&browser, &cluster);
     a_frozen_replica_falls_behind_and_catches_up(&browser, &cluster);
     a_killed_node_shows_as_down_and_returns(&browser, &mut cluster);
 
@@ -43,13 +44,20 @@ fn shows_a_healthy_cluster(browser: &Browser, cluster: &Cluster) {
     });
 }
 
-fn suggests_the_level_until_it_is_raised(browser: &Browser, cluster: &Cluster) {
+#[test]
+fn the_cluster_view_suggests_the_level_until_it_is_raised() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let dir = temp_dir();
+    let cluster = upgraded_cluster_in(&dir, 2);
+    browser.open(&cluster[0].url());
     let card = node(&cluster[1].name());
     browser.await_text(&card, "level 1");
-    browser.await_text(".findings .idle span", "causet level 2");
+    browser.await_text(".findings .idle span", "causet level 3");
     browser.await_texts("#health", &["Well"]);
-    cluster[0].cli(&["level", "2"]).expect_code(0);
-    browser.await_text(&card, "level 2");
+    cluster[0].cli(&["level", "3"]).expect_code(0);
+    browser.await_text(&card, "level 3");
     browser.await_texts(".findings .idle span", &[]);
 }
 

@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use super::{INCREMENT, assert_value, patch};
 use crate::api::batches::column;
 use crate::support::contents::{Contents, assert_serves};
+use crate::support::directories::upgraded_cluster_in;
 use crate::support::events::Watcher;
+use crate::support::files::temp_dir;
 use crate::support::process::run_with_input;
 use crate::support::requests::{self, batch_get, batch_write, raise_level};
 use crate::support::shards::sharded;
@@ -183,9 +185,11 @@ fn any_node_patches_any_key_and_every_kind_of_read_shows_the_merged_values() {
 
     // An export holds plain JSON, so its import needs no level and can be patched in turn.
     let export = cluster[1].cli(&["export"]).expect_code(0).stdout;
-    let restored = Replica::start();
+    let dir = temp_dir();
+    let upgraded = upgraded_cluster_in(&dir, 1);
+    let restored = &upgraded[0];
     run_with_input(restored.cli_command(&["import", "-"]), &export).expect_code(0);
-    assert_every_read_shows(&restored, &contents, &Metadata::none());
+    assert_every_read_shows(restored, &contents, &Metadata::none());
     assert_eq!(restored.level(), 1);
-    assert_eq!(patch(&restored, "n0", INCREMENT).json()["value"], 45);
+    assert_eq!(patch(restored, "n0", INCREMENT).json()["value"], 45);
 }

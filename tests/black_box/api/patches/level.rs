@@ -61,7 +61,8 @@ fn a_new_cluster_takes_patches_and_touches_in_a_cut_without_any_command() {
     proxy.partition();
     cluster.await_separation();
     for replica in cluster.iter() {
-        patch(replica, "n", r#""increment":1,"expire":60"#).expect_status(201);
+        patch(replica, "n", INCREMENT).expect_status(201);
+        patch(replica, "n", r#""expire":60"#).expect_status(200);
     }
     assert_eq!(Replica::start().level(), 3);
 }
