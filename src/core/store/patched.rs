@@ -183,7 +183,9 @@ impl Store {
         let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
         let (Ok(index) | Err(index)) = found;
         if let Some(cells) = fresh {
-            data.cells.insert(index, key.clone(), cells);
+            // A long key then has one allocation for its version and its cells.
+            let shared = data.versions.find(hash, key).map_or(key, |row| row.key());
+            data.cells.insert(index, shared.clone(), cells);
         }
         let entry = &mut data.cells.entries_mut()[index];
         let cells = &mut *entry.cells;
