@@ -18,9 +18,6 @@ pub(super) struct Ends<'a> {
     pub(super) may_lack_version: bool,
     /// The increments without an ID that the answer may include.
     pub(super) increments: Vec<&'a Write>,
-    /// The lives with a write that was out of reach. It may have returned after the life and its
-    /// lease were collected.
-    pub(super) revived: Vec<Life>,
 }
 
 impl Ends<'_> {
@@ -101,12 +98,13 @@ impl Ends<'_> {
                 touch.deadline
             };
             let may_be_erased = |it: &&Write| touch.id < it.id && it.id < write.id;
-            // In a merge, the life may have been collected before it met the touch.
+            // In a merge, the life may have been collected before it met the touch, or the lease
+            // before it met the write.
+            let had_ended = ends.earliest_ms <= touch.id.timestamp.ms()
+                || touch.deadline.earliest_ms <= write.id.timestamp.ms();
             let may_be_too_late = !touch.excuses.separations.is_empty()
                 || !write.excuses.separations.is_empty()
-                || self.revived.contains(&life)
-                    && touch.deadline.earliest_ms <= write.id.timestamp.ms()
-                || touch.excuses.may_be_late && ends.earliest_ms <= touch.id.timestamp.ms();
+                || touch.excuses.may_be_late && had_ended;
             ends = if self.versions.iter().any(may_be_erased) {
                 ends.or(new).or(own)
             } else if *is_required && !may_be_too_late {

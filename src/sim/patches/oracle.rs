@@ -263,9 +263,6 @@ impl<'a> Reading<'a> {
             versions: versions.writes,
             may_lack_version: versions.required.is_none(),
             increments: included().filter(is_increment).collect(),
-            revived: (included().filter(|it| !it.excuses.separations.is_empty()))
-                .filter_map(|it| Some(it.tag.as_ref()?.life))
-                .collect(),
         }
     }
 
