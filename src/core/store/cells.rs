@@ -270,8 +270,10 @@ impl KeyCells {
         if self.len() == 0 {
             return StoreSummary::default();
         }
+        // The record of a version shares its text of the key.
+        let own_key = self.lives.version_id().is_none().then_some(key);
         let bytes = weights::KEY_CELLS
-            + weights::text(key.as_bytes().len())
+            + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
             + self.deps.weight()
             + self.lives.weight()
             + self.parts.as_ref().map_or(0, |parts| parts.weight());
