@@ -5,6 +5,8 @@
 # Once all replicas are up, `docker compose exec alice causet level 2` ends the installation or
 # upgrade. Until then, or until the first PATCH, the replicas can go back to the previous release.
 #
+# With `CAUSET_EVICT=django/cache/ docker compose up`, the replicas may delete those keys for room.
+#
 # The ports are published on loopback only, because these replicas accept every client.
 # compose.secure.yaml adds encryption and tokens.
 
@@ -21,6 +23,7 @@ services:
       SOCKET_ADDRESS: alice:8090
       VIEW: &view alice:8090,bob:8090,carol:8090
       CAUSET_DATA_DIR: &data /data
+      CAUSET_EVICT: &evict ${CAUSET_EVICT:-}
     ports: ["127.0.0.1:8082:8090"]
     volumes: ["alice:/data"]
   bob:
@@ -30,6 +33,7 @@ services:
       SOCKET_ADDRESS: bob:8090
       VIEW: *view
       CAUSET_DATA_DIR: *data
+      CAUSET_EVICT: *evict
     ports: ["127.0.0.1:8083:8090"]
     volumes: ["bob:/data"]
   carol:
@@ -39,6 +43,7 @@ services:
       SOCKET_ADDRESS: carol:8090
       VIEW: *view
       CAUSET_DATA_DIR: *data
+      CAUSET_EVICT: *evict
     ports: ["127.0.0.1:8084:8090"]
     volumes: ["carol:/data"]
 

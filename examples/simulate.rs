@@ -85,6 +85,9 @@ struct PlanKind {
     /// operator who trusts the cluster's checks; combines with the flags above
     #[arg(long)]
     outages: bool,
+    /// Limit the stores, and write more evictable keys than fit; combines with the flags above
+    #[arg(long)]
+    evict: bool,
     /// Add snapshots, lists and batch writes; combines with the flags above
     #[arg(long)]
     batches: bool,
@@ -129,6 +132,11 @@ impl PlanKind {
         } else {
             plan
         };
+        let plan = if self.evict {
+            plan.with_eviction()
+        } else {
+            plan
+        };
         let plan = if self.batches {
             plan.with_batches()
         } else {
@@ -162,6 +170,7 @@ impl PlanKind {
     fn flags(&self) -> String {
         let distance = if self.distance { " --distance" } else { "" };
         let outages = if self.outages { " --outages" } else { "" };
+        let evict = if self.evict { " --evict" } else { "" };
         let batches = if self.batches { " --batches" } else { "" };
         let patches = if self.patches { " --patches" } else { "" };
         let touches = if self.touches { " --touches" } else { "" };
@@ -177,7 +186,7 @@ impl PlanKind {
             ""
         };
         format!(
-            "{}{}{distance}{outages}{batches}{patches}{touches}{available}{watchers}{budgets}",
+            "{}{}{distance}{outages}{evict}{batches}{patches}{touches}{available}{watchers}{budgets}",
             self.flag(),
             self.disk_flag()
         )

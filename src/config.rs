@@ -23,7 +23,7 @@ use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
-use crate::core::store::JobPace;
+use crate::core::store::{EvictablePrefixes, JobPace};
 
 /// The entry of `allowed-origins` that allows every origin.
 pub const ANY_ORIGIN: &str = "*";
@@ -51,6 +51,8 @@ pub struct Settings {
     pub membership: MembershipSettings,
     /// The limits on the resources that clients can use.
     pub limits: Limits,
+    /// The keys that the node may delete for room.
+    pub evict: EvictablePrefixes,
     /// The settings of persistence.
     pub storage: StorageSettings,
     /// The files with the secret, the certificate and the tokens.
@@ -81,6 +83,7 @@ impl Settings {
             replication: ReplicationSettings::default(),
             membership: MembershipSettings::default(),
             limits: Limits::default(),
+            evict: EvictablePrefixes::default(),
             storage: StorageSettings::default(),
             security: SecuritySettings::default(),
             allowed_origins: Vec::new(),
@@ -399,6 +402,7 @@ mod tests {
 
     use super::*;
 
+    mod eviction;
     mod limits;
     mod obsolete;
     mod zone;

@@ -247,6 +247,12 @@ families! {
     store_bytes: IntGauge("causet_store_bytes");
     /// Bytes that count against the store limit: those of the active shard map's slots.
     owned_bytes: IntGauge("causet_store_owned_bytes");
+    /// The part of the owned bytes that yields to other keys, because it is evictable.
+    evictable_bytes: IntGauge("causet_store_evictable_bytes");
+    /// 1 for each prefix of the keys that this node may delete for room.
+    evictable_prefix: IntGaugeVec("causet_evictable_prefix", &["prefix"]);
+    /// Keys that this node has deleted for room.
+    evictions: IntCounter("causet_evictions_total");
     /// 1 while the store is at its limit, so that PUTs are refused.
     store_full: IntGauge("causet_store_full");
     /// Cells of counters, objects and sets, including their tombstones.

@@ -110,6 +110,9 @@ impl Node {
         if let Some(zone) = &settings.zone {
             metrics.zone.with_label_values(&[zone.to_string()]).set(1);
         }
+        for prefix in settings.evict.names() {
+            metrics.evictable_prefix.with_label_values(&[prefix]).set(1);
+        }
         for (name, value) in settings.named_limits() {
             metrics.set_limit(name, value);
         }
@@ -171,6 +174,7 @@ impl Node {
                 bytes: limits.store_max_bytes,
                 tombstones: limits.tombstones_max,
             },
+            evictable: settings.evict.clone(),
             pace: limits.job_pace,
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),
@@ -178,6 +182,7 @@ impl Node {
             store_full: graph.to_causality(),
             usage_changed: graph.to_causality(),
             tombstones_full: graph.to_causality(),
+            evict_keys: graph.to_causality(),
             digest_computed: graph.to_causality(),
             metrics: metrics.clone(),
         });
@@ -231,6 +236,7 @@ impl Node {
             checkpoint: initial.checkpoint,
             sync: initial.disk.is_some().then(|| settings.storage.sync()),
             config: causality_config(settings, environment.may_found),
+            evictable: settings.evict.clone(),
             edges: graph.causality_edges(),
             metrics: metrics.clone(),
             uptime,

@@ -18,6 +18,7 @@
 pub(crate) mod capacity;
 pub(crate) mod diagnosis;
 pub(crate) mod digest;
+mod eviction;
 mod evidence;
 pub(crate) mod finding;
 pub(crate) mod gauges;
@@ -37,6 +38,7 @@ mod zones;
 mod tests {
     //! Polls made-up clusters in virtual time, and checks the verdicts.
 
+    mod eviction;
     mod evidence;
     mod outages;
 

@@ -348,6 +348,9 @@ tests:
       - {series: 'causet_store_bytes{job="causet-ill",instance="a"}', values: 150x30}
       - {series: 'causet_store_owned_bytes{job="causet-well",instance="a"}', values: 79x30}
       - {series: 'causet_store_owned_bytes{job="causet-ill",instance="a"}', values: 81x30}
+      - {series: 'causet_store_owned_bytes{job="causet-well",instance="cache"}', values: 90x30}
+      - {series: 'causet_store_evictable_bytes{job="causet-well",instance="cache"}', values: 11x30}
+      - {series: 'causet_limit{job="causet-well",instance="cache",name="store-max-bytes"}', values: 100x30}
       - {series: 'causet_limit{job="causet-well",instance="a",name="store-max-bytes"}', values: 100x30}
       - {series: 'causet_limit{job="causet-ill",instance="a",name="store-max-bytes"}', values: 100x30}
     promql_expr_test:

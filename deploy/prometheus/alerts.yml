@@ -253,10 +253,11 @@ groups:
 
   - name: causet-limits
     rules:
-      # Nodes before version 0.2 have only the second gauge.
+      # Evictable keys make way for others. Nodes of 0.2 lack their gauge, and those of 0.1 have only the last.
       - alert: CausetStoreNearlyFull
         expr: >-
-          (causet_store_owned_bytes or causet_store_bytes) / ignoring (name) causet_limit{name="store-max-bytes"} > 0.8
+          (causet_store_owned_bytes - causet_store_evictable_bytes or causet_store_owned_bytes or causet_store_bytes)
+          / ignoring (name) causet_limit{name="store-max-bytes"} > 0.8
         labels: {severity: warning}
         annotations:
           summary: >-

@@ -44,15 +44,16 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::view::MembershipSnapshot;
 use crate::core::replica::persistence::{PersistSchedule, SyncPolicy};
 use crate::core::replica::{CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
+use crate::core::store::EvictablePrefixes;
 use crate::core::wire::{Level, ServingStatus};
 use crate::messages::causality::{AwaitCopies, ClientChannel, Drain, PersistTick};
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite,
-    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
-    ReadSummary, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
+    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart,
+    ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::metrics::{Metrics, as_gauge};
@@ -91,6 +92,8 @@ pub struct CausalityEdges {
     pub apply_local_write: Edge<ApplyLocalWrite>,
     /// Has `Store` apply peers' writes.
     pub apply_writes: Edge<ApplyWrites>,
+    /// Has `Store` apply this node's evictions.
+    pub apply_evictions: Edge<ApplyEvictions>,
     /// Has `Store` acknowledge a peer's batch once it is persisted.
     pub acknowledge_push: Edge<AcknowledgePush>,
     /// Has `Store` apply one page of missing writes that this node has fetched from a peer.
@@ -160,6 +163,8 @@ pub struct CausalityParts {
     pub sync: Option<SyncPolicy>,
     /// The actor's limits and intervals.
     pub config: CausalityConfig,
+    /// The keys that the node may delete for room.
+    pub evictable: EvictablePrefixes,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
     /// The node's metrics.
@@ -236,6 +241,7 @@ impl Causality {
             wait_default_ms: parts.config.wait_default_ms,
             max_drift_ms: config.max_drift_ms,
             tick_ms: parts.config.heartbeat_ms,
+            evictable: parts.evictable.clone(),
         };
         Self {
             reported: peers::Reported {

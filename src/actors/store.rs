@@ -9,6 +9,7 @@
 //! tells the feeds of watches about the changes. Work that grows with the store runs as `jobs`.
 
 mod clients;
+mod eviction;
 mod jobs;
 mod persistence;
 mod watching;
@@ -22,12 +23,15 @@ use self::jobs::{Job, Jobs};
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
 use crate::core::gate::{ClientOutcome, RoomReporter};
-use crate::core::store::{JobPace, PageLimits, Store as VersionStore, StoreLimits};
+use crate::core::store::{
+    EvictablePrefixes, EvictionTrigger, JobPace, PageLimits, Store as VersionStore, StoreLimits,
+};
 use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::RepairResponse;
 use crate::disk::Disk;
 use crate::messages::causality::{
-    DigestComputed, Persisted, StoreLimitCrossed, StoreUsageChanged, TombstoneLimitCrossed,
+    DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
+    TombstoneLimitCrossed,
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
@@ -51,6 +55,8 @@ pub struct StoreParts {
     pub page_limits: PageLimits,
     /// The limits on bytes and tombstones.
     pub limits: StoreLimits,
+    /// The keys that the node may delete for room.
+    pub evictable: EvictablePrefixes,
     /// The size of the steps of background jobs.
     pub pace: JobPace,
     /// The limits of the feeds for watches.
@@ -66,6 +72,8 @@ pub struct StoreParts {
     pub usage_changed: Edge<StoreUsageChanged>,
     /// To `Causality`: the tombstones have used up their budget, or are within it again.
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
+    /// To `Causality`: the keys to delete for room.
+    pub evict_keys: Edge<EvictKeys>,
     /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
     /// To `Causality`: the hash of the stored values that it has requested.
@@ -85,6 +93,8 @@ pub struct Store {
     room: RoomReporter,
     /// The number of entries that `Causality` was last told of.
     reported_entries: u64,
+    /// True from an [`EvictKeys`] until its response.
+    awaits_evictions: bool,
     jobs: Jobs,
     awaiting_persist: AwaitingPersist,
     watching: Watching,
@@ -95,6 +105,7 @@ impl Store {
     /// Creates the actor with the versions in `parts`.
     pub fn new(mut parts: StoreParts) -> Self {
         let mut versions = std::mem::take(&mut parts.versions);
+        versions.enable_eviction(parts.evictable.clone(), parts.limits);
         let cache_bytes = versions.fit_merge_cache(parts.limits.bytes);
         parts
             .metrics
@@ -103,6 +114,7 @@ impl Store {
             versions,
             room: RoomReporter::default(),
             reported_entries: 0,
+            awaits_evictions: false,
             jobs: Jobs::default(),
             awaiting_persist: AwaitingPersist::default(),
             watching: Watching::new(Feeds::new(parts.feed_limits, parts.first_feed_id)),
@@ -138,6 +150,14 @@ impl Store {
         ctx.spawn(install);
     }
 
+    /// Ends a message that has applied writes for which no client waits.
+    fn finish_writes(&mut self, ctx: &mut Context<Self>) {
+        self.serve_feeds();
+        self.report_sizes();
+        self.review_eviction(EvictionTrigger::OtherWrites);
+        self.end_message(ctx);
+    }
+
     fn report_usage(&mut self) {
         self.reported_entries = self.versions.owned_summary().entries();
         self.parts.usage_changed.tell(StoreUsageChanged {
@@ -149,15 +169,19 @@ impl Store {
     /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
     /// or tombstone limit, or has just fallen below one, and if its room has changed notably.
     fn report_sizes(&mut self) {
-        if (self.room).is_due(self.versions.free_bytes(self.parts.limits)) {
+        let free_bytes = self.versions.free_bytes(self.parts.limits);
+        if self.room.is_due(free_bytes) {
             self.report_usage();
         }
         let metrics = &self.parts.metrics;
         let versions = &self.versions;
-        let store_full = versions.is_full(self.parts.limits);
+        let store_full = free_bytes.lasting == 0;
         let disk_full = self.parts.disk.as_ref().is_some_and(|disk| disk.is_full());
         metrics.set_store(versions.summary());
         metrics.owned_bytes.set(as_gauge(versions.owned_bytes()));
+        metrics
+            .evictable_bytes
+            .set(as_gauge(versions.reclaimable_bytes()));
         metrics
             .tombstone_bytes
             .set(as_gauge(versions.tombstone_bytes()));
@@ -193,9 +217,7 @@ impl Handler<Mail<ApplyWrites>> for Store {
     fn handle(&mut self, mail: Mail<ApplyWrites>, ctx: &mut Context<Self>) {
         let writes = self.open_mutation(mail).writes;
         self.versions.apply_all(writes);
-        self.serve_feeds();
-        self.report_sizes();
-        self.end_message(ctx);
+        self.finish_writes(ctx);
     }
 }
 
@@ -207,9 +229,7 @@ impl Handler<Mail<ApplyPage>> for Store {
         self.watching.feeds.note_merge(page.merge_mark);
         self.jobs.note_page(&page);
         self.versions.apply_page(page);
-        self.serve_feeds();
-        self.report_sizes();
-        self.end_message(ctx);
+        self.finish_writes(ctx);
     }
 }
 

@@ -6,7 +6,7 @@
 use std::ffi::OsStr;
 
 use clap::builder::TypedValueParser;
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::variables::Variables;
 use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource};
@@ -59,8 +59,8 @@ impl FromArgMatches for SettingsArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let raw = SETTINGS
             .iter()
-            .filter_map(|setting| matches.get_one(setting.flag));
-        Ok(Self(raw.cloned().collect()))
+            .filter_map(|setting| RawSetting::joined(matches.get_many(setting.flag)?));
+        Ok(Self(raw.collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -70,8 +70,13 @@ impl FromArgMatches for SettingsArgs {
 }
 
 fn argument(setting: &'static Setting) -> Arg {
+    let action = match setting.kind {
+        SettingKind::Prefixes => ArgAction::Append,
+        _ => ArgAction::Set,
+    };
     Arg::new(setting.flag)
         .long(setting.flag)
+        .action(action)
         .value_name(value_name(&setting.kind))
         // This makes `-5` an invalid value of this setting, instead of an unknown flag.
         .allow_hyphen_values(true)
@@ -100,6 +105,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::View => "HOST:PORT,…",
         SettingKind::Listen => "IP",
         SettingKind::Origins => "ORIGIN,…",
+        SettingKind::Prefixes => "PREFIX",
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
         SettingKind::Directory => "DIR",

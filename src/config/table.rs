@@ -37,6 +37,8 @@ pub enum SettingKind {
     Listen,
     /// The web origins allowed by CORS, comma-separated.
     Origins,
+    /// The prefixes of evictable keys, comma-separated. The flag may also be repeated.
+    Prefixes,
     /// A log filter.
     Log,
     /// The name of a [`LogFormat`](super::LogFormat).
@@ -141,6 +143,7 @@ impl Setting {
             SettingKind::Listen => "all, with IPv4 and IPv6".to_owned(),
             SettingKind::Zone
             | SettingKind::Origins
+            | SettingKind::Prefixes
             | SettingKind::ClusterName
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
@@ -274,6 +277,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("bodies-max-bytes", "BODIES_MAX_BYTES", Bytes, 1..=1 << 40, Usize limits.bodies_max_bytes, "Most bytes of clients' request bodies held at once, with equal budgets for peers and for unread responses; further requests get 503"),
     number!("client-timeout-ms", "CLIENT_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 limits.client_timeout_ms, "How long a client may take to send a request's head, and again its body"),
     number!("store-max-bytes", "STORE_MAX_BYTES", Bytes, 1..=1_024 * TEBIBYTE, U64 limits.store_max_bytes, "Most bytes of keys, values and their metadata; beyond this PUTs get 507"),
+    text!("evict", "CAUSET_EVICT", Prefixes, "Prefixes of the keys that the cluster may delete for room, such as cache/; comma-separated, or repeat the flag; * means all keys"),
     number!("tombstones-max", "TOMBSTONES_MAX", Count("deletes"), 1..=1_000 * MILLION, U64 limits.tombstones_max, "Most tombstones kept for members that are down; beyond this, or half of the free store, a majority forgets those members"),
     number!("replicas", "REPLICAS", Count("replicas"), 1..=1_000, Usize limits.replicas, "Replicas that must have a write before the response is sent, unless the request has `Prefer: replicas=`"),
     number!("parked-max", "PARKED_MAX", Count("requests"), 0..=1_000 * MILLION, Usize limits.parked_max, "Most requests that wait for their dependencies; further requests get 503 at once"),

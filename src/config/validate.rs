@@ -14,6 +14,7 @@ use super::{
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
+use crate::core::store::EvictablePrefixes;
 
 /// The unparsed value that an operator gave for one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,6 +88,39 @@ impl RawSetting {
     pub fn log_format(&self) -> Result<LogFormat, SettingsError> {
         let format = self.choice(LogFormat::NAMED);
         format.ok_or_else(|| self.invalid(&self.text, "is not a log format", "text or json"))
+    }
+
+    /// Joins the values of a repeated flag into one list.
+    pub fn joined<'a>(values: impl IntoIterator<Item = &'a Self>) -> Option<Self> {
+        values.into_iter().cloned().reduce(|mut list, next| {
+            list.text = format!("{},{}", list.text, next.text);
+            list
+        })
+    }
+
+    /// Parses the value as a list of key prefixes.
+    ///
+    /// # Errors
+    /// Fails if the list is empty, or if a prefix looks like a pattern or like several prefixes.
+    pub fn prefixes(&self) -> Result<EvictablePrefixes, SettingsError> {
+        const EXPECTED: &str = "the start of keys, such as cache/, comma-separated; or * alone";
+        let parts = self.text.split(',').map(trim_value);
+        let prefixes = parts.filter(|it| !it.is_empty()).map(|part| match part {
+            EvictablePrefixes::ALL_KEYS => Ok(""),
+            _ if part.contains('*') => Err(self.invalid(part, "has a wildcard", EXPECTED)),
+            _ if part.contains(char::is_control) => {
+                Err(self.invalid(part, "has a control character", EXPECTED))
+            }
+            _ if part.contains(char::is_whitespace) => {
+                Err(self.invalid(part, "has a blank", EXPECTED))
+            }
+            _ => Ok(part),
+        });
+        let prefixes: Vec<&str> = prefixes.collect::<Result<_, _>>()?;
+        if prefixes.is_empty() {
+            return Err(self.invalid(&self.text, "names no prefix", EXPECTED));
+        }
+        Ok(EvictablePrefixes::new(prefixes))
     }
 
     /// Returns the choice that the value names, in upper or lower case.
@@ -173,6 +207,7 @@ fn apply(
         SettingKind::Zone => settings.zone = zone(given)?,
         SettingKind::Listen => settings.listen = Some(listen(given, settings)?),
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
+        SettingKind::Prefixes => settings.evict = given.prefixes()?,
         SettingKind::Log => settings.log = parse_log(given)?,
         SettingKind::LogFormat => settings.log_format = given.log_format()?,
         SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),

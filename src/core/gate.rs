@@ -39,16 +39,18 @@ use self::waiting::WaitingRoom;
 use self::writing::{WriteContext, Writing};
 use crate::core::Millis;
 use crate::core::clock::wall_time::{TimeSupport, WallTime};
+use crate::core::id::Key;
 use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::metadata::Metadata;
 use crate::core::replica::persistence::ValueSource;
 use crate::core::replica::{Admission, AdmitError, Replica};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::snapshot::AdmittedQuery;
+use crate::core::store::EvictablePrefixes;
 use crate::core::wire::forward::{PartQuery, Wait};
 
 /// The limits of a [`Gate`]. Times are in milliseconds.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct GateConfig {
     /// The most requests that may wait for dependencies at once. The same number may also wait for
     /// the wall time.
@@ -62,6 +64,8 @@ pub struct GateConfig {
     /// The usual time between two [`GateEvent::Tick`]s. A much longer gap is a pause of the
     /// process.
     pub tick_ms: u64,
+    /// The keys whose writes must leave room for those of all others.
+    pub evictable: EvictablePrefixes,
 }
 
 /// The requests that are in progress at one node. `C` is their [`ReplyChannel`].
@@ -78,9 +82,9 @@ impl<C: ReplyChannel> Gate<C> {
     /// Returns the gate of a node that starts at `now`.
     pub fn new(config: GateConfig, now: Millis) -> Self {
         Self {
-            waiting: WaitingRoom::new(config),
-            writing: Writing::new(config.max_drift_ms),
+            writing: Writing::new(config.max_drift_ms, config.evictable.clone()),
             pauses: PauseDetector::new(config.tick_ms, now),
+            waiting: WaitingRoom::new(config),
             is_store_full: false,
             effects: Effects::new(),
         }
@@ -119,6 +123,7 @@ impl<C: ReplyChannel> Gate<C> {
             }
             GateEvent::StoreFull(is_full) => self.is_store_full = is_full,
             GateEvent::StoreRoom(report) => self.writing.update_room(report),
+            GateEvent::Evict(keys) => self.evict(keys, node),
         }
         self.release_parked(node);
     }
@@ -146,6 +151,24 @@ impl<C: ReplyChannel> Gate<C> {
     /// Returns the number of patches that wait for an earlier one of their key.
     pub fn waiting_patches(&self) -> usize {
         self.writing.waiting()
+    }
+
+    /// Evicts as many of `keys` as the node can write now. Half of the mailboxes' room stays for
+    /// clients.
+    fn evict(&mut self, mut keys: Vec<Key>, node: &mut NodeState<'_>) {
+        let wall = node.wall_time();
+        let disk = node.disk.as_ref();
+        let can_write = node.status_refusal().is_none()
+            && wall.support != TimeSupport::Pending
+            && disk.is_none_or(|disk| !disk.is_hung() && !disk.is_behind());
+        keys.truncate(if can_write { node.room / 2 } else { 0 });
+        node.room -= keys.len();
+        let mut context = WriteContext {
+            node,
+            effects: &mut self.effects,
+            wall,
+        };
+        self.writing.evict(keys, &mut context);
     }
 
     /// Tries each parked request again once its awaited dependency is met.

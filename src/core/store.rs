@@ -20,6 +20,8 @@ mod changes;
 mod chunked;
 mod clients;
 mod digest;
+mod evictable;
+mod eviction;
 mod expiry;
 mod journal;
 mod ledger;
@@ -53,10 +55,13 @@ use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
 pub use self::clients::WritePlan;
+pub use self::evictable::EvictablePrefixes;
+use self::eviction::Eviction;
+pub use self::eviction::EvictionTrigger;
 pub use self::expiry::KeyCensus;
 pub use self::journal::{Journal, JournalPosition, Resume};
 use self::ledger::Ledger;
-pub use self::limits::StoreLimits;
+pub use self::limits::{FreeBytes, StoreLimits};
 use self::list::KeyIndex;
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 use self::merge_cache::MergeCache;
@@ -185,6 +190,10 @@ pub struct Store {
     index: Option<KeyIndex>,
     /// The changes that are not persisted yet; `None` unless persistence is enabled.
     change_log: Option<ChangeLog>,
+    /// `None` if no key is evictable.
+    eviction: Option<Eviction>,
+    /// True while a member that is down keeps the store from collecting tombstones.
+    is_collection_held_back: bool,
     merge_cache: RefCell<MergeCache>,
     merges: Cell<u64>,
     meter: WorkMeter,
@@ -203,6 +212,8 @@ impl Default for Store {
             changed_keys: None,
             index: None,
             change_log: None,
+            eviction: None,
+            is_collection_held_back: false,
             merge_cache: RefCell::default(),
             merges: Cell::new(0),
             meter: WorkMeter::default(),
@@ -252,6 +263,7 @@ impl Store {
     }
 
     fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
+        self.note_use(&write.key);
         if let Content::Patch(changes) = &write.version.content {
             return self.apply_patch(&write, changes);
         }
@@ -510,6 +522,7 @@ mod tests {
     mod cell_histories;
     mod cells;
     mod changes;
+    mod eviction;
     mod limits;
     mod list;
     mod lives;

@@ -35,7 +35,8 @@ pub enum Content {
     Tombstone,
     /// A value with an expiry deadline. The key reads as absent at and after the deadline.
     Expiring(Value, Timestamp),
-    /// The tombstone that replaces an expired value. It keeps the deadline.
+    /// The tombstone that replaces an expired value. It keeps the deadline. An eviction writes one
+    /// whose deadline is its own timestamp.
     Expired(Timestamp),
     /// Changes to the key's cells, which leave its version in place. In a push they are those of
     /// one patch. In a repair or the log they may be those of many, and the version has the largest

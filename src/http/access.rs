@@ -45,6 +45,8 @@ enum Right {
     ReadSome,
     /// Writing some keys. The handler checks those in the body.
     WriteSome,
+    /// Monitoring, or writing some keys. A writer must know the level so as not to raise it.
+    ReadLevel,
     Monitor,
     Admin,
 }
@@ -59,11 +61,11 @@ fn rule(route: Route) -> Rule {
         Route::ListKeys | Route::Watch => Rule::Clients(Right::List),
         Route::BatchGet => Rule::Clients(Right::ReadSome),
         Route::BatchWrite => Rule::Clients(Right::WriteSome),
+        Route::ReadLevel => Rule::Clients(Right::ReadLevel),
         Route::Metrics
         | Route::Status
         | Route::Digest
         | Route::ReadView
-        | Route::ReadLevel
         | Route::ShardIds
         | Route::OwnShard
         | Route::ShardStatus
@@ -181,6 +183,7 @@ impl Right {
             }
             Self::ReadSome => grants.may_read_some(),
             Self::WriteSome => grants.may_write_some(),
+            Self::ReadLevel => grants.may_monitor() || grants.may_write_some(),
             Self::Monitor => grants.may_monitor(),
             Self::Admin => grants.may_administer(),
         }
@@ -194,7 +197,7 @@ impl Right {
             Self::List => "a read grant for the whole prefix of this request",
             Self::ReadSome => "a read grant",
             Self::WriteSome => "a write grant",
-            Self::Monitor => "the monitor grant",
+            Self::ReadLevel | Self::Monitor => "the monitor grant",
             Self::Admin => "the admin grant",
         }
     }

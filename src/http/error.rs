@@ -61,6 +61,8 @@ pub(super) enum ApiError {
     MalformedLevel,
     LevelNotLowered,
     MalformedPeerMessage(String),
+    /// The store has no room for an evictable key, and may still have some for others.
+    NoRoomForEvictable,
     /// The replica is starting, and this is what holds it up. Only `/ready` may use this variant,
     /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
     CannotStart(String),
@@ -119,6 +121,8 @@ pub(super) struct ErrorBody {
     shard_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     nodes: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    evictable: Option<bool>,
 }
 
 impl ApiError {
@@ -185,6 +189,7 @@ impl ApiError {
                 body.detail = Some(detail.to_owned());
             }
             Self::MalformedCursor(error) => body.detail = Some(error.to_string()),
+            Self::NoRoomForEvictable => body.evictable = Some(true),
             Self::Service(error) => body.describe(error),
             Self::NoSuchRoute
             | Self::BodyBudgetExceeded
@@ -233,6 +238,7 @@ impl ApiError {
             Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
             Self::MalformedPeerMessage(_) => (BAD_REQUEST, "Peer message is not understood"),
             Self::CannotStart(_) => client_refusal_status_and_text(&ClientRefusal::Starting),
+            Self::NoRoomForEvictable => client_refusal_status_and_text(&ClientRefusal::StoreFull),
             Self::CatchingUp(_) => (UNAVAILABLE, "Replica is catching up"),
             Self::Service(error) => service_status_and_text(error),
         }

@@ -13,6 +13,7 @@ use super::response::ResponseBudget;
 use super::shedding::{LoadDecision, Shedder};
 use crate::config::Limits;
 use crate::core::request::ClientRefusal;
+use crate::core::store::EvictablePrefixes;
 use crate::metrics::Metrics;
 use crate::security::Security;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
@@ -29,6 +30,7 @@ pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
 pub struct SharedState {
     pub(super) limits: Limits,
     pub(super) security: Security,
+    pub(super) evictable: EvictablePrefixes,
     /// The size limit for the body of a request from another node, in bytes.
     pub(super) peer_body_max: usize,
     // Clients and peers have separate budgets, so that neither can starve the other.
@@ -54,6 +56,7 @@ impl SharedState {
         Self {
             limits,
             security: Security::default(),
+            evictable: EvictablePrefixes::default(),
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
@@ -72,6 +75,10 @@ impl SharedState {
     #[must_use]
     pub fn with_security(self, security: Security) -> Self {
         Self { security, ..self }
+    }
+
+    pub(crate) fn with_evictable(self, evictable: EvictablePrefixes) -> Self {
+        Self { evictable, ..self }
     }
 
     pub(crate) fn with_connection_gauges(self, gauges: impl ConnectionGauges) -> Self {

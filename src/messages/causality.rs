@@ -171,6 +171,14 @@ pub struct StoreUsageChanged {
     pub entries: u64,
 }
 
+/// `Store` → `Causality`: deletes keys for room. `Causality` always responds with one
+/// [`ApplyEvictions`](super::store::ApplyEvictions), and `Store` sends no further keys until then.
+#[derive(Debug)]
+pub struct EvictKeys {
+    /// Evictable keys that have a value.
+    pub keys: Vec<Key>,
+}
+
 /// `Causality` → `Causality`: starts saving a checkpoint to disk. `Causality` first handles the
 /// messages that are already in its mailbox, so one checkpoint covers all their writes.
 #[derive(Debug, Clone, Copy)]

@@ -33,6 +33,13 @@ pub struct ApplyWrites {
     pub writes: Vec<Write>,
 }
 
+/// Applies the writes that an [`EvictKeys`](super::causality::EvictKeys) has led to.
+#[derive(Debug)]
+pub struct ApplyEvictions {
+    /// One tombstone for each evicted key. Empty if the node cannot write now.
+    pub writes: Vec<Write>,
+}
+
 /// Responds to a peer that has sent a batch of writes. If `Store` has a disk, it delays the
 /// response until the next [`Persist`] has completed, so it acknowledges only persisted writes.
 #[derive(Debug)]
@@ -186,6 +193,8 @@ pub struct CollectGarbage {
     pub gc_horizon: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
     pub delete_retention: DeleteRetention,
+    /// True while a member that is down keeps `gc_horizon` from advancing.
+    pub is_held_back: bool,
     /// The slots of the active shard map. Only they count against the store limit.
     pub owned_slots: SlotSet,
     /// Stored versions drop their dependencies at or below this watermark.

@@ -106,6 +106,7 @@ impl Graph {
         CausalityEdges {
             apply_local_write: self.to_store(),
             apply_writes: self.to_store(),
+            apply_evictions: self.to_store(),
             acknowledge_push: self.to_store(),
             apply_page: self.to_store(),
             read_key: self.to_store(),

@@ -172,7 +172,8 @@ fn start_http(
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, mpsc::Receiver<Stream>)> {
     let shared = SharedState::new(settings.limits, peer_message_max(settings))
-        .with_security(security.clone());
+        .with_security(security.clone())
+        .with_evictable(settings.evict.clone());
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);

@@ -68,7 +68,7 @@ pub(super) struct Holdings {
     pub(super) owned_slots: SlotSet,
     /// Empty unless the node is running.
     handoff_slots: SlotSet,
-    /// The size of the data in `owned_slots`.
+    /// The size of the data in `owned_slots`, without evictable keys.
     pub(super) owned_bytes: u64,
 }
 
@@ -127,7 +127,7 @@ impl Census {
                     range_states: digest.range_states,
                     owned_slots: digest.owned_slots,
                     handoff_slots: digest.handoff_slots,
-                    owned_bytes: digest.summary.bytes,
+                    owned_bytes: digest.summary.bytes - digest.summary.evictable_bytes,
                 },
                 None => Holdings::on_disk(cluster.on_disk(at)),
             });

@@ -40,6 +40,8 @@ pub(super) struct RecordedWrite {
     pub(super) sent_token: u64,
     /// The [`abbreviated`] value; `None` for a DELETE, a patch or a touch.
     pub(super) value: Option<String>,
+    /// True for a DELETE that a node has made for room, without a request.
+    pub(super) is_eviction: bool,
     /// The request's patch, as the client sent it.
     pub(super) patch: Option<Arc<Patch>>,
     /// The time at which the value expires, if it does.
@@ -73,6 +75,7 @@ impl RecordedWrite {
             at_ms,
             sent_timestamp: sent.timestamp,
             sent_token: sent.read_token,
+            is_eviction: matches!(write.version.content, Content::Expired(_)),
             patch: patch.cloned(),
             value: value.map(|value| abbreviated(value.json())),
             deadline: match &write.version.content {

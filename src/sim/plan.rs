@@ -9,6 +9,7 @@ mod connections;
 mod disks;
 mod distance;
 mod events;
+mod eviction;
 mod kind;
 mod outages;
 mod patches;
@@ -34,7 +35,7 @@ use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::request::Expire;
 use crate::core::sharding::map::ShardMap;
-use crate::core::store::JobPace;
+use crate::core::store::{EvictablePrefixes, JobPace};
 
 /// Everything that happens in one simulation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -104,6 +105,8 @@ pub struct ClusterConfig {
     pub raises_level: bool,
     /// True if the cluster takes the highest level by itself, and false as after an upgrade.
     pub is_new: bool,
+    /// The prefixes of the keys that the nodes may delete for room.
+    pub evictable: Vec<String>,
     /// The settings for outages.
     pub outages: OutageConfig,
 }
@@ -197,6 +200,7 @@ impl ClusterConfig {
             mixed_versions: false,
             raises_level: false,
             is_new: false,
+            evictable: Vec::new(),
             outages: OutageConfig::default(),
         }
     }
@@ -221,6 +225,7 @@ impl ClusterConfig {
         if let Some(max) = self.outages.store_max_bytes {
             settings.limits.store_max_bytes = max;
         }
+        settings.evict = self.evictable();
         settings.zone = self.regions.as_ref().and_then(|regions| regions.zone(node));
         if self.raises_level {
             settings.level = 2;
@@ -259,6 +264,10 @@ impl ClusterConfig {
             settings.limits.watch_due_max = max;
         }
         settings
+    }
+
+    pub(super) fn evictable(&self) -> EvictablePrefixes {
+        EvictablePrefixes::new(&self.evictable)
     }
 
     /// Returns the longest round trip between regions, or zero if there are none.
@@ -402,6 +411,13 @@ impl Plan {
     #[must_use]
     pub fn with_outages(self) -> Self {
         outages::with_outages(self)
+    }
+
+    /// Limits the stores, declares some keys of each kind evictable, and writes more of them than
+    /// fit. Call it after adding all faults.
+    #[must_use]
+    pub fn with_eviction(self) -> Self {
+        eviction::with_eviction(self)
     }
 
     /// Turns some reads into snapshots and lists, and some writes into batches. These come in

@@ -7,6 +7,7 @@
 mod claims;
 mod clock_history;
 mod convergence;
+mod evictions;
 mod faults;
 mod judge;
 mod merge_anomalies;
@@ -14,6 +15,7 @@ mod operator;
 mod patching;
 mod requests;
 mod room_history;
+mod size_bound;
 mod watching;
 
 use std::cell::RefCell;

@@ -1,6 +1,7 @@
 //! Decides from the members' reports whether their data fits into a planned shard map.
 //!
-//! The estimate assumes that the bytes of a shard are spread evenly over its slots.
+//! The estimate assumes that the bytes of a shard are spread evenly over its slots. Evictable
+//! keys do not count.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +58,7 @@ pub(crate) fn shortfall(
 fn shard_sizes(map: &ShardMap, reports: &BTreeMap<Address, Gauges>) -> BTreeMap<ShardRange, u64> {
     let mut sizes = BTreeMap::new();
     for (node, gauges) in reports {
-        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(gauges.owned_bytes) {
+        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(gauges.lasting_bytes()) {
             let size = sizes.entry(range).or_default();
             *size = bytes.max(*size);
         }
@@ -121,6 +122,12 @@ mod tests {
             member(4)
         );
         assert_eq!(plan(1, &reports).unwrap().to_string(), expected);
+    }
+
+    #[test]
+    fn evictable_keys_do_not_count() {
+        let cache = "causet_store_evictable_bytes 600\ncauset_evictable_prefix{prefix=\"c\"} 1\n";
+        assert_eq!(plan(1, &vec![stored(900, 1_000) + cache; 6]), None);
     }
 
     #[test]

@@ -39,6 +39,10 @@ pub(crate) struct Gauges {
     pub(super) store_bytes: Option<u64>,
     /// The bytes that count against `store_limit`. Before version 0.2, all bytes do.
     pub(super) owned_bytes: Option<u64>,
+    /// The part of `owned_bytes` that yields to other keys. `None` if the node evicts nothing.
+    pub(super) evictable_bytes: Option<u64>,
+    /// Sorted.
+    pub(super) evictable_prefixes: Vec<String>,
     pub(super) store_limit: Option<u64>,
     pub(super) is_store_full: bool,
     pub(super) are_tombstones_crowded: bool,
@@ -118,6 +122,8 @@ impl Gauges {
         let is_at_limit = owned_bytes
             .zip(store_limit)
             .is_some_and(|(it, max)| it >= max);
+        let mut evictable_prefixes = samples.labels("causet_evictable_prefix", "prefix");
+        evictable_prefixes.sort_unstable();
         let disk_free_bytes = count("causet_directory_free_bytes");
         let lacks_space = disk_free_bytes.is_some_and(|free| free < FREE_BYTES_MIN);
         let slots = count("causet_slots_uncopied").zip(count("causet_slots_assigned"));
@@ -134,6 +140,9 @@ impl Gauges {
             tombstone_bytes: count("causet_tombstone_bytes"),
             store_bytes: count("causet_store_bytes"),
             owned_bytes,
+            evictable_bytes: count("causet_store_evictable_bytes")
+                .filter(|_| !evictable_prefixes.is_empty()),
+            evictable_prefixes,
             store_limit,
             is_store_full: samples.flag("causet_store_full").unwrap_or(is_at_limit),
             are_tombstones_crowded: is_set("causet_tombstones_crowded"),
@@ -170,6 +179,11 @@ impl Gauges {
     /// True if there is no figure at all, as for a node that did not respond.
     pub(super) fn is_empty(&self) -> bool {
         self.key_requests.is_none()
+    }
+
+    /// Returns the owned bytes that no eviction can free.
+    pub(super) fn lasting_bytes(&self) -> Option<u64> {
+        Some((self.owned_bytes?).saturating_sub(self.evictable_bytes.unwrap_or(0)))
     }
 
     /// Returns the numbers of copied and of assigned slots, unless all are copied.

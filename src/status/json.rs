@@ -14,10 +14,11 @@ use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 type Figure = fn(&Gauges) -> Option<u64>;
 
 /// The figures shown for each replica, each with its table column and its JSON field.
-pub(crate) const FIGURES: [(&str, &str, Figure); 6] = [
+pub(crate) const FIGURES: [(&str, &str, Figure); 7] = [
     ("KEYS", "keys", |it| it.keys),
     ("DELETES", "deletes", |it| it.tombstones),
     ("STORE", "store-bytes", |it| it.store_bytes),
+    ("EVICTABLE", "evictable-bytes", |it| it.evictable_bytes),
     ("MEMORY", "memory-bytes", |it| it.memory_bytes),
     ("DISK", "disk-bytes", |it| it.disk_bytes),
     ("FREE", "disk-free-bytes", |it| it.disk_free_bytes),
@@ -80,6 +81,7 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "behind-seconds": lag.map_or(0, |lag| lag.seconds(now_ms)),
         "behind": lag.map(|lag| &lag.writers),
         "zone": replica.zone,
+        "evict": replica.gauges.evictable_prefixes,
         "links": replica.gauges.links.iter().map(link_json).collect::<Value>(),
     });
     for (_, name, figure) in FIGURES {

@@ -1,6 +1,7 @@
 //! Tests of `Store` alone, with a fake disk. A probe, which only records messages, replaces
 //! `Causality`.
 
+mod eviction;
 mod garbage;
 mod jobs;
 mod patches;
@@ -23,15 +24,15 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, JobPace, KeyOrder, ListQuery, PageLimits, PatchContext, Selection,
-    Store as VersionStore, StoreLimits, version_weight,
+    DeleteRetention, EvictablePrefixes, JobPace, KeyOrder, ListQuery, PageLimits, PatchContext,
+    Selection, Store as VersionStore, StoreLimits, version_weight,
 };
 use causet::core::watch::FeedLimits;
 use causet::core::wire::forward::PartQuery;
 use causet::core::write::{Dependencies, Write};
 use causet::disk::Disk;
 use causet::messages::causality::{
-    ClientReply, DigestComputed, Persisted, StoreLimitCrossed, StoreUsageChanged,
+    ClientReply, DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
     TombstoneLimitCrossed,
 };
 use causet::messages::store::{
@@ -50,6 +51,7 @@ struct Setup {
     page_bytes: usize,
     bytes_max: u64,
     tombstones_max: u64,
+    evictable: EvictablePrefixes,
     pace: JobPace,
 }
 
@@ -61,6 +63,7 @@ impl Default for Setup {
             page_bytes: 1 << 20,
             bytes_max: 1 << 30,
             tombstones_max: 1_000,
+            evictable: EvictablePrefixes::default(),
             pace: JobPace::DEFAULT,
         }
     }
@@ -73,6 +76,7 @@ struct Fixture {
     store_limit: Received<StoreLimitCrossed>,
     usage: Received<StoreUsageChanged>,
     tombstone_limit: Received<TombstoneLimitCrossed>,
+    victims: Received<EvictKeys>,
     persisted: Received<Persisted>,
     digests: Received<DigestComputed>,
     metrics: Metrics,
@@ -89,6 +93,7 @@ impl Fixture {
         let (store_full, store_limit) = probe();
         let (usage_changed, usage) = probe();
         let (tombstones_full, tombstone_limit) = probe();
+        let (evict_keys, victims) = probe();
         let (persisted_edge, persisted) = probe();
         let (digest_computed, digests) = probe();
         let metrics = Metrics::new();
@@ -107,6 +112,8 @@ impl Fixture {
                 due_keys: 8,
                 due_keys_in_all: 12,
             },
+            evictable: setup.evictable,
+            evict_keys,
             pace: setup.pace,
             first_feed_id: 0,
             usage_changed,
@@ -123,6 +130,7 @@ impl Fixture {
             store_limit,
             usage,
             tombstone_limit,
+            victims,
             persisted,
             digests,
             metrics,
@@ -291,6 +299,7 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         recent_writers: [writer(1)].into(),
         gc_horizon: at(gc_horizon_ms),
         delete_retention: DeleteRetention::Unneeded,
+        is_held_back: false,
         owned_slots: SlotSet::all(),
         handoff_copies: SlotSet::empty(),
     }

@@ -22,7 +22,7 @@ use causet::core::metadata::{Metadata, token_at};
 use causet::core::replica::RepairOutcome;
 use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
-use causet::core::store::{Detail, PatchContext};
+use causet::core::store::{Detail, EvictablePrefixes, PatchContext};
 use causet::core::wire::{Level, ServingStatus, WriteBatch};
 use causet::core::write::{Content, Value};
 use proptest::collection::vec;
@@ -150,6 +150,7 @@ impl World {
             wait_default_ms: None,
             max_drift_ms: 60_000,
             tick_ms: 250,
+            evictable: EvictablePrefixes::default(),
         };
         let mut node = Node::new(bootstrapped(1, &[2, 3, 4]));
         let link = LinkStatus {

@@ -133,6 +133,18 @@ fn pinned_seeds_with_tiny_budgets_pass() {
 }
 
 #[test]
+fn pinned_seeds_with_eviction_pass() {
+    let mut batch = run_watched(1..3, |seed| {
+        Plan::with_lifecycle_faults(seed).on_disks().with_eviction()
+    });
+    batch.merge(run_watched(3..5, |seed| {
+        let plan = Plan::with_reshards(seed).with_eviction().with_batches();
+        plan.with_tiny_budgets().with_patches().with_touches()
+    }));
+    assert_occur(&batch, &["evictions", "reshards completed"]);
+}
+
+#[test]
 fn pinned_seeds_with_distant_regions_pass() {
     let mut batch = run_watched(1..7, |seed| Plan::from_seed(seed).at_distance());
     batch.merge(run_watched(1..4, |seed| {

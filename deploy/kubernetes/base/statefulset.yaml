@@ -72,6 +72,9 @@ spec:
               value: $(NAMESPACE)
             - name: CAUSET_DATA_DIR
               value: /data
+            # The prefixes of the keys that the cluster may delete for room, such as django/cache/.
+            - name: CAUSET_EVICT
+              value: ""
             # Empty, which means no zone, unless Kubernetes copies the machine's label to the pod.
             - name: CAUSET_ZONE
               valueFrom:

@@ -7,14 +7,16 @@ use actix::{AsyncContext, Context, Handler};
 use super::Causality;
 use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, NodeState, Occurrence};
 use crate::core::request::ClientRefusal;
+use crate::core::write::PushedWrite;
 use crate::messages::causality::{
-    ClientChannel, ClientRequest, NodeStatus, ReadStatus, ReadWaiver, StoreLimitCrossed,
+    ClientChannel, ClientRequest, EvictKeys, NodeStatus, ReadStatus, ReadWaiver, StoreLimitCrossed,
     StoreUsageChanged,
 };
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
 use crate::messages::store::{
-    ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite, OpenFeed, ReadKey, ReadPart, WriteChecked,
+    ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite, OpenFeed, ReadKey,
+    ReadPart, WriteChecked,
 };
 use crate::metrics::as_gauge;
 
@@ -105,6 +107,7 @@ impl Causality {
             }),
             GateEffect::Check(check) => edges.check_write.tell(CheckWrite(check)),
             GateEffect::Commit(commit) => self.commit(commit),
+            GateEffect::Evicted(evictions) => self.commit_evictions(evictions),
             GateEffect::ApplyWrites(writes) => edges.apply_writes.tell(ApplyWrites { writes }),
             GateEffect::ApplyPage(page) => edges.apply_page.tell(ApplyPage { page }),
             GateEffect::Count(Occurrence::Parked) => metrics.requests_parked.inc(),
@@ -130,6 +133,19 @@ impl Causality {
             pushed: commit.pushed,
             recipients: self.shard_peers.clone(),
         });
+        self.schedule_persist();
+    }
+
+    /// Sends this node's evictions to `Store`, and to the keys' other owners.
+    fn commit_evictions(&mut self, evictions: Vec<PushedWrite>) {
+        self.parts.metrics.evictions.inc_by(evictions.len() as u64);
+        let edges = &self.parts.edges;
+        let writes = evictions.iter().map(|it| it.write.clone()).collect();
+        edges.apply_evictions.tell(ApplyEvictions { writes });
+        for pushed in evictions {
+            let recipients = self.shard_peers.clone();
+            edges.push_write.tell(PushWrite { pushed, recipients });
+        }
         self.schedule_persist();
     }
 }
@@ -191,6 +207,14 @@ impl Handler<Mail<StoreUsageChanged>> for Causality {
         let StoreUsageChanged { room, entries } = mail.open();
         self.store_entries = entries;
         self.pass_to_gate(GateEvent::StoreRoom(room));
+    }
+}
+
+impl Handler<Mail<EvictKeys>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<EvictKeys>, _: &mut Context<Self>) {
+        self.pass_to_gate(GateEvent::Evict(mail.open().keys));
     }
 }
 

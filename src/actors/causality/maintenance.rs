@@ -50,6 +50,7 @@ impl Causality {
             recent_writers,
             gc_horizon: self.gc_horizon,
             delete_retention,
+            is_held_back: self.replica.held_back_by().is_some(),
             owned_slots: self.replica.owned_slots(),
             stable_watermark: self.replica.stable().clone(),
             handoff_copies,

@@ -53,6 +53,12 @@ pub(super) fn report<C>(effect: &GateEffect<C>, wall_time: impl FnOnce() -> Wall
             return;
         };
         observer(match effect {
+            GateEffect::Evicted(evictions) => {
+                for it in evictions {
+                    observer(TapEvent::Write(&it.write, &Metadata::default(), None));
+                }
+                return;
+            }
             GateEffect::Commit(it) => {
                 TapEvent::Write(&it.pushed.write, &it.sent, it.patch.as_ref())
             }

@@ -3,6 +3,7 @@
 use actix::{Context, Handler};
 
 use super::Store;
+use crate::core::store::EvictionTrigger;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{ApplyLocalWrite, CheckWrite, ReadKey, WriteChecked};
 
@@ -19,6 +20,7 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
         let result = self.versions.apply_local(write, outcome, reply.now());
         self.room.release(reserved_bytes);
         self.report_sizes();
+        self.review_eviction(EvictionTrigger::ClientWrite);
         self.respond_when_persisted(reply, result.into());
         self.serve_feeds();
         self.end_message(ctx);

@@ -11,7 +11,7 @@ use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
 use super::Store;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::{Collection, DeleteRetention, KeyCensus, RepairPage};
+use crate::core::store::{Collection, DeleteRetention, EvictionTrigger, KeyCensus, RepairPage};
 use crate::core::wire::Digest;
 use crate::messages::causality::{DigestComputed, DigestReport};
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
@@ -27,6 +27,7 @@ pub(super) enum Job {
     Expire,
     Collect,
     Prune,
+    Evict,
     MoveDigestCutoff,
     CountKeys,
     UpdateFeeds,
@@ -40,6 +41,7 @@ impl Job {
             Self::Expire => "the removal of expired values",
             Self::Collect => "the collection of tombstones",
             Self::Prune => "the pruning of dependencies",
+            Self::Evict => "the choice of keys to evict",
             Self::MoveDigestCutoff => "the digest",
             Self::CountKeys => "a count of keys",
             Self::UpdateFeeds => "the update of watches",
@@ -157,6 +159,7 @@ impl Store {
             (Job::MoveDigestCutoff, _) => {
                 versions.move_digest_cutoff(self.jobs.digest_cutoff);
             }
+            (Job::Evict, _) => self.evict(),
             (Job::CountKeys, _) => self.count_keys(),
             (Job::UpdateFeeds, _) => self.update_feeds(),
             (Job::MaintainIndex, _) => versions.maintain_index(),
@@ -230,11 +233,13 @@ impl Handler<Mail<CollectGarbage>> for Store {
     fn handle(&mut self, mail: Mail<CollectGarbage>, ctx: &mut Context<Self>) {
         let due = mail.open();
         self.versions.set_owned_slots(&due.owned_slots);
+        self.versions.set_collection_held_back(due.is_held_back);
         self.report_at_tick(&due);
         self.jobs.garbage = Some(due);
         for job in [Job::Expire, Job::Collect, Job::Prune] {
             self.jobs.add(job);
         }
+        self.review_eviction(EvictionTrigger::Tick);
         self.step(ctx);
     }
 }

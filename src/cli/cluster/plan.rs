@@ -12,11 +12,13 @@ use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
+use crate::core::store::EvictablePrefixes;
 use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 7] = [
+const OVERRIDDEN_SETTINGS: [&str; 8] = [
+    "evict",
     "socket-address",
     "view",
     "listen",
@@ -46,6 +48,8 @@ pub(crate) struct ClusterArgs {
     base_port: Option<RawSetting>,
     #[arg(long, value_name = "DIR", value_parser = RawParser("data-dir"), help = "Directory in which the replicas keep their data between runs [env: CAUSET_DATA_DIR] [default: none, data is kept in memory]")]
     data_dir: Option<RawSetting>,
+    #[arg(long, value_name = "PREFIX", value_parser = RawParser("evict"), help = "Prefix of the keys that the cluster may delete for room; may be repeated [env: CAUSET_EVICT] [default: none]")]
+    evict: Vec<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
     log: Option<RawSetting>,
     #[arg(long, value_name = "text|json", value_parser = RawParser("log-format"), help = "Form of the replicas' merged log [env: CAUSET_LOG_FORMAT] [default: text]")]
@@ -60,7 +64,9 @@ pub(crate) struct ClusterArgs {
 impl ClusterArgs {
     /// Returns these arguments, with each missing flag taken from its environment variable.
     fn with_variables(&self, variables: &Variables) -> Self {
+        let evict = RawSetting::joined(&self.evict);
         Self {
+            evict: Vec::from_iter(variables.flag_or(evict.as_ref(), "evict", "CAUSET_EVICT")),
             nodes: variables.flag_or(self.nodes.as_ref(), "nodes", "CAUSET_NODES"),
             shards: variables.flag_or(self.shards.as_ref(), "shards", "SHARD_COUNT"),
             base_port: variables.flag_or(self.base_port.as_ref(), "base-port", "CAUSET_BASE_PORT"),
@@ -130,6 +136,8 @@ pub(super) struct ClusterPlan {
     pub(super) addresses: Vec<Address>,
     /// The parent of the replicas' data directories, or `None` to keep all data in memory.
     pub(super) data_dir: Option<PathBuf>,
+    /// The keys that the replicas may delete for room.
+    pub(super) evictable: EvictablePrefixes,
     /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
     /// The form of the replicas' logs and of the merged log.
@@ -192,6 +200,7 @@ impl ClusterPlan {
         let mut plan = Self {
             addresses,
             data_dir: None,
+            evictable: EvictablePrefixes::default(),
             log: args.log.as_ref().map(|raw| raw.text.clone()),
             log_format: LogFormat::Text,
             map: ShardMap::unsharded(),
@@ -204,6 +213,7 @@ impl ClusterPlan {
             check_data_dir(raw)?;
         }
         plan.log_format = settings.log_format;
+        plan.evictable = settings.evict.clone();
         plan.data_dir.clone_from(&settings.storage.data_dir);
         if let Ok(map) = settings.shard_map() {
             plan.map = map;
@@ -226,6 +236,7 @@ impl ClusterPlan {
                     .filter_map(|socket| socket.try_into().ok())
                     .collect(),
                 data_dir: None,
+                evictable: EvictablePrefixes::default(),
                 log: Some("error".to_owned()),
                 log_format: LogFormat::Text,
                 map: ShardMap::unsharded(),
@@ -256,6 +267,7 @@ impl ClusterPlan {
         raw.extend(args.log.clone());
         raw.extend(args.log_format.clone());
         raw.extend(args.data_dir.clone());
+        raw.extend(args.evict.clone());
         raw.extend(shards);
         raw.extend(
             variables

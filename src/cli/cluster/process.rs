@@ -137,6 +137,9 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     for (flag, path) in plan.credentials.iter().flat_map(Credentials::replica_flags) {
         command.arg(format!("--{flag}")).arg(path);
     }
+    for prefix in plan.evictable.names() {
+        command.args(["--evict", prefix]);
+    }
     if let Some(filter) = &plan.log {
         command.args(["--log", filter]);
     }

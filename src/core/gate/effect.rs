@@ -38,6 +38,8 @@ pub enum GateEvent<C> {
     StoreFull(bool),
     /// The store has reported how much room it has.
     StoreRoom(RoomReport),
+    /// The store has chosen these keys for eviction. One [`GateEffect::Evicted`] follows.
+    Evict(Vec<Key>),
 }
 
 /// An action for the caller. The store must get its messages in the order of the effects.
@@ -55,6 +57,9 @@ pub enum GateEffect<C> {
     Check(WriteCheck<C>),
     /// Has the store apply a client's write and answer, and pushes the write to the other owners.
     Commit(Commit<C>),
+    /// Has the store apply this node's evictions, and pushes them to the other owners. There are
+    /// fewer than the store has asked for, or none, if the node cannot write now.
+    Evicted(Vec<PushedWrite>),
     /// Has the store apply the writes of peers.
     ApplyWrites(Vec<Write>),
     /// Has the store apply a page of a repair.

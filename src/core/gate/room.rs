@@ -4,15 +4,18 @@
 //! admitted meanwhile would count on the same room.
 //!
 //! Invariant: a write is made only while the reservations are below the free bytes. The writes of
-//! this node's clients therefore take the store beyond its limit by one write at most.
+//! this node's clients therefore take the store beyond its limit by one write at most. The write
+//! of an evictable key must fit as a whole, so that it leaves the rest of the store to other keys.
 
+use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
+use crate::core::store::{EvictablePrefixes, FreeBytes};
 
 /// The store's report on its room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RoomReport {
-    /// The bytes that are left below the store limit.
-    pub free_bytes: u64,
+    /// The bytes that are left for writes.
+    pub free_bytes: FreeBytes,
     /// The reservations of the writes that the store has applied since its previous report.
     pub released_bytes: u64,
 }
@@ -20,23 +23,30 @@ pub struct RoomReport {
 /// The room of the store, as the gate knows it.
 #[derive(Debug)]
 pub(super) struct Room {
-    free_bytes: u64,
+    free_bytes: FreeBytes,
     reserved_bytes: u64,
+    evictable: EvictablePrefixes,
 }
 
 impl Room {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(evictable: EvictablePrefixes) -> Self {
         Self {
-            free_bytes: u64::MAX,
+            free_bytes: FreeBytes::of(u64::MAX),
             reserved_bytes: 0,
+            evictable,
         }
     }
 
-    /// Returns the refusal for a write that may add `bytes`, unless there is room for it.
-    pub(super) fn refusal(&self, bytes: u64) -> Option<ClientRefusal> {
-        if bytes == 0 || self.reserved_bytes < self.free_bytes {
+    /// Returns the refusal for a write that may add `bytes` to `key`, unless there is room for it.
+    pub(super) fn refusal(&self, key: &Key, bytes: u64) -> Option<ClientRefusal> {
+        let (free, needed) = if self.evictable.contains(key) {
+            (self.free_bytes.evictable, bytes)
+        } else {
+            (self.free_bytes.lasting, bytes.min(1))
+        };
+        if bytes == 0 || self.reserved_bytes + needed <= free {
             None
-        } else if self.free_bytes == 0 {
+        } else if needed > free {
             Some(ClientRefusal::StoreFull)
         } else {
             // The writes in flight may take less than they have reserved.
@@ -59,7 +69,7 @@ impl Room {
 #[derive(Debug, Default)]
 pub struct RoomReporter {
     /// `None` before the first report.
-    reported_free_bytes: Option<u64>,
+    reported_free_bytes: Option<FreeBytes>,
     released_bytes: u64,
 }
 
@@ -70,14 +80,18 @@ impl RoomReporter {
     }
 
     /// True if the gate needs a report, given the store's free bytes.
-    pub fn is_due(&self, free_bytes: u64) -> bool {
+    pub fn is_due(&self, free_bytes: FreeBytes) -> bool {
+        let is_off = |reported: u64, free: u64| {
+            self.released_bytes.saturating_add(reported.abs_diff(free)) > reported / 8
+        };
         self.reported_free_bytes.is_none_or(|reported| {
-            self.released_bytes + reported.abs_diff(free_bytes) > reported / 8
+            is_off(reported.lasting, free_bytes.lasting)
+                || is_off(reported.evictable, free_bytes.evictable)
         })
     }
 
     /// Returns the next report.
-    pub fn report(&mut self, free_bytes: u64) -> RoomReport {
+    pub fn report(&mut self, free_bytes: FreeBytes) -> RoomReport {
         self.reported_free_bytes = Some(free_bytes);
         RoomReport {
             free_bytes,
@@ -93,14 +107,15 @@ mod tests {
     #[test]
     fn writes_in_flight_take_the_store_beyond_its_limit_by_one_write_at_most() {
         const LIMIT: u64 = 10_000;
+        let key = Key::placeholder();
         for in_flight_max in [1, 7, 1_000] {
-            let mut room = Room::new();
+            let mut room = Room::new(EvictablePrefixes::default());
             let mut reporter = RoomReporter::default();
             let mut used = 0;
-            room.update(reporter.report(LIMIT));
-            while room.refusal(100) != Some(ClientRefusal::StoreFull) {
+            room.update(reporter.report(FreeBytes::of(LIMIT)));
+            while room.refusal(&key, 100) != Some(ClientRefusal::StoreFull) {
                 let mut in_flight = 0;
-                while in_flight < in_flight_max && room.refusal(100).is_none() {
+                while in_flight < in_flight_max && room.refusal(&key, 100).is_none() {
                     room.reserve(100);
                     in_flight += 1;
                 }
@@ -108,13 +123,32 @@ mod tests {
                 for _ in 0..in_flight {
                     used += 70;
                     reporter.release(100);
-                    if reporter.is_due(LIMIT.saturating_sub(used)) {
-                        room.update(reporter.report(LIMIT.saturating_sub(used)));
+                    let free = FreeBytes::of(LIMIT.saturating_sub(used));
+                    if reporter.is_due(free) {
+                        room.update(reporter.report(free));
                     }
                 }
             }
             assert!((LIMIT..LIMIT + 70).contains(&used), "{used}");
-            assert_eq!(room.refusal(0), None);
+            assert_eq!(room.refusal(&key, 0), None);
         }
+    }
+
+    #[test]
+    fn the_write_of_an_evictable_key_must_fit_into_its_own_room_as_a_whole() {
+        let [page, login] = ["page/1", "login/1"].map(|it| Key::new(it).unwrap());
+        let mut room = Room::new(EvictablePrefixes::new(["page/"]));
+        let mut reporter = RoomReporter::default();
+        let free = |evictable| FreeBytes {
+            lasting: 1_000,
+            evictable,
+        };
+        room.update(reporter.report(free(100)));
+        assert_eq!(room.refusal(&page, 100), None);
+        assert_eq!(room.refusal(&page, 101), Some(ClientRefusal::StoreFull));
+        room.reserve(1);
+        assert_eq!(room.refusal(&page, 100), Some(ClientRefusal::Overloaded));
+        assert_eq!(room.refusal(&login, 2_000), None);
+        assert!(!reporter.is_due(free(90)) && reporter.is_due(free(80)));
     }
 }

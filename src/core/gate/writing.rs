@@ -17,13 +17,14 @@ use super::request::ReplyChannel;
 use super::room::{Room, RoomReport};
 use super::turns::Turns;
 use crate::core::clock::wall_time::WallTime;
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Member;
+use crate::core::id::writer::{Member, WriteId};
 use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
 use crate::core::replica::persistence::ValueSource;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
-use crate::core::store::{RepairPage, WritePlan, put_weight_max};
+use crate::core::store::{EvictablePrefixes, RepairPage, WritePlan, put_weight_max};
 use crate::core::wire::Level;
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
@@ -48,11 +49,11 @@ pub(super) struct WriteContext<'a, 'n, C> {
 }
 
 impl<C: ReplyChannel> Writing<C> {
-    pub(super) fn new(max_drift_ms: u64) -> Self {
+    pub(super) fn new(max_drift_ms: u64, evictable: EvictablePrefixes) -> Self {
         Self {
             checks: OpenChecks::default(),
             turns: Turns::default(),
-            room: Room::new(),
+            room: Room::new(evictable),
             max_drift_ms,
         }
     }
@@ -123,6 +124,30 @@ impl<C: ReplyChannel> Writing<C> {
             (Ok(plan), None) => self.commit_with_followers(pending, plan, check.followers, context),
         };
         self.check_next(next, context);
+    }
+
+    /// Deletes those of `keys` that the node owns, by writes without dependencies.
+    ///
+    /// Each tombstone is that of an expiry. The tombstones of clients' DELETEs, which stay for a
+    /// member that is away, therefore never have to make way for it.
+    pub(super) fn evict(&mut self, keys: Vec<Key>, context: &mut WriteContext<'_, '_, C>) {
+        let replica = &mut *context.node.replica;
+        let metadata = Metadata::default();
+        let mut evictions = Vec::new();
+        for key in keys {
+            let tombstone = |id: WriteId| Content::Expired(id.timestamp);
+            if replica.admit(RequestScope::Key(&key), &metadata).is_ok()
+                && let Some((write, previous_timestamp)) =
+                    replica.write_with(key, tombstone, &metadata, context.wall.ms)
+            {
+                self.checks.record(std::slice::from_ref(&write));
+                evictions.push(PushedWrite {
+                    write,
+                    previous_timestamp,
+                });
+            }
+        }
+        context.effects.push(GateEffect::Evicted(evictions));
     }
 
     /// Passes the writes of peers on to the store.
@@ -231,7 +256,7 @@ impl<C: ReplyChannel> Writing<C> {
                 .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let refusal = self.room.refusal(reserved_bytes);
+        let refusal = self.room.refusal(&write.key, reserved_bytes);
         if let Some(refusal) = refusal.or_else(|| claim_disk_for_copy(&plan.patch, context.node)) {
             return context.effects.refuse(reply, refusal);
         }

@@ -28,6 +28,7 @@ pub struct WritePlan {
 impl Store {
     /// Answers a GET at the time `now`.
     pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
+        self.note_use(key);
         let state = self.read(key, now, Detail::Value).map(Arc::new);
         let outcome = match &state {
             Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,

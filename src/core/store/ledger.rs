@@ -1,10 +1,12 @@
 //! The summaries and queues that the store updates whenever a version or a cell changes.
 
+use std::sync::Arc;
+
 use super::cells::KeyCells;
 use super::digest::DigestCutoff;
 use super::schedule::{ByCleanup, Cleanup, SlotQueue};
 use super::table::{KeyHash, Position};
-use super::{SlotData, StoreSummary};
+use super::{EvictablePrefixes, SlotData, StoreSummary};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::Slot;
@@ -20,6 +22,7 @@ pub(super) struct Ledger {
     pub(super) exempt_summary: StoreSummary,
     pub(super) queues: ByCleanup<SlotQueue>,
     pub(super) cutoff: DigestCutoff,
+    pub(super) evictable: EvictablePrefixes,
 }
 
 impl Ledger {
@@ -69,7 +72,50 @@ impl Ledger {
                 sizes.tombstone_bytes = sizes.bytes;
             }
         }
+        self.classified(row.key(), sizes)
+    }
+
+    fn summary_of_cells(&self, slot: Slot, key: &Key, cells: &KeyCells) -> StoreSummary {
+        self.classified(key, cells.summary(key, self.cutoff.of(slot)))
+    }
+
+    /// Completes the sizes of a key's version or cells with the counts of evictable keys.
+    fn classified(&self, key: &Key, mut sizes: StoreSummary) -> StoreSummary {
+        if self.evictable.contains(key) {
+            sizes.add(sizes.as_evictable());
+        }
         sizes
+    }
+
+    /// Returns the part of the summaries that one key of `data` has, with its version and cells.
+    pub(super) fn summary_of_key(&self, hash: KeyHash, data: &SlotData, key: &Key) -> StoreSummary {
+        let mut sizes = StoreSummary::default();
+        if let Some(row) = data.versions.find(hash, key) {
+            sizes.add(self.summary_of_version(hash, data, row.position));
+        }
+        if let Some(cells) = data.cells.get(key) {
+            sizes.add(self.summary_of_cells(hash.slot(), key, cells));
+        }
+        sizes
+    }
+
+    /// Adopts the first evictable prefixes, and counts their keys in `slots`.
+    pub(super) fn count_evictable(
+        &mut self,
+        prefixes: EvictablePrefixes,
+        slots: &mut [Arc<SlotData>],
+    ) {
+        for (slot, data) in (0..).zip(slots).filter(|(_, data)| !data.is_empty()) {
+            let mut sizes = StoreSummary::default();
+            for row in (data.versions.rows()).filter(|row| prefixes.contains(row.key())) {
+                sizes.add(self.summary_of_version(KeyHash::of(row.key()), data, row.position));
+            }
+            for (key, cells) in data.cells.iter().filter(|(key, _)| prefixes.contains(key)) {
+                sizes.add(self.summary_of_cells(slot, key, cells));
+            }
+            self.add(slot, &mut Arc::make_mut(data).summary, sizes.as_evictable());
+        }
+        self.evictable = prefixes;
     }
 
     /// Takes a key's cells out of the summaries, before they change. `summary` is that of `slot`.
@@ -80,7 +126,7 @@ impl Ledger {
         key: &Key,
         cells: &KeyCells,
     ) {
-        self.subtract(slot, summary, cells.summary(key, self.cutoff.of(slot)));
+        self.subtract(slot, summary, self.summary_of_cells(slot, key, cells));
     }
 
     /// Reverses [`untrack_cells`](Self::untrack_cells).
@@ -91,7 +137,7 @@ impl Ledger {
         key: &Key,
         cells: &KeyCells,
     ) {
-        self.add(slot, summary, cells.summary(key, self.cutoff.of(slot)));
+        self.add(slot, summary, self.summary_of_cells(slot, key, cells));
     }
 
     /// Makes `slot` due at these times, unless it is due earlier.

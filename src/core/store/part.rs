@@ -249,6 +249,7 @@ impl Store {
                 let mut versions = Versions::default();
                 let mut bytes = 0;
                 for key in keys.iter() {
+                    self.note_use(key);
                     if let Some(version) = self.read(key, reader.now, Detail::Value) {
                         bytes += version.value_at(reader.now).map_or(0, Value::size);
                         if bytes > *bytes_max {

@@ -13,9 +13,9 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::Store;
 use super::stored_deps::StoredDeps;
 use super::table::VersionTable;
-use super::{Store, StoreSummary};
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
@@ -113,12 +113,7 @@ impl Store {
         {
             self.meter.count_keys(1);
             self.meter.count_scan(4 * unpruned);
-            let (bytes, tombstone_bytes) = data.versions.prune(is_stable);
-            let freed = StoreSummary {
-                bytes: bytes as u64,
-                tombstone_bytes: tombstone_bytes as u64,
-                ..StoreSummary::default()
-            };
+            let freed = data.versions.prune(is_stable, &self.ledger.evictable);
             self.ledger.subtract(slot, &mut data.summary, freed);
         }
     }

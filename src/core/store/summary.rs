@@ -15,6 +15,12 @@ pub struct StoreSummary {
     pub bytes: u64,
     /// The part of `bytes` that tombstones take.
     pub tombstone_bytes: u64,
+    /// The number of those `keys` that are evictable.
+    pub evictable_keys: u64,
+    /// The part of `bytes` that evictable keys take, with their tombstones.
+    pub evictable_bytes: u64,
+    /// The part of `evictable_bytes` that tombstones take.
+    pub evictable_tombstone_bytes: u64,
     /// A checksum of the values that never expire: the wrapping sum of a hash of each one's key and
     /// write ID. Replicas with the same values have the same checksum. It excludes tombstones and
     /// expiring values, because replicas remove those at different times.
@@ -29,6 +35,16 @@ impl StoreSummary {
         self.keys + self.tombstones + self.cells
     }
 
+    /// Returns the counts to add to this summary if all its keys are evictable.
+    pub(super) fn as_evictable(&self) -> Self {
+        Self {
+            evictable_keys: self.keys,
+            evictable_bytes: self.bytes,
+            evictable_tombstone_bytes: self.tombstone_bytes,
+            ..Self::default()
+        }
+    }
+
     /// Adds the counts and hashes of `other` to this summary.
     pub fn add(&mut self, other: Self) {
         self.keys += other.keys;
@@ -37,6 +53,9 @@ impl StoreSummary {
         self.cells += other.cells;
         self.bytes += other.bytes;
         self.tombstone_bytes += other.tombstone_bytes;
+        self.evictable_keys += other.evictable_keys;
+        self.evictable_bytes += other.evictable_bytes;
+        self.evictable_tombstone_bytes += other.evictable_tombstone_bytes;
         self.hash = self.hash.wrapping_add(other.hash);
         self.expiring_hash = self.expiring_hash.wrapping_add(other.expiring_hash);
     }
@@ -48,6 +67,9 @@ impl StoreSummary {
         self.cells -= other.cells;
         self.bytes -= other.bytes;
         self.tombstone_bytes -= other.tombstone_bytes;
+        self.evictable_keys -= other.evictable_keys;
+        self.evictable_bytes -= other.evictable_bytes;
+        self.evictable_tombstone_bytes -= other.evictable_tombstone_bytes;
         self.hash = self.hash.wrapping_sub(other.hash);
         self.expiring_hash = self.expiring_hash.wrapping_sub(other.expiring_hash);
     }

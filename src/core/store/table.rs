@@ -22,7 +22,7 @@ use self::mark::Mark;
 use super::chunked::ChunkedVec;
 use super::schedule::Cleanup;
 use super::stored_deps::StoredDeps;
-use super::weights;
+use super::{EvictablePrefixes, StoreSummary, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
@@ -48,7 +48,7 @@ impl KeyHash {
         clippy::cast_possible_truncation,
         reason = "the high bits are not needed"
     )]
-    fn short(self) -> u32 {
+    pub(super) fn short(self) -> u32 {
         self.0 as u32
     }
 
@@ -469,22 +469,30 @@ impl VersionTable {
     }
 
     /// Drops the dependencies for which `is_stable` returns true, given the timestamp of their
-    /// version. Returns the weight that they had: in all, and in tombstones.
+    /// version. Returns the bytes that they took.
     pub(super) fn prune(
         &mut self,
         is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
-    ) -> (usize, usize) {
-        let mut freed = 0;
-        let mut in_tombstones = 0;
+        evictable: &EvictablePrefixes,
+    ) -> StoreSummary {
+        let mut freed = StoreSummary::default();
         for stable in (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps)) {
-            let weight = weights::dependencies(stable.deps.len());
-            freed += weight;
-            let mark = self.marks.get(stable.position as usize);
-            if mark.is_some_and(|mark| mark.is_set() && !mark.is_for(Cleanup::Expire)) {
-                in_tombstones += weight;
+            let position = stable.position as usize;
+            let mark = self.marks.get(position);
+            let is_tombstone = mark.is_some_and(|it| it.is_set() && !it.is_for(Cleanup::Expire));
+            let bytes = weights::dependencies(stable.deps.len()) as u64;
+            let sizes = StoreSummary {
+                bytes,
+                tombstone_bytes: if is_tombstone { bytes } else { 0 },
+                ..StoreSummary::default()
+            };
+            freed.add(sizes);
+            // Without prefixes, the loop reads no record.
+            if !evictable.is_empty() && evictable.contains(&self.records[position].key) {
+                freed.add(sizes.as_evictable());
             }
         }
         self.shrink_unpruned();
-        (freed, in_tombstones)
+        freed
     }
 }

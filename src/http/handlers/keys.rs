@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use super::patch;
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
-use crate::core::request::{ClientWrite, KeyOutcome};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::wire::forward::{
     InvalidRequest, KvsMethod, KvsOperation, KvsRequest, KvsResponse, Wait,
 };
@@ -65,7 +65,14 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
         parsed.require_unchanged(&Metadata::default());
     }
     let wanted = parsed.write_concern.replicas;
-    let mut served = execute(request, parsed).await?;
+    let write = parsed.operation.as_write();
+    let is_evictable = write.is_some_and(|it| request.shared().evictable.contains(&it.key));
+    let mut served = match execute(request, parsed).await {
+        Err(ServiceError::Refused(ClientRefusal::StoreFull)) if is_evictable => {
+            return Err(ApiError::NoRoomForEvictable);
+        }
+        result => result?,
+    };
     let response = &mut served.response;
     if response.outcome == KeyOutcome::Conflict && precondition == Precondition::KeyIsAbsent {
         return Err(ApiError::PreconditionFailed("the key exists"));

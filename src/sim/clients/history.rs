@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::super::ledger::RecordedWrite;
 use super::Clients;
-use crate::checker::{Action, History, Operation, OperationId, Outcome};
+use crate::checker::{Absence, Action, History, Operation, OperationId, Outcome};
 use crate::core::id::writer::WriteId;
 
 impl Clients {
@@ -17,7 +17,7 @@ impl Clients {
     ) -> History {
         let mut history = History::default();
         let mut effective = BTreeSet::new();
-        for write in writes {
+        for write in writes.iter().filter(|it| !it.is_eviction) {
             let mut operations = self.requests_for(write);
             let Some(first) = operations.first().copied() else {
                 let text = format!("no accepted or unanswered request explains {write:?}");
@@ -35,6 +35,9 @@ impl Clients {
             if operation.outcome == Outcome::Unknown && !effective.contains(&operation.id) {
                 operation.outcome = Outcome::Refused;
             }
+        }
+        for eviction in writes.iter().filter(|it| it.is_eviction) {
+            add_eviction(&mut history, eviction, excused.contains(&eviction.id));
         }
         history
     }
@@ -62,4 +65,24 @@ impl Clients {
         });
         candidates.map(|it| it.id).collect()
     }
+}
+
+/// Adds an eviction as an unanswered DELETE without causes, which may explain later absences.
+fn add_eviction(history: &mut History, eviction: &RecordedWrite, is_excused: bool) {
+    let key = eviction.key.as_str();
+    let is_later = |it: &&mut Operation| it.key == key && it.end_ms >= Some(eviction.at_ms);
+    for read in history.operations.iter_mut().filter(is_later) {
+        if read.outcome == Outcome::Absent(Absence::Initial) {
+            read.outcome = Outcome::Absent(Absence::Unnamed);
+        }
+    }
+    let id = history.operations.len() as u64;
+    history.operations.push(Operation {
+        client: "eviction".to_owned(),
+        start_ms: eviction.at_ms,
+        ..Operation::new(id, key, Action::Delete, Outcome::Unknown)
+    });
+    history
+        .forgiven
+        .extend(is_excused.then_some(OperationId(id)));
 }

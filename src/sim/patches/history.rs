@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
-use super::parts::Parts;
+use super::parts::{Parts, patch_key};
 use super::times::TimeBounds;
 use crate::core::id::Key;
 use crate::core::write::Value;
-use crate::sim::plan::PlannedWrite;
+use crate::sim::plan::{Edit, PATCH_KEYS, PlannedWrite};
 use crate::sim::violation::Violation;
 
 /// An index into [`History::requests`].
@@ -122,6 +122,21 @@ impl History {
     pub(super) fn push(&mut self, answer: Answer) -> AnswerId {
         self.answers.push(answer);
         self.answers.len() - 1
+    }
+
+    /// Adds the request that an eviction stands for: an unanswered DELETE without causes.
+    pub(super) fn add_eviction(&mut self, key: &Key) -> RequestId {
+        let number = (0..PATCH_KEYS).find(|it| patch_key(*it) == *key);
+        let id = self.requests.len();
+        self.requests.push(Request {
+            planned: PlannedWrite::new(number.expect("it is a patch key"), Edit::Delete),
+            is_batched: false,
+            parents: Vec::new(),
+            predecessors: id..id,
+            earliest_ms: 0,
+            outcome: Outcome::Unknown,
+        });
+        id
     }
 
     pub(super) fn report(&mut self, name: &str, text: String) {

@@ -218,7 +218,7 @@ impl<'a> Reading<'a> {
     }
 
     fn may_include(&self, write: &Write) -> bool {
-        write.request < self.answer.request_count
+        (write.is_eviction || write.request < self.answer.request_count)
             && write.at_ms <= self.answer.at_ms
             && !(self.answer.is_final && write.excuses.is_lost)
     }
@@ -287,8 +287,9 @@ impl<'a> Reading<'a> {
     /// The price of a merge: true if the tombstone of `later` may have been collected while
     /// `returning` was out of reach. That of a write which is no removal stems from its expiry.
     fn may_undo(&self, returning: &Write, later: &Write, is_removal: bool) -> bool {
-        let is_protected = is_removal && !later.effect.is_put() && !later.excuses.was_over_budget;
-        let leaves_tombstone = (is_removal && !later.effect.is_put()) || self.may_end(later);
+        let is_delete = is_removal && !later.effect.is_put();
+        let is_protected = is_delete && !later.is_eviction && !later.excuses.was_over_budget;
+        let leaves_tombstone = is_delete || self.may_end(later);
         let mut separations = returning.excuses.separations.iter();
         leaves_tombstone
             && separations.any(|it| {

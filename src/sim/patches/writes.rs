@@ -70,6 +70,8 @@ impl Deadline {
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) request: RequestId,
+    /// True if a node has made this DELETE for room. Its request is added afterwards.
+    pub(super) is_eviction: bool,
     pub(super) id: WriteId,
     pub(super) key: Key,
     /// The virtual time of the write.
@@ -120,11 +122,15 @@ pub(super) fn executed(
 ) -> BTreeMap<RequestId, Write> {
     let mut writes: BTreeMap<RequestId, Write> = BTreeMap::new();
     for recorded in ledger.iter().filter(|it| is_patch_key(&it.key)) {
+        let eviction = recorded
+            .is_eviction
+            .then(|| history.add_eviction(&recorded.key));
         let may_write = |id: &RequestId| {
             let outcome = &history.requests[*id].outcome;
             !matches!(outcome, Outcome::Refused | Outcome::WrongType) && !writes.contains_key(id)
         };
-        let Some(id) = request_of(history, recorded).filter(may_write) else {
+        let requested = || request_of(history, recorded).filter(may_write);
+        let Some(id) = eviction.or_else(requested) else {
             let text = format!("no accepted or unanswered request is left for {recorded:?}");
             history.report("refused write applied", text);
             continue;
@@ -142,6 +148,7 @@ pub(super) fn executed(
         }
         let write = Write {
             request: id,
+            is_eviction: recorded.is_eviction,
             id: recorded.id,
             key: recorded.key.clone(),
             at_ms: recorded.at_ms,

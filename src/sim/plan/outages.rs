@@ -190,11 +190,16 @@ impl PlanBuilder {
         }
     }
 
-    /// Limits the stores, and writes more than that limit in values that expire.
-    fn add_sessions(&mut self, from_ms: u64, to_ms: u64, ttl_ms: u64) {
+    /// Gives the stores room for the plan's ordinary values, and little more.
+    pub(super) fn limit_stores(&mut self) {
         let paddings = self.plan.operations.iter().map(|it| it.event.padding_bytes);
         let large: usize = paddings.filter(|bytes| *bytes > 4 * SESSION_BYTES).sum();
         self.plan.cluster.outages.store_max_bytes = Some(STORE_MAX_BYTES + large as u64);
+    }
+
+    /// Limits the stores, and writes more than that limit in values that expire.
+    fn add_sessions(&mut self, from_ms: u64, to_ms: u64, ttl_ms: u64) {
+        self.limit_stores();
         let shards = self.plan.cluster.shards.as_ref().map_or(1, |it| it.count);
         for key in SESSION_KEYS {
             let bytes = SESSION_BYTES * usize::from(shards);
@@ -203,7 +208,7 @@ impl PlanBuilder {
     }
 
     /// Adds a PUT without dependencies, at a random node and time.
-    fn put_between(
+    pub(super) fn put_between(
         &mut self,
         from_ms: u64,
         to_ms: u64,

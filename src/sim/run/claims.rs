@@ -3,14 +3,13 @@
 //! An answer takes time, so each check compares a census from before the request with one from
 //! after the answer. It leaves out the writes that lost a copy to a fault in between.
 
-use std::collections::BTreeMap;
-
 use super::super::census::Census;
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
-use super::super::patches::is_patch_key;
 use super::super::plan::DiskState;
+use super::size_bound::SizeBound;
 use super::{Claim, Run};
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
 use crate::core::sharding::map::ShardMap;
@@ -109,7 +108,13 @@ impl Run {
             }
             bytes = bytes.max(self.shard_bytes_max(&map, key, sent_ms));
         }
-        let limit = self.plan.cluster.outages.store_max_bytes;
+        let mut limit = self.plan.cluster.outages.store_max_bytes;
+        if self.plan.cluster.evictable().contains(key) {
+            // Its write must fit as a whole, and tombstones may have used up their budget.
+            let paddings = self.plan.operations.iter().map(|it| it.event.padding_bytes);
+            bytes += paddings.max().unwrap_or(0) as u64;
+            limit = limit.map(|it| it / 2);
+        }
         (limit.is_none_or(|limit| bytes < limit))
             .then(|| format!("the shard of {key:?} needs at most {bytes} bytes of {limit:?}"))
     }
@@ -130,7 +135,7 @@ impl Run {
 
     /// Returns the most bytes that an owner of `key` can need from `at_ms` on: the largest version
     /// of each key in the shard, without the values that expired long before. Those count too if an
-    /// owner has not reached a majority since its start. A patched key may hold all its writes.
+    /// owner has not reached a majority since its start. Evictable values yield to other keys.
     fn shard_bytes_max(&self, map: &ShardMap, key: &Key, at_ms: u64) -> u64 {
         let slowest_ms = (EPOCH_MS + self.plan.lowest_offset_ms()).unsigned_abs() + at_ms;
         let writes = self.ledger.writes();
@@ -138,20 +143,16 @@ impl Run {
         let mut owners = self.cluster.owners(map, key);
         let since_ms = at_ms.saturating_sub(ROOM_DELAY_MS);
         let is_prompt = !owners.any(|at| self.room.expires_late(at, since_ms));
-        let mut sizes = BTreeMap::new();
+        let evictable = self.plan.cluster.evictable();
+        let mut sizes = SizeBound::default();
         for write in writes.iter().filter(|it| map.shard_of(&it.key) == shard) {
-            let freed = write
-                .deadline
-                .filter(|it| is_prompt && it.ms() + EXPIRY_DELAY_MS < slowest_ms);
-            let size = sizes.entry(&write.key).or_insert(0);
-            let bytes = write.bytes - freed.map_or(0, |_| write.value_bytes);
-            *size = if is_patch_key(&write.key) {
-                *size + bytes
-            } else {
-                bytes.max(*size)
-            };
+            let has_expired = |it: Timestamp| is_prompt && it.ms() + EXPIRY_DELAY_MS < slowest_ms;
+            let yields = evictable.contains(&write.key) && !evictable.contains(key);
+            let is_freed = yields || write.deadline.is_some_and(has_expired);
+            let freed = if is_freed { write.value_bytes } else { 0 };
+            sizes.count(&write.key, write.bytes - freed);
         }
-        sizes.values().sum()
+        sizes.total()
     }
 
     /// After a reshard, some new owner must have each write that all its old owners had, unless an

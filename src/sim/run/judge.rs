@@ -40,6 +40,7 @@ impl Run {
         self.judge_digests(&writes);
         self.judge_loss_reports(&writes).await;
         self.judge_map();
+        self.judge_evictions(&writes).await;
         let of_propagation = propagation::judge(&self.cluster).await;
         self.violations.extend(of_propagation);
         // Readers may have missed these writes, although they had to survive.
@@ -190,6 +191,9 @@ impl Run {
     }
 
     fn is_acknowledged(&self, write: &RecordedWrite) -> bool {
+        if write.is_eviction {
+            return false;
+        }
         if is_patch_key(&write.key) {
             return self.patch_clients.borrow().is_acknowledged(write);
         }

@@ -70,7 +70,8 @@ impl Run {
 
     /// True if `write` leaves a tombstone that the replicas may collect during the separation.
     fn may_be_collected(&self, write: &RecordedWrite, separation: Separation) -> bool {
-        let is_protected = write.is_delete() && !self.reach.was_over_budget(&write.id);
+        let is_protected =
+            write.is_delete() && !write.is_eviction && !self.reach.was_over_budget(&write.id);
         write.is_removal() && separation.allows_collection(write.at_ms, is_protected)
     }
 

@@ -9,6 +9,7 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientRefusal, ClientWrite};
+use causet::core::store::FreeBytes;
 use causet::core::write::Content;
 use causet::messages::causality::{StoreLimitCrossed, StoreUsageChanged};
 
@@ -304,7 +305,7 @@ fn a_write_reserves_its_room_until_the_store_has_applied_it() {
         let node = Harness::serving().await;
         let usage = |free_bytes, released_bytes| StoreUsageChanged {
             room: RoomReport {
-                free_bytes,
+                free_bytes: FreeBytes::of(free_bytes),
                 released_bytes,
             },
             entries: 0,

@@ -21,6 +21,7 @@ use causet::core::replica::persistence::SyncPolicy;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::request::ClientRefusal;
 use causet::core::sharding::map::ShardMap;
+use causet::core::store::EvictablePrefixes;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
     self, Heartbeat, Level, ProgressReport, PushResponse, ServingStatus, WriteBatch,
@@ -33,9 +34,9 @@ use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite,
-    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart, ReadSnapshot,
-    ReadSummary, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
+    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart,
+    ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -47,7 +48,7 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 
 sum_of_messages! {
     /// The messages to `Store`.
-    ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
+    ToStore: ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
 sum_of_messages! {
@@ -154,6 +155,7 @@ impl Setup {
         let (persist_tick, persist_ticks) = probe();
         let edges = CausalityEdges {
             apply_local_write: store_mailbox.edge(),
+            apply_evictions: store_mailbox.edge(),
             apply_writes: store_mailbox.edge(),
             acknowledge_push: store_mailbox.edge(),
             apply_page: store_mailbox.edge(),
@@ -190,6 +192,7 @@ impl Setup {
             checkpoint: self.checkpoint,
             sync: self.sync,
             config: self.config,
+            evictable: EvictablePrefixes::new(["cache/"]),
             edges,
             metrics: metrics.clone(),
             uptime,

@@ -7,6 +7,7 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::core::membership::cluster::NodeIdentity;
 use causet::core::sharding::slots::SlotSet;
+use causet::core::store::FreeBytes;
 use causet::core::wire::{
     RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange, ServingStatus,
 };
@@ -328,7 +329,7 @@ fn a_full_page_that_could_empty_a_large_store_is_applied_in_parts() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let room = RoomReport {
-            free_bytes: u64::MAX,
+            free_bytes: FreeBytes::of(u64::MAX),
             released_bytes: 0,
         };
         let entries = 4 * CONFIG.page_removals_max;

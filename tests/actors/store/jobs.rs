@@ -131,7 +131,7 @@ fn reservations_are_released_rarely_far_from_the_limit_and_at_once_near_it() {
         let released: u64 = reports.iter().map(|it| it.room.released_bytes).sum();
         let last = reports.last().unwrap();
         assert_eq!(
-            (released, last.room.free_bytes, last.entries),
+            (released, last.room.free_bytes.lasting, last.entries),
             (200 * put_bytes(), 0, 100)
         );
     });

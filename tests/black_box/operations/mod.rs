@@ -4,6 +4,7 @@ pub(crate) mod add_member;
 mod alerts;
 mod catching_up;
 pub(crate) mod disk;
+mod eviction;
 mod forgetting;
 mod host_names;
 mod level_upgrade;

@@ -71,7 +71,11 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::ListKeys => (GET, "/kvs?prefix=app", READ),
         Route::WriteKey => ("PUT DELETE", "/kvs/app1", Allowed::Callers(&["writer"])),
         Route::PatchKey => ("PATCH", "/kvs/app1", Allowed::Callers(&["writer"])),
-        Route::ReadLevel => (GET, "/level", MONITOR),
+        Route::ReadLevel => (
+            GET,
+            "/level",
+            Allowed::Callers(&["monitor", "admin", "writer", "neighbour"]),
+        ),
         Route::RaiseLevel => ("PUT", "/level", ADMIN),
         Route::BatchGet => (
             "POST",

@@ -34,6 +34,7 @@ fn two_nodes() -> ClusterConfig {
         slow_heartbeats: false,
         mixed_versions: false,
         raises_level: false,
+        evictable: Vec::new(),
         outages: OutageConfig::default(),
     }
 }

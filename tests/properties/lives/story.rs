@@ -15,7 +15,7 @@ use causet::core::membership::liveness::LinkStatus;
 use causet::core::metadata::Metadata;
 use causet::core::replica::ReplicaCheckpoint;
 use causet::core::request::{ClientWrite, KeyOutcome};
-use causet::core::store::{Store, StoreSummary};
+use causet::core::store::{EvictablePrefixes, Store, StoreSummary};
 use causet::core::wire::{LIVES_VERSION, Level, ServingStatus, WriteBatch};
 use causet::core::write::Write;
 
@@ -93,6 +93,7 @@ impl Story {
             wait_default_ms: Some(0),
             max_drift_ms: CONFIG.max_drift_ms,
             tick_ms: 250,
+            evictable: EvictablePrefixes::default(),
         };
         let mut gate = Gate::new(config, self.now);
         let Node { replica, store, .. } = &mut self.nodes[at];

@@ -92,6 +92,7 @@ fn public_errors() -> Vec<ApiError> {
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),
         MalformedPatch(String::new()), MalformedForce(String::new()), MalformedLevel, LevelNotLowered,
+        NoRoomForEvictable,
         MalformedQuery(String::new()), MalformedCursor(MalformedCursor), MalformedAddress(detail()),
         MalformedShardCount(detail()), MalformedForget, MalformedPeerMessage(String::new()),
         CannotStart(String::new()), CatchingUp(detail()), Service(ServiceError::Refused(ClientRefusal::Starting)),

@@ -1,0 +1,63 @@
+//! The keys that the operator has declared evictable.
+
+use std::sync::Arc;
+
+use crate::core::id::Key;
+
+/// A set of key prefixes. The default is empty, so that nothing is evictable. Cheap to clone.
+///
+/// Invariant: the prefixes are sorted, and none starts with another.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct EvictablePrefixes(Arc<[String]>);
+
+impl EvictablePrefixes {
+    /// The spelling of the empty prefix, which every key has, in settings and metrics.
+    pub const ALL_KEYS: &str = "*";
+
+    /// Returns the set of the keys that start with any of `prefixes`.
+    pub fn new(prefixes: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let mut prefixes: Vec<String> = prefixes.into_iter().map(Into::into).collect();
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|longer, kept| longer.starts_with(kept.as_str()));
+        Self(prefixes.into())
+    }
+
+    /// True if no key is evictable.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// True if `key` is evictable.
+    pub fn contains(&self, key: &Key) -> bool {
+        self.iter()
+            .any(|prefix| key.as_bytes().starts_with(prefix.as_bytes()))
+    }
+
+    /// Iterates in byte order.
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Like [`iter`](Self::iter), in the spelling of the setting.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.iter()
+            .map(|it| if it.is_empty() { Self::ALL_KEYS } else { it })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_sets_of_keys_have_equal_prefixes() {
+        let prefixes = EvictablePrefixes::new(["page/en/", "cache/", "page/", "cache/"]);
+        assert_eq!(prefixes, EvictablePrefixes::new(["cache/", "page/"]));
+        let is_evictable = |name| prefixes.contains(&Key::new(name).unwrap());
+        assert_eq!(
+            ["cache/1", "page/", "page", "login/cache/"].map(is_evictable),
+            [true, true, false, false]
+        );
+        assert!(EvictablePrefixes::new(["a", ""]).names().eq(["*"]));
+    }
+}

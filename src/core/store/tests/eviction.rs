@@ -1,0 +1,249 @@
+use super::*;
+use crate::core::testing::{increment, members, patch_write};
+
+const LIMITS: StoreLimits = StoreLimits {
+    bytes: 100_000,
+    tombstones: 1_000_000,
+};
+
+fn key(name: &str) -> Key {
+    Key::new(name).unwrap()
+}
+
+/// A store whose keys under `c/` and `d/` are evictable, and a clock for its writes.
+struct Cache {
+    store: Store,
+    ms: u64,
+}
+
+impl Cache {
+    fn new() -> Self {
+        let mut store = Store::default();
+        store.enable_eviction(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
+        build_index(&mut store);
+        Self { store, ms: 0 }
+    }
+
+    fn write(&mut self, name: &str, content: impl FnOnce(Timestamp) -> Content) {
+        self.ms += 1;
+        let mut write = write_after(1, self.ms, &[write_id(2, 1)]);
+        write.key = key(name);
+        Arc::make_mut(&mut write.version).content = content(Timestamp::from_ms(self.ms));
+        self.store.apply(write);
+    }
+
+    /// Writes a value of about a hundredth of the limit.
+    fn put(&mut self, name: &str) {
+        let value = Value::new(&format!("\"{}\"", "x".repeat(760))).unwrap();
+        self.write(name, |_| Content::Value(value));
+    }
+
+    /// Evicts as the actors do after `trigger`, and returns the victims.
+    fn evict(&mut self, mut trigger: EvictionTrigger) -> Vec<Key> {
+        let mut all = Vec::new();
+        while self.store.review_eviction(trigger, LIMITS) {
+            for victim in self.store.choose_victims(LIMITS) {
+                self.write(victim.as_str(), Content::Expired);
+                all.push(victim);
+            }
+            trigger = EvictionTrigger::OtherWrites;
+        }
+        all
+    }
+
+    /// Writes as a client does, in a cluster that collects its tombstones at once.
+    fn set(&mut self, name: &str) -> Vec<Key> {
+        self.put(name);
+        let victims = self.evict(EvictionTrigger::ClientWrite);
+        self.store.collect_tombstones(Timestamp::MAX);
+        victims
+    }
+
+    fn get(&self, name: &str) -> bool {
+        let result = self.store.read_key(&key(name), Timestamp::ZERO);
+        result.outcome == crate::core::request::KeyOutcome::Found
+    }
+
+    fn fill_to(&mut self, bytes: u64, prefix: &str) {
+        while self.store.owned_bytes() <= bytes {
+            self.put(&format!("{prefix}{}", self.ms));
+        }
+    }
+}
+
+#[test]
+fn a_store_evicts_only_above_its_threshold_and_only_under_its_prefixes() {
+    let mut cache = Cache::new();
+    let mut victims = Vec::new();
+    for n in 0..500 {
+        let before = cache.store.owned_bytes();
+        let prefix = ["login/", "c/", "d/"][usize::from(n % 10 > 0) + usize::from(n % 10 > 5)];
+        let evicted = cache.set(&format!("{prefix}{n}"));
+        assert!(evicted.is_empty() || before > 88_900, "evicted at {before}");
+        assert!(cache.store.owned_bytes() <= 90_000);
+        victims.extend(evicted);
+    }
+    assert!(cache.store.owned_bytes() > 87_000);
+    assert!(
+        (0..500)
+            .step_by(10)
+            .all(|n| cache.get(&format!("login/{n}")))
+    );
+    let prefixes: BTreeSet<_> = victims.iter().map(|it| &it.as_str()[..2]).collect();
+    assert_eq!(prefixes, ["c/", "d/"].into());
+}
+
+#[test]
+fn keys_that_are_read_alone_or_in_a_batch_outlast_those_that_are_not() {
+    let mut cache = Cache::new();
+    for n in 0..200 {
+        cache.set(&format!("c/{n}"));
+    }
+    cache.set("c/hot");
+    cache.set("d/hot");
+    let batch = Selection::of_keys(&[key("d/hot")], usize::MAX);
+    let reader = PartReader {
+        selection: &batch,
+        range: ShardRange::ALL,
+        now: Timestamp::ZERO,
+        stable: &Watermark::default(),
+    };
+    for n in 200..1_000 {
+        assert!(cache.get("c/hot"), "after {n} writes");
+        assert!(cache.store.read_part(reader).unwrap().entries[0].exists);
+        cache.set(&format!("c/{n}"));
+    }
+}
+
+#[test]
+fn after_the_writes_of_peers_a_store_waits_for_their_evictions_unless_room_is_short() {
+    let mut cache = Cache::new();
+    cache.fill_to(90_000, "c/");
+    assert_eq!(cache.evict(EvictionTrigger::OtherWrites), []);
+    let ticks = [(); 4].map(|()| cache.evict(EvictionTrigger::Tick).is_empty());
+    assert_eq!(ticks, [true, true, true, false]);
+    cache.fill_to(92_500, "c/");
+    assert_ne!(cache.evict(EvictionTrigger::OtherWrites), []);
+    assert!(cache.store.owned_bytes() <= LIMITS.eviction_target());
+}
+
+#[test]
+fn patched_keys_are_evicted_too_and_keys_of_other_owners_are_not() {
+    let mut cache = Cache::new();
+    for (name, patch) in [("c/counter", increment(1)), ("c/set", members(&["a"]))] {
+        let write = patch_write(&cache.store, &key(name), &patch, write_id(2, 1), None);
+        cache.store.apply(write.unwrap());
+    }
+    cache.ms = 5;
+    cache.put("c/moved");
+    let moved = SlotSet::from_iter([slot_of(&key("c/moved"))]);
+    cache
+        .store
+        .set_owned_slots(&SlotSet::all().difference(&moved));
+    cache.fill_to(96_000, "login/");
+    let victims = cache.evict(EvictionTrigger::ClientWrite);
+    assert_eq!(
+        BTreeSet::from_iter(victims),
+        ["c/counter", "c/set"].map(key).into()
+    );
+    assert!(!cache.get("c/counter") && !cache.get("c/set") && cache.get("c/moved"));
+}
+
+#[test]
+fn the_hand_stops_at_the_budget_and_continues_in_the_next_step() {
+    let mut cache = Cache::new();
+    cache.fill_to(900_000, "c/");
+    let mut steps = 0;
+    loop {
+        let before = cache.store.meter().total();
+        cache.store.meter().begin_step(200);
+        let victims = cache.store.choose_victims(LIMITS);
+        // The key index is read in runs of up to 64 keys.
+        assert!(cache.store.meter().total() - before < 300);
+        steps += 1;
+        if !victims.is_empty() {
+            break;
+        }
+    }
+    assert!((2..30).contains(&steps), "{steps}");
+}
+
+#[test]
+fn two_full_caches_leave_room_for_other_keys_and_none_for_evictable_ones() {
+    let mut cache = Cache::new();
+    cache.put("login/1");
+    let lasting = cache.store.free_bytes(LIMITS).lasting;
+    cache.fill_to(180_000, "c/");
+    let expected = FreeBytes {
+        lasting,
+        evictable: 0,
+    };
+    assert_eq!(cache.store.free_bytes(LIMITS), expected);
+    cache.evict(EvictionTrigger::OtherWrites);
+    let free = cache.store.free_bytes(LIMITS);
+    assert_eq!(free.lasting, lasting);
+    assert_eq!(free.evictable, 95_000 - cache.store.owned_bytes());
+}
+
+#[test]
+fn tombstones_that_cannot_be_collected_end_evictable_writes_at_their_budget() {
+    let mut cache = Cache::new();
+    cache.store.set_collection_held_back(true);
+    while cache.store.free_bytes(LIMITS).evictable > 0 {
+        cache.put(&format!("c/{}", cache.ms));
+        cache.evict(EvictionTrigger::ClientWrite);
+    }
+    let tombstones = cache.store.tombstone_bytes();
+    assert!((50_000..51_000).contains(&tombstones), "{tombstones}");
+    assert_eq!(cache.store.free_bytes(LIMITS).lasting, 100_000 - tombstones);
+    cache.store.set_collection_held_back(false);
+    assert!(cache.store.free_bytes(LIMITS).evictable > 0);
+}
+
+#[test]
+fn evictions_displace_no_delete_that_is_kept_for_a_member_that_is_away() {
+    let mut cache = Cache::new();
+    cache.write("login/1", |_| Content::Tombstone);
+    cache.write("c/deleted", |_| Content::Tombstone);
+    for n in 0..1_000 {
+        cache.put(&format!("c/{n}"));
+        cache.evict(EvictionTrigger::ClientWrite);
+        (cache.store).collect_garbage(Timestamp::MAX, DeleteRetention::MemberAway, LIMITS);
+    }
+    assert_eq!(cache.store.summary().tombstones, 2);
+    assert_eq!(cache.store.summary().deletes, 2);
+}
+
+#[test]
+fn the_count_of_evictable_keys_is_the_same_whenever_the_prefixes_are_declared() {
+    let mut early = Cache::new();
+    let mut late = Cache {
+        store: Store::default(),
+        ms: 0,
+    };
+    for cache in [&mut early, &mut late] {
+        for name in ["c/1", "c/2", "d/1", "login/1"] {
+            cache.put(name);
+        }
+        cache.write("c/2", |_| Content::Tombstone);
+        let patch = patch_write(
+            &cache.store,
+            &key("d/2"),
+            &increment(1),
+            write_id(2, 9),
+            None,
+        );
+        cache.store.apply(patch.unwrap());
+    }
+    (late.store).enable_eviction(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
+    assert_eq!(late.store.summary(), early.store.summary());
+    assert_eq!(early.store.summary().evictable_keys, 3);
+
+    let store = &mut early.store;
+    let stable = Watermark::default();
+    store.prune_dependencies(Timestamp::MAX, &stable);
+    store.remove(&key("login/1"));
+    let summary = store.summary();
+    assert_eq!(summary.evictable_bytes, summary.bytes);
+    assert_eq!(summary.evictable_tombstone_bytes, summary.tombstone_bytes);
+}

@@ -1,0 +1,64 @@
+//! The writes that delete keys for room, and the admission of evictable keys.
+
+use causet::core::gate::{Operation, RoomReport};
+use causet::core::request::{ClientRefusal, ClientWrite};
+use causet::core::store::FreeBytes;
+use causet::core::write::{Content, Write};
+use causet::messages::causality::{EvictKeys, StoreUsageChanged};
+
+use super::fixtures::only;
+use super::harness::{Harness, Setup, ToBroadcaster, ToStore};
+use crate::builders::{key, value};
+use crate::support::in_virtual_time;
+
+async fn evict(node: &Harness, names: &[&str]) -> Vec<Write> {
+    let keys = names.iter().map(|name| key(name)).collect();
+    node.send(EvictKeys { keys }).await;
+    only(take!(node.store, ToStore::ApplyEvictions)).writes
+}
+
+#[test]
+fn an_eviction_is_a_replicated_write_without_dependencies() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let earlier = node.put(&[]).await;
+        let writes = evict(&node, &["cache/1", "cache/2"]).await;
+        for write in &writes {
+            assert!(write.id() > earlier.id() && write.version.deps.is_empty());
+            assert_eq!(
+                write.version.content,
+                Content::Expired(write.id().timestamp)
+            );
+        }
+        let pushes = take!(node.broadcaster, ToBroadcaster::PushWrite);
+        assert!(pushes[1..].iter().map(|it| &it.pushed.write).eq(&writes));
+        assert_eq!(pushes[1].pushed.previous_timestamp, earlier.id().timestamp);
+        assert_eq!(node.metrics.evictions.get(), 2);
+    });
+}
+
+#[test]
+fn a_node_that_does_not_serve_evicts_nothing_and_says_so() {
+    in_virtual_time(async {
+        let node = Setup::default().start();
+        assert_eq!(evict(&node, &["cache/1"]).await, []);
+    });
+}
+
+#[test]
+fn an_evictable_key_is_refused_while_other_keys_have_room() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let room = RoomReport {
+            free_bytes: FreeBytes {
+                lasting: 1_000,
+                evictable: 10,
+            },
+            released_bytes: 0,
+        };
+        node.send(StoreUsageChanged { room, entries: 0 }).await;
+        let put = Operation::Write(ClientWrite::put(key("cache/1"), value()));
+        assert_eq!(node.refused(put, &[]).await, ClientRefusal::StoreFull);
+        node.put(&[]).await;
+    });
+}
