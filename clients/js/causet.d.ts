@@ -32,12 +32,14 @@ export interface SessionOptions {
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 
-/** The wait of a session with `preferAvailable`. The middleware of "causet/web" sets both. */
+/** The waits of a session. The middleware of "causet/web" sets these. */
 export interface WaiverOptions {
   /** A call first waits this long for a missing write, but at most half of its deadline. */
   waitForMissing?: number;
   /** The `waivedUntil` of the session that this one continues. */
   waivedUntil?: number;
+  /** Once a call has found no node for its whole deadline, others fail at once until one responds. */
+  failsFast?: boolean;
 }
 
 export interface CallOptions {
@@ -85,7 +87,7 @@ export interface IncrementOptions extends PatchOptions {
   id?: string | null;
 }
 
-export interface ListOptions extends CallOptions {
+export interface PageOptions extends CallOptions {
   prefix?: string;
   /** Lists only the keys that come after this one. */
   after?: string | null;
@@ -95,6 +97,11 @@ export interface ListOptions extends CallOptions {
   values?: boolean;
   /** The most keys in one page: 1 to 1,000, which is the default. */
   limit?: number;
+}
+
+export interface ListOptions extends PageOptions {
+  /** The list ends after this many keys. */
+  atMost?: number;
 }
 
 export interface WatchOptions extends CallOptions {
@@ -292,7 +299,8 @@ export class RawJson {
  * Reads and writes keys, and never sees a state older than one that it has seen, at any node.
  * Calls may overlap; beyond 32 they wait for their turn. A session needs no closing.
  *
- * A failed call throws a `CausetError`. A bad argument is a `TypeError` or a `RangeError`.
+ * A failed call throws a `CausetError`. A bad argument, such as an unknown option, is a `TypeError`
+ * or a `RangeError`.
  */
 export class Session {
   /** A node is `HOST:PORT`, which means HTTP, or a URL, which may have a path prefix. */
@@ -303,6 +311,8 @@ export class Session {
   get report(): Report;
   /** True once a call has been served without a write that the session had seen. */
   get mayBeStale(): boolean;
+  /** True once a write of this session, or of one that it has merged, has succeeded. */
+  get hasWritten(): boolean;
   /** The session has stopped waiting for missing writes up to this timestamp. */
   get waivedUntil(): number;
   /** The option of the same name, for later calls. */
@@ -338,7 +348,7 @@ export class Session {
   remove(key: string, members: Iterable<string>, options?: PatchOptions): Promise<Patched>;
   /** Lists keys in the order of their UTF-8 bytes. It fetches one page at a time. */
   list(options?: ListOptions): AsyncIterableIterator<Item>;
-  listPage(options?: ListOptions): Promise<Page>;
+  listPage(options?: PageOptions): Promise<Page>;
   /**
    * Follows the keys of a prefix: first their present state, then their changes. The first
    * iteration connects, and fails like any other call. Afterwards the watch reconnects by itself.
@@ -351,7 +361,8 @@ export class Session {
   /**
    * Makes up to 100 writes in one request, or 1,000 if they are not `ordered`. They are not atomic.
    * Each depends on the one before. The first failure ends the batch, and throws `Incomplete`.
-   * A batch with a condition or an increment without `id` is not repeated if its response is lost.
+   * Writes that a shard has not served are sent again until the deadline. A write that may have
+   * been applied is not, if it has a condition or is an increment without `id`.
    */
   writeMany(writes: Iterable<Write>, options?: BatchOptions): Promise<WriteResult[]>;
   /** Returns the number of keys with a prefix. */

@@ -22,6 +22,7 @@
 /** @typedef {import("./causet.js").Happened} Happened */
 /** @typedef {import("./causet.js").Json} Json */
 /** @typedef {import("./causet.js").Report} Report */
+/** @typedef {import("./causet.js").WriteResult} WriteResult */
 /** @typedef {import("./causet.js").PutEvent} PutEvent */
 /** @typedef {import("./causet.js").WatchEvent} WatchEvent */
 
@@ -901,14 +902,11 @@ function happenedOf({ status, detail }) {
   return status === 503 && detail ? "maybe" : "no";
 }
 
-/**
- * Throws `Incomplete` if a write has failed.
- * @param {Answer} answer @returns {import("./causet.js").WriteResult[]}
- */
-function resultsOf({ members, texts }) {
+/** @param {Answer} answer @returns {import("./causet.js").WriteResult[]} */
+function resultsOf({ texts }) {
   const exact = /** @type {any[]} */ (decode(texts.get("results") ?? "[]"));
   for (const result of exact) result.status = statusOf(result.status, result);
-  const results = exact.map((it) => ({
+  return exact.map((it) => ({
     key: it.key,
     status: it.status,
     version: it.version ? tokenOf(it.version) : null,
@@ -918,8 +916,74 @@ function resultsOf({ members, texts }) {
     detail: it.detail ?? null,
     ttl: it.ttl ?? null,
   }));
-  if (!members.complete) throw new Incomplete(results);
-  return results;
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/answer.js
+//
+// Parses a response into its status, JSON members, metadata token and error text.
+// ------------------------------------------------------------------------------------------------
+
+const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
+const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
+
+/** A response. */
+class Answer {
+  /** @type {EventStream | undefined} The receiver must close it. */
+  stream;
+
+  /** @param {Response} response @param {string} text */
+  constructor(response, text) {
+    const members = parseObject(text);
+    this.status = response.status;
+    this.members = members ?? {};
+    this.texts = memberTexts(members ? text : "{}");
+    const metadata = this.texts.get("causal-metadata");
+    /** Is empty if the response has no metadata. */
+    this.token = metadata ? tokenOf(decode(metadata)) : "";
+    /** The body is not that of a node. */
+    this.isForeign = !this.token && !isErrorOfNode(this.status, this.members.error);
+    this.hasEcho = response.headers.has("Causal-Metadata");
+    this.reason = String(this.members.error ?? foreignReason(response));
+  }
+
+  get isUnsatisfied() {
+    return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
+  }
+
+  /** True if the node's release is too old for a member of the patch or the batch. */
+  get namesUnknownMember() {
+    return this.status === 400 && /^(writes\[\d+\]: )?unknown member /.test(this.detail);
+  }
+
+  /**
+   * True for a 503 whose `nodes` keep a patch from being served. Nothing was written.
+   * @param {string} method
+   */
+  needsUpgrade(method) {
+    const reasons = method === "PATCH" ? [LEVEL_BLOCKED, OWNERS_OUTDATED] : [LEVEL_BLOCKED];
+    return this.status === 503 && reasons.includes(this.reason);
+  }
+
+  get detail() {
+    if (this.members.detail) return String(this.members.detail);
+    const others = [...this.texts].filter(([name]) => name !== "error");
+    return others.map(([name, text]) => `${name}: ${text}`).join(", ");
+  }
+}
+
+/** @param {Response} response */
+function foreignReason(response) {
+  if (response.type === "opaqueredirect") return "a redirect, which is not followed";
+  return `${response.statusText} from a server that is not a causet node`.trim();
+}
+
+/**
+ * Many gateways have an `error` in their 404 too, so its text decides.
+ * @param {number} status @param {unknown} error
+ */
+function isErrorOfNode(status, error) {
+  return status === 404 ? error === "No such route" : error !== undefined;
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -1067,6 +1131,7 @@ class Context {
   #opaque = new Set();
   /** @type {Report} */
   report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
+  hasWritten = false;
   /** Some call was served without a write that the session depends on. */
   hasWaived = false;
   /** The session has stopped waiting for missing writes up to this timestamp. */
@@ -1103,6 +1168,15 @@ class Context {
     if (missing === null) return;
     this.hasWaived = true;
     this.waivedUntil = Math.max(this.waivedUntil, this.#known?.clocks.stamp ?? 0);
+  }
+
+  /**
+   * Makes the report that of a call whose `earlier` request may have reached fewer replicas.
+   * @param {Report} earlier
+   */
+  reportFewestReplicas({ replicas, replicasRequested }) {
+    if (replicas === null || replicas >= (this.report.replicas ?? Infinity)) return;
+    this.report = { ...this.report, replicas, replicasRequested };
   }
 
   /** @param {string} token */
@@ -1327,74 +1401,6 @@ class Failures {
 }
 
 // ------------------------------------------------------------------------------------------------
-// src/answer.js
-//
-// Parses a response into its status, JSON members, metadata token and error text.
-// ------------------------------------------------------------------------------------------------
-
-const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
-const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
-
-/** A response. */
-class Answer {
-  /** @type {EventStream | undefined} The receiver must close it. */
-  stream;
-
-  /** @param {Response} response @param {string} text */
-  constructor(response, text) {
-    const members = parseObject(text);
-    this.status = response.status;
-    this.members = members ?? {};
-    this.texts = memberTexts(members ? text : "{}");
-    const metadata = this.texts.get("causal-metadata");
-    /** Is empty if the response has no metadata. */
-    this.token = metadata ? tokenOf(decode(metadata)) : "";
-    /** The body is not that of a node. */
-    this.isForeign = !this.token && !isErrorOfNode(this.status, this.members.error);
-    this.hasEcho = response.headers.has("Causal-Metadata");
-    this.reason = String(this.members.error ?? foreignReason(response));
-  }
-
-  get isUnsatisfied() {
-    return this.status === 503 && this.reason.startsWith("Causal dependencies not satisfied");
-  }
-
-  /** True if the node's release is too old for a member of the patch or the batch. */
-  get namesUnknownMember() {
-    return this.status === 400 && /^(writes\[\d+\]: )?unknown member /.test(this.detail);
-  }
-
-  /**
-   * True for a 503 whose `nodes` keep a patch from being served. Nothing was written.
-   * @param {string} method
-   */
-  needsUpgrade(method) {
-    const reasons = method === "PATCH" ? [LEVEL_BLOCKED, OWNERS_OUTDATED] : [LEVEL_BLOCKED];
-    return this.status === 503 && reasons.includes(this.reason);
-  }
-
-  get detail() {
-    if (this.members.detail) return String(this.members.detail);
-    const others = [...this.texts].filter(([name]) => name !== "error");
-    return others.map(([name, text]) => `${name}: ${text}`).join(", ");
-  }
-}
-
-/** @param {Response} response */
-function foreignReason(response) {
-  if (response.type === "opaqueredirect") return "a redirect, which is not followed";
-  return `${response.statusText} from a server that is not a causet node`.trim();
-}
-
-/**
- * Many gateways have an `error` in their 404 too, so its text decides.
- * @param {number} status @param {unknown} error
- */
-function isErrorOfNode(status, error) {
-  return status === 404 ? error === "No such route" : error !== undefined;
-}
-
-// ------------------------------------------------------------------------------------------------
 // src/time.js
 //
 // The monotonic clock, and waits that an `AbortSignal` can end.
@@ -1436,6 +1442,79 @@ async function sleep(seconds, signal) {
     await abortable(elapsed, signal);
   } finally {
     clearTimeout(timer);
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/outage.js
+//
+// Lets calls fail at once while no node responds.
+//
+// An outage begins when a call has waited out its deadline, and no node has responded to any call
+// meanwhile. It ends with the first response. A call that fails fast looks for that response by a
+// probe in the background, and waits only a moment for it.
+// ------------------------------------------------------------------------------------------------
+
+/** A nearby node answers a probe within this time, so the first call after its return is served. */
+const PROBE_WAIT = 0.1;
+
+class Outage {
+  #nodes;
+  #silence;
+  #respondedAt = -Infinity;
+  /** @type {string | null} The error of the call that began the outage. */
+  #cause = null;
+  /** @type {Set<Peer>} */
+  #probed = new Set();
+
+  /** @param {Peer[]} nodes @param {number} silence A probe is abandoned after this silence. */
+  constructor(nodes, silence) {
+    this.#nodes = nodes;
+    this.#silence = silence;
+  }
+
+  get hasBegun() {
+    return this.#cause !== null;
+  }
+
+  /** Records a response of a node. */
+  end() {
+    [this.#respondedAt, this.#cause] = [now(), null];
+  }
+
+  /**
+   * Records that a call which began at this time has reached its deadline.
+   * @param {Error} error @param {number} began
+   */
+  suspect(error, began) {
+    if (error instanceof Unavailable && this.#respondedAt < began) this.#cause = error.message;
+  }
+
+  /**
+   * Throws `Unavailable` unless the outage ends at once.
+   * @param {string} asked
+   */
+  async check(asked) {
+    const probes = this.#nodes.filter((it) => !this.#probed.has(it)).map((it) => this.#probe(it));
+    const waiting = new AbortController();
+    await Promise.race([Promise.any(probes), sleep(PROBE_WAIT, waiting.signal)]).catch(() => {});
+    waiting.abort();
+    if (!this.hasBegun) return;
+    throw new Unavailable(`${asked} was not done: no node has responded since ${this.#cause}`);
+  }
+
+  /** @param {Peer} node */
+  async #probe(node) {
+    this.#probed.add(node);
+    const step = this.#silence;
+    const limits = { step, deadline: now() + 2 * step, hasAlternative: false };
+    try {
+      // A proxy may serve only the routes for keys, and refuse this one.
+      await node.ask({ method: "GET", path: "/health" }, limits);
+      this.end();
+    } finally {
+      this.#probed.delete(node);
+    }
   }
 }
 
@@ -2126,10 +2205,17 @@ function baseUrl(address, needsScheme) {
   throw new TypeError(`a node is ${expected}, not ${JSON.stringify(text)}`);
 }
 
+/** @param {unknown} error */
+function isFromNode(error) {
+  const answer = error instanceof Failure || error instanceof Rejected ? error.answer : null;
+  return answer?.isForeign === false;
+}
+
 /** Asks one node after another until one serves the call. */
 class Cluster {
   #nodes;
   #transport;
+  #outage;
 
   /**
    * @param {Iterable<string | URL>} addresses
@@ -2141,6 +2227,7 @@ class Cluster {
     const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
     this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
     this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
+    this.#outage = new Outage(this.#nodes, SILENCE);
     this.deadline = deadline;
     if (urls.size === 0) throw new TypeError("a session needs at least one node");
     if (typeof deadline !== "number" || !(deadline > 0)) {
@@ -2150,7 +2237,7 @@ class Cluster {
 
   /**
    * @param {Operation} operation @param {Needed} needed
-   * @param {{signal?: AbortSignal, began?: number}} options
+   * @param {{signal?: AbortSignal, began?: number, failsFast?: boolean}} options
    */
   ask(operation, needed, options) {
     return this.run(
@@ -2165,11 +2252,14 @@ class Cluster {
    * @template T
    * @param {Operation} operation
    * @param {(node: Peer, route: Route, limits: Limits) => Promise<T>} attempt
-   * @param {{signal?: AbortSignal, last?: Peer, began?: number}} options `last` follows the other
-   *   healthy nodes. The deadline counts from `began`.
+   * @param {{signal?: AbortSignal, last?: Peer, began?: number, failsFast?: boolean}} options
+   *   `last` follows the other healthy nodes. The deadline counts from `began`.
    */
-  async run(operation, attempt, { signal, last, began = now() }) {
+  async run(operation, attempt, { signal, last, began = now(), failsFast }) {
     signal?.throwIfAborted();
+    if (failsFast && this.#outage.hasBegun) {
+      await this.#outage.check(`${operation.method} ${operation.path}`);
+    }
     const deadline = began + this.deadline;
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const againMargin = operation.once ? Math.min(ONCE_MARGIN, this.deadline / 4) : 0;
@@ -2187,11 +2277,13 @@ class Cluster {
       try {
         const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
         [node.restsUntil, node.isSilent] = [0, false];
+        this.#outage.end();
         // A denial counts only now: a request that all nodes deny must not change their order.
         for (const denier of failures.denials.keys()) denier.restsUntil = now() + REST;
         return result;
       } catch (error) {
         signal?.throwIfAborted();
+        if (isFromNode(error)) this.#outage.end();
         node.isSilent = error instanceof Failure && !error.answer;
         if (error instanceof Failure) {
           failures.record(node, error, now() >= deadline - RETRY_MARGIN);
@@ -2202,9 +2294,11 @@ class Cluster {
         }
       }
       if (!failures.denials.has(node)) node.restsUntil = now() + REST;
-      if (failures.isFinal) break;
+      if (failures.isFinal) throw failures.error();
     }
-    throw failures.error();
+    const error = failures.error();
+    this.#outage.suspect(error, began);
+    throw error;
   }
 
   /**
@@ -2241,6 +2335,169 @@ class Cluster {
       if (wait >= left) return;
     }
   }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/batch-progress.js
+//
+// Decides which writes of a batch are sent again, after a shard has not served them.
+//
+// A node never repeats a write whose owner has fallen silent, because only the client knows whether
+// that is safe. In the next request, the node avoids that owner.
+// ------------------------------------------------------------------------------------------------
+
+/** No repetition starts this close to the deadline. It would only leave more writes in doubt. */
+const REPETITION_MARGIN = 0.5;
+
+/**
+ * True for a failure that may pass by itself.
+ * @param {WriteResult | undefined} result
+ */
+function isPassing(result) {
+  return result?.status === 503 && ![LEVEL_BLOCKED, OWNERS_OUTDATED].includes(result.error ?? "");
+}
+
+/** @param {WriteResult | undefined} result */
+function hasSucceeded(result) {
+  return result?.error === null;
+}
+
+/** The latest result of each write of one batch. */
+class BatchProgress {
+  #writes;
+  #isOrdered;
+  /** @type {(WriteResult | undefined)[]} A write that was not attempted has none. */
+  #results;
+  /** It is infinite once a whole request has failed. */
+  #pause = PAUSE;
+
+  /** @param {import("./causet.js").Write[]} writes @param {boolean} isOrdered */
+  constructor(writes, isOrdered) {
+    this.#writes = writes;
+    this.#isOrdered = isOrdered;
+    this.#results = writes.map(() => undefined);
+  }
+
+  /**
+   * Records the response to the writes with these indexes.
+   * @param {number[]} indexes @param {WriteResult[]} results
+   */
+  record(indexes, results) {
+    for (const [at, result] of results.slice(0, indexes.length).entries()) {
+      const staysInDoubt = result.error && this.#isInDoubt(indexes[at]);
+      this.#results[indexes[at]] = staysInDoubt ? { ...result, happened: "maybe" } : result;
+    }
+  }
+
+  /**
+   * Records that no node has served a repetition, which ends the batch.
+   * @param {number[]} indexes @param {{happened: string, message: string}} error
+   */
+  abandon(indexes, { happened, message: error }) {
+    this.#pause = Infinity;
+    const blank = { version: null, value: null, detail: null, ttl: null };
+    for (const at of happened === "no" ? [] : indexes) {
+      const { key } = this.#writes[at];
+      this.#results[at] = { key, status: 503, error, happened: "maybe", ...blank };
+    }
+  }
+
+  /**
+   * Returns the indexes of the writes to send again, and the pause before that.
+   * @param {number} left The time until the deadline.
+   */
+  nextRound(left) {
+    const [pause, all] = [this.#pause, [...this.#writes.keys()]];
+    let pending = all.filter((at) => isPassing(this.#results[at]));
+    if (pending.length === 0 || pause + REPETITION_MARGIN >= left) return null;
+    this.#pause = Math.min(2 * pause, PAUSE_MAX);
+    if (this.#isOrdered) {
+      if (!this.#results.slice(0, pending[0]).every(hasSucceeded)) return null;
+      pending = all.slice(pending[0]);
+    }
+    return pending.every((at) => this.#isSafe(at)) ? { pending, pause } : null;
+  }
+
+  /** Returns the results, or throws `Incomplete`. */
+  finish() {
+    const results = this.#results.flatMap((it) => it ?? []);
+    if (!this.#results.every(hasSucceeded)) throw new Incomplete(results);
+    return results;
+  }
+
+  /** @param {number} at */
+  #isSafe(at) {
+    const write = this.#writes[at];
+    return !this.#isInDoubt(at) || (write.ifUnchanged === undefined && !mayCountTwice(write));
+  }
+
+  /** @param {number} at */
+  #isInDoubt(at) {
+    return this.#results[at]?.happened === "maybe";
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/options.js
+//
+// Refuses the options that a call does not have, because ignoring one would change its effect.
+// ------------------------------------------------------------------------------------------------
+
+const WRITE_OPTIONS = "ifUnchanged, replicas, signal";
+const PATCH_OPTIONS = "ifUnchanged, ifExists, ttl, expire, replicas, signal";
+const PAGE_OPTIONS = "prefix, after, reverse, values, limit, signal";
+
+/** The form of each call, which ends with the names of its options. */
+const FORMS = {
+  Session: "new Session(nodes, { token, metadata, deadline, preferAvailable, caFile, fetch })",
+  another: "another({ waitForMissing, waivedUntil, failsFast })",
+  get: "get(key, { signal })",
+  put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
+  delete: "delete(key, { ifUnchanged, force, replicas, signal })",
+  touch: `touch(key, ttl, { ${WRITE_OPTIONS} })`,
+  increment: `increment(key, amount, { id, ${PATCH_OPTIONS} })`,
+  updateFields: `updateFields(key, fields, { ${PATCH_OPTIONS} })`,
+  add: `add(key, members, { ${PATCH_OPTIONS} })`,
+  remove: `remove(key, members, { ${PATCH_OPTIONS} })`,
+  getMany: "getMany(keys, { signal })",
+  writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
+  count: "count({ prefix, signal })",
+  deletePrefix: "deletePrefix(prefix, { force, onProgress, signal })",
+  list: `list({ atMost, ${PAGE_OPTIONS} })`,
+  listPage: `listPage({ ${PAGE_OPTIONS} })`,
+  watch: "watch({ prefix, values, cursor, onInterrupt, signal })",
+  mirror: "mirror({ prefix, signal })",
+  waitFor: "waitFor(condition, { signal })",
+};
+
+/**
+ * Returns the options of a call, or throws an error that shows its form.
+ * @template T
+ * @param {keyof FORMS} call @param {T} options @returns {T}
+ */
+function checkedOptions(call, options) {
+  const form = FORMS[call];
+  if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
+  if ("version" in options && form.includes("ifUnchanged")) {
+    throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
+  }
+  const isStray = (/** @type {string} */ name) => !optionsIn(form).includes(name);
+  const stray = Object.keys(options).find(isStray);
+  if (stray !== undefined) throw new TypeError(`there is no option ${stray}; write ${form}`);
+  checkCount("replicas", options.replicas, 1);
+  checkCount("atMost", options.atMost, 0);
+  return options;
+}
+
+/** @param {string} form */
+function optionsIn(form) {
+  return form.slice(form.lastIndexOf("{ ") + 2, -" })".length).split(", ");
+}
+
+/** @param {string} name @param {any} count @param {number} least */
+function checkCount(name, count, least) {
+  if (count === undefined || (Number.isSafeInteger(count) && count >= least)) return;
+  throw new RangeError(`${name} is an integer${least ? " above 0" : ", 0 or more"}, not ${count}`);
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -2313,7 +2570,8 @@ class Mirror {
    * @param {(mirror: import("./causet.js").Mirror) => unknown} condition
    * @param {import("./causet.js").CallOptions} options
    */
-  async waitFor(condition, { signal } = {}) {
+  async waitFor(condition, options = {}) {
+    const { signal } = checkedOptions("waitFor", options);
     while (true) {
       this.#read();
       if (condition(this)) return true;
@@ -2382,72 +2640,6 @@ class Mirror {
   #wake() {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
-}
-
-// ------------------------------------------------------------------------------------------------
-// src/options.js
-//
-// Refuses options that a call would otherwise ignore, where that changes its effect.
-// ------------------------------------------------------------------------------------------------
-
-/** Matches the names that people try for a condition, an expiry or a write concern. */
-const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
-
-const TOUCH_OPTIONS = ["ifUnchanged", "replicas", "signal"];
-const PATCH_OPTIONS = ["ifUnchanged", "ifExists", "ttl", "expire", "replicas", "signal"];
-
-const WRITE_FORMS = {
-  put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
-  delete: "delete(key, { ifUnchanged, force, replicas, signal })",
-  touch: `touch(key, ttl, { ${TOUCH_OPTIONS.join(", ")} })`,
-  increment: `increment(key, amount, { id, ${PATCH_OPTIONS.join(", ")} })`,
-  updateFields: `updateFields(key, fields, { ${PATCH_OPTIONS.join(", ")} })`,
-  add: `add(key, members, { ${PATCH_OPTIONS.join(", ")} })`,
-  remove: `remove(key, members, { ${PATCH_OPTIONS.join(", ")} })`,
-  writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
-};
-
-/** @param {keyof WRITE_FORMS} call @param {import("./causet.js").WriteOptions} options */
-function checkWriteOptions(call, options) {
-  const known = call === "writeMany" ? ["replicas"] : ["ifUnchanged", "ttl", "replicas"];
-  checkOptions(call, options, (name) => MEANINGFUL_NAME.test(name) && !known.includes(name));
-}
-
-/**
- * Refuses every unknown option, because an `id` by another name would count twice.
- * @param {keyof WRITE_FORMS} call @param {import("./causet.js").WriteOptions} options
- */
-function checkPatchOptions(call, options) {
-  const known = call === "touch" ? TOUCH_OPTIONS : [...PATCH_OPTIONS, call === "increment" && "id"];
-  checkOptions(call, options, (name) => !known.includes(name));
-}
-
-/**
- * @param {keyof WRITE_FORMS} call @param {import("./causet.js").WriteOptions} options
- * @param {(name: string) => boolean} isStray
- */
-function checkOptions(call, options, isStray) {
-  const form = WRITE_FORMS[call];
-  if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
-  if ("version" in options) {
-    throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
-  }
-  const stray = Object.keys(options).find(isStray);
-  if (stray) throw new TypeError(`there is no option ${stray}; write ${form}`);
-  const { replicas } = options;
-  if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
-    throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
-  }
-}
-
-/**
- * Refuses a bare prefix, which would be read as no options and select every key.
- * @template T
- * @param {T} options
- */
-function checkedOptions(options) {
-  if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
-  return options;
 }
 
 // ------------------------------------------------------------------------------------------------
@@ -3105,12 +3297,14 @@ class Session {
   #context = new Context();
   #turnstile = new Turnstile();
   #waitForMissing = 0;
+  #failsFast = false;
 
   /**
    * @param {string | URL | Iterable<string | URL> | Cluster} nodes
    * @param {import("./causet.js").SessionOptions} options
    */
   constructor(nodes, options = {}) {
+    checkedOptions("Session", options);
     const list = typeof nodes === "string" || nodes instanceof URL ? [nodes] : nodes;
     this.#cluster = list instanceof Cluster ? list : new Cluster(list, options);
     this.preferAvailable = options.preferAvailable ?? false;
@@ -3125,6 +3319,10 @@ class Session {
     return this.#context.hasWaived;
   }
 
+  get hasWritten() {
+    return this.#context.hasWritten;
+  }
+
   get waivedUntil() {
     return this.#context.waivedUntil;
   }
@@ -3135,7 +3333,8 @@ class Session {
   }
 
   /** @param {string} key @param {import("./causet.js").CallOptions} options */
-  async get(key, { signal } = {}) {
+  async get(key, options = {}) {
+    const { signal } = checkedOptions("get", options);
     return entryOf(key, await this.#ask({ method: "GET", path: keyPath(key) }, signal));
   }
 
@@ -3144,7 +3343,7 @@ class Session {
    * @param {import("./causet.js").PutOptions} options
    */
   async put(key, value, options = {}) {
-    checkWriteOptions("put", options);
+    checkedOptions("put", options);
     const fields = valueField(value) + ttlField(options.ttl);
     return writtenOf(await this.#write(key, { method: "PUT", fields }, options));
   }
@@ -3154,7 +3353,7 @@ class Session {
    * @param {import("./causet.js").WriteOptions} options
    */
   async touch(key, ttl, options = {}) {
-    checkPatchOptions("touch", options);
+    checkedOptions("touch", options);
     const answer = await this.#write(key, { method: "PATCH", fields: expireField(ttl) }, options);
     return answer.status === 404 ? null : patchedOf(answer);
   }
@@ -3164,7 +3363,7 @@ class Session {
    * @param {import("./causet.js").IncrementOptions} options
    */
   async increment(key, amount, options = {}) {
-    checkPatchOptions("increment", options);
+    checkedOptions("increment", options);
     const fields = incrementFields(amount, options.id) + patchOptionFields(options);
     const once = mayCountTwice({ increment: amount, id: options.id });
     const answer = await this.#write(key, { method: "PATCH", fields, once }, options);
@@ -3178,7 +3377,7 @@ class Session {
    * @param {import("./causet.js").PatchOptions} options
    */
   async updateFields(key, fields, options = {}) {
-    checkPatchOptions("updateFields", options);
+    checkedOptions("updateFields", options);
     return this.#patch(key, objectFields(fields), options);
   }
 
@@ -3187,7 +3386,7 @@ class Session {
    * @param {import("./causet.js").PatchOptions} options
    */
   async add(key, members, options = {}) {
-    checkPatchOptions("add", options);
+    checkedOptions("add", options);
     return this.#patch(key, memberFields("add", members), options);
   }
 
@@ -3196,13 +3395,13 @@ class Session {
    * @param {import("./causet.js").PatchOptions} options
    */
   async remove(key, members, options = {}) {
-    checkPatchOptions("remove", options);
+    checkedOptions("remove", options);
     return this.#patch(key, memberFields("remove", members), options);
   }
 
   /** @param {string} key @param {import("./causet.js").DeleteOptions} options */
   async delete(key, options = {}) {
-    checkWriteOptions("delete", options);
+    checkedOptions("delete", options);
     const write = this.#forcesByDefault(options)
       ? { method: "DELETE", fields: forceField(true), unforced: "" }
       : { method: "DELETE", fields: forceField(options.force) };
@@ -3211,7 +3410,8 @@ class Session {
   }
 
   /** @param {Iterable<string>} keys @param {import("./causet.js").CallOptions} options */
-  async getMany(keys, { signal } = {}) {
+  async getMany(keys, options = {}) {
+    const { signal } = checkedOptions("getMany", options);
     if (typeof keys === "string") throw new TypeError("the keys are an array, not a string");
     const fields = `"keys":${JSON.stringify([...keys].map((key) => wellFormed(key, "a key")))},`;
     return entriesOf(await this.#ask({ method: "POST", path: BATCH_GET, fields }, signal));
@@ -3222,18 +3422,37 @@ class Session {
    * @param {import("./causet.js").BatchOptions} options
    */
   async writeMany(writes, options = {}) {
-    checkWriteOptions("writeMany", options);
-    const [list, { ordered = true, replicas, signal }] = [[...writes], options];
-    const body = this.#batchBody(list, Boolean(ordered));
-    const isConditional = list.some((write) => write.ifUnchanged !== undefined);
-    const once = isConditional || list.some(mayCountTwice);
-    const operation = { method: "POST", path: "/batch/write", ...body, once, replicas };
-    return resultsOf(await this.#ask({ ...operation, isConditional }, signal));
+    const { ordered = true, replicas, signal } = checkedOptions("writeMany", options);
+    const [list, began] = [[...writes], now()];
+    // A write's members may be an iterator, which can be read only once.
+    const items = list.map(encodeWrite);
+    const progress = new BatchProgress(list, Boolean(ordered));
+    const send = async (/** @type {number[]} */ indexes) => {
+      const part = indexes.map((at) => list[at]);
+      const body = this.#batchBody(part, indexes.map((at) => items[at]), Boolean(ordered));
+      const isConditional = part.some((write) => write.ifUnchanged !== undefined);
+      const once = isConditional || part.some(mayCountTwice);
+      const operation = { method: "POST", path: "/batch/write", ...body, once, replicas };
+      const answer = await this.#ask({ ...operation, isConditional }, signal, began);
+      progress.record(indexes, resultsOf(answer));
+    };
+    await send([...list.keys()]);
+    const nextRound = () => progress.nextRound(began + this.#cluster.deadline - now());
+    for (let round = nextRound(); round; round = nextRound()) {
+      const [{ pending, pause }, earlier] = [round, this.report];
+      await sleep(pause, signal);
+      await send(pending).catch((error) => {
+        if (!(error instanceof CausetError)) throw error;
+        progress.abandon(pending, error);
+      });
+      this.#context.reportFewestReplicas(earlier);
+    }
+    return progress.finish();
   }
 
   /** @param {import("./causet.js").PrefixOptions} options */
   async count(options = {}) {
-    const { prefix = "", signal } = checkedOptions(options);
+    const { prefix = "", signal } = checkedOptions("count", options);
     let [total, after] = [0, ""];
     do {
       const { members } = await this.#list({ prefix, after, count: "true" }, signal);
@@ -3243,7 +3462,8 @@ class Session {
   }
 
   /** @param {string} prefix @param {import("./causet.js").DeletePrefixOptions} options */
-  async deletePrefix(prefix, { force, onProgress, signal } = {}) {
+  async deletePrefix(prefix, options = {}) {
+    const { force, onProgress, signal } = checkedOptions("deletePrefix", options);
     if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
     let [deleted, after] = [0, ""];
     do {
@@ -3260,20 +3480,22 @@ class Session {
 
   /** @param {import("./causet.js").ListOptions} options */
   async *list(options = {}) {
-    let { after } = checkedOptions(options);
-    do {
-      const page = await this.listPage({ ...options, after });
-      yield* page.items;
-      after = page.after;
-    } while (after !== null);
+    const { atMost = Infinity, limit = PAGE_MAX_KEYS, ...page } = checkedOptions("list", options);
+    for (let left = atMost; left > 0; ) {
+      const { items, after } = await this.listPage({ ...page, limit: limit > left ? left : limit });
+      yield* items;
+      if (after === null) return;
+      [left, page.after] = [left - items.length, after];
+    }
   }
 
   /**
-   * @param {import("./causet.js").ListOptions} options
+   * @param {import("./causet.js").PageOptions} options
    * @returns {Promise<import("./causet.js").Page>}
    */
   async listPage(options = {}) {
-    const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = checkedOptions(options);
+    checkedOptions("listPage", options);
+    const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = options;
     const query = { prefix, limit: `${limit}`, values: `${Boolean(values)}`, after: after ?? "" };
     const answer = await this.#list({ ...query, reverse: options.reverse ? "true" : "" }, signal);
     const texts = parts(answer.texts.get("values") ?? "[]");
@@ -3287,7 +3509,7 @@ class Session {
    * @returns {import("./causet.js").Watch}
    */
   watch(options = {}) {
-    return new Watch(this.#cluster, this.#needed(), checkedOptions(options));
+    return new Watch(this.#cluster, this.#needed(), checkedOptions("watch", options));
   }
 
   /**
@@ -3295,7 +3517,7 @@ class Session {
    * @returns {Promise<import("./causet.js").Mirror>}
    */
   async mirror(options = {}) {
-    const { prefix, signal } = checkedOptions(options);
+    const { prefix, signal } = checkedOptions("mirror", options);
     const needed = this.#needed();
     return Mirror.start((recover) => new Watch(this.#cluster, needed, { prefix, signal }, recover));
   }
@@ -3317,15 +3539,18 @@ class Session {
   /** @param {import("./causet.js").Session} other */
   merge(other) {
     this.restore(other.save());
+    this.#context.hasWritten ||= other.hasWritten;
   }
 
   /**
    * @param {import("./causet.js").WaiverOptions} options
    * @returns {import("./causet.js").Session}
    */
-  another({ waitForMissing = this.#waitForMissing, waivedUntil = 0 } = {}) {
+  another(options = {}) {
+    const { waitForMissing, waivedUntil = 0, failsFast } = checkedOptions("another", options);
     const session = new Session(this.#cluster, { preferAvailable: this.preferAvailable });
-    session.#waitForMissing = waitForMissing;
+    session.#waitForMissing = waitForMissing ?? this.#waitForMissing;
+    session.#failsFast = failsFast ?? this.#failsFast;
     session.#context.waivedUntil = waivedUntil;
     return session;
   }
@@ -3350,10 +3575,12 @@ class Session {
     return this.preferAvailable && force === null && ifUnchanged === undefined;
   }
 
-  /** @param {import("./causet.js").Write[]} writes @param {boolean} ordered */
-  #batchBody(writes, ordered) {
+  /**
+   * @param {import("./causet.js").Write[]} writes @param {string[]} given Their JSON.
+   * @param {boolean} ordered
+   */
+  #batchBody(writes, given, ordered) {
     const fieldsOf = (/** @type {string[]} */ items) => `"writes":[${items}],"ordered":${ordered},`;
-    const given = writes.map(encodeWrite);
     const forces = writes.map((write) => write.delete && this.#forcesByDefault(write));
     if (!forces.some(Boolean)) return { fields: fieldsOf(given) };
     const forced = given.map((it, at) => `{${forceField(forces[at])}${it.slice(1)}`);
@@ -3365,13 +3592,16 @@ class Session {
   }
 
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
-  #ask(operation, signal) {
-    const [needed, options] = [this.#needed(), { signal, began: now() }];
+  async #ask(operation, signal, began = now()) {
+    const [needed, options] = [this.#needed(), { signal, began, failsFast: this.#failsFast }];
     // The wait leaves half of the deadline for the call itself.
     const wait = Math.min(this.#waitForMissing, this.#cluster.deadline / 2);
     const mayWaive = this.preferAvailable && !operation.isConditional;
     const asked = { ...operation, waiver: mayWaive ? new Waiver(this.#context, wait) : undefined };
-    return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
+    const ask = () => this.#cluster.ask(asked, needed, options);
+    const answer = await this.#turnstile.run(ask, signal);
+    this.#context.hasWritten ||= answer.status < 300 && !isRead(operation);
+    return answer;
   }
 
   /**

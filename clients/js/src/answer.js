@@ -4,8 +4,8 @@ import { decode, memberTexts, parseObject, tokenOf } from "./json.js";
 
 /** @typedef {import("./event-stream.js").EventStream} EventStream */
 
-const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
-const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
+export const LEVEL_BLOCKED = "Nodes must be up and upgraded to raise the level";
+export const OWNERS_OUTDATED = "Nodes must be upgraded for this request";
 
 /** A response. */
 export class Answer {

@@ -1,6 +1,5 @@
 // Encodes the writes of a request, and decodes the results of a batch.
 
-import { Incomplete } from "./errors.js";
 import { decode, encode, isObject, memberTexts, parseObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
 import { incrementFields, memberFields, objectFields } from "./patch.js";
@@ -113,14 +112,11 @@ function happenedOf({ status, detail }) {
   return status === 503 && detail ? "maybe" : "no";
 }
 
-/**
- * Throws `Incomplete` if a write has failed.
- * @param {Answer} answer @returns {import("../causet.js").WriteResult[]}
- */
-export function resultsOf({ members, texts }) {
+/** @param {Answer} answer @returns {import("../causet.js").WriteResult[]} */
+export function resultsOf({ texts }) {
   const exact = /** @type {any[]} */ (decode(texts.get("results") ?? "[]"));
   for (const result of exact) result.status = statusOf(result.status, result);
-  const results = exact.map((it) => ({
+  return exact.map((it) => ({
     key: it.key,
     status: it.status,
     version: it.version ? tokenOf(it.version) : null,
@@ -130,6 +126,4 @@ export function resultsOf({ members, texts }) {
     detail: it.detail ?? null,
     ttl: it.ttl ?? null,
   }));
-  if (!members.complete) throw new Incomplete(results);
-  return results;
 }

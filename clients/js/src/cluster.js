@@ -2,8 +2,9 @@
 
 import { TokenSource } from "./access-tokens.js";
 import { Attempt } from "./attempt.js";
-import { Failure } from "./attempt-errors.js";
+import { Failure, Rejected } from "./attempt-errors.js";
 import { Failures } from "./failures.js";
+import { Outage } from "./outage.js";
 import { Peer } from "./peer.js";
 import { Route } from "./route.js";
 import { now, sleep } from "./time.js";
@@ -48,10 +49,17 @@ function baseUrl(address, needsScheme) {
   throw new TypeError(`a node is ${expected}, not ${JSON.stringify(text)}`);
 }
 
+/** @param {unknown} error */
+function isFromNode(error) {
+  const answer = error instanceof Failure || error instanceof Rejected ? error.answer : null;
+  return answer?.isForeign === false;
+}
+
 /** Asks one node after another until one serves the call. */
 export class Cluster {
   #nodes;
   #transport;
+  #outage;
 
   /**
    * @param {Iterable<string | URL>} addresses
@@ -63,6 +71,7 @@ export class Cluster {
     const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
     this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
     this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
+    this.#outage = new Outage(this.#nodes, SILENCE);
     this.deadline = deadline;
     if (urls.size === 0) throw new TypeError("a session needs at least one node");
     if (typeof deadline !== "number" || !(deadline > 0)) {
@@ -72,7 +81,7 @@ export class Cluster {
 
   /**
    * @param {Operation} operation @param {Needed} needed
-   * @param {{signal?: AbortSignal, began?: number}} options
+   * @param {{signal?: AbortSignal, began?: number, failsFast?: boolean}} options
    */
   ask(operation, needed, options) {
     return this.run(
@@ -87,11 +96,14 @@ export class Cluster {
    * @template T
    * @param {Operation} operation
    * @param {(node: Peer, route: Route, limits: Limits) => Promise<T>} attempt
-   * @param {{signal?: AbortSignal, last?: Peer, began?: number}} options `last` follows the other
-   *   healthy nodes. The deadline counts from `began`.
+   * @param {{signal?: AbortSignal, last?: Peer, began?: number, failsFast?: boolean}} options
+   *   `last` follows the other healthy nodes. The deadline counts from `began`.
    */
-  async run(operation, attempt, { signal, last, began = now() }) {
+  async run(operation, attempt, { signal, last, began = now(), failsFast }) {
     signal?.throwIfAborted();
+    if (failsFast && this.#outage.hasBegun) {
+      await this.#outage.check(`${operation.method} ${operation.path}`);
+    }
     const deadline = began + this.deadline;
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const againMargin = operation.once ? Math.min(ONCE_MARGIN, this.deadline / 4) : 0;
@@ -109,11 +121,13 @@ export class Cluster {
       try {
         const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
         [node.restsUntil, node.isSilent] = [0, false];
+        this.#outage.end();
         // A denial counts only now: a request that all nodes deny must not change their order.
         for (const denier of failures.denials.keys()) denier.restsUntil = now() + REST;
         return result;
       } catch (error) {
         signal?.throwIfAborted();
+        if (isFromNode(error)) this.#outage.end();
         node.isSilent = error instanceof Failure && !error.answer;
         if (error instanceof Failure) {
           failures.record(node, error, now() >= deadline - RETRY_MARGIN);
@@ -124,9 +138,11 @@ export class Cluster {
         }
       }
       if (!failures.denials.has(node)) node.restsUntil = now() + REST;
-      if (failures.isFinal) break;
+      if (failures.isFinal) throw failures.error();
     }
-    throw failures.error();
+    const error = failures.error();
+    this.#outage.suspect(error, began);
+    throw error;
   }
 
   /**

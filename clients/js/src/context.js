@@ -80,6 +80,7 @@ export class Context {
   #opaque = new Set();
   /** @type {Report} */
   report = { missing: null, lost: null, replicas: null, replicasRequested: null, snapshot: null };
+  hasWritten = false;
   /** Some call was served without a write that the session depends on. */
   hasWaived = false;
   /** The session has stopped waiting for missing writes up to this timestamp. */
@@ -116,6 +117,15 @@ export class Context {
     if (missing === null) return;
     this.hasWaived = true;
     this.waivedUntil = Math.max(this.waivedUntil, this.#known?.clocks.stamp ?? 0);
+  }
+
+  /**
+   * Makes the report that of a call whose `earlier` request may have reached fewer replicas.
+   * @param {Report} earlier
+   */
+  reportFewestReplicas({ replicas, replicasRequested }) {
+    if (replicas === null || replicas >= (this.report.replicas ?? Infinity)) return;
+    this.report = { ...this.report, replicas, replicasRequested };
   }
 
   /** @param {string} token */

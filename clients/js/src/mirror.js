@@ -4,6 +4,7 @@
 // next `synced`. Readers therefore never see a half-filled copy.
 
 import { Denied, Unsatisfied } from "./errors.js";
+import { checkedOptions } from "./options.js";
 import { abortable, now } from "./time.js";
 
 /** @typedef {import("../causet.js").Json} Json */
@@ -72,7 +73,8 @@ export class Mirror {
    * @param {(mirror: import("../causet.js").Mirror) => unknown} condition
    * @param {import("../causet.js").CallOptions} options
    */
-  async waitFor(condition, { signal } = {}) {
+  async waitFor(condition, options = {}) {
+    const { signal } = checkedOptions("waitFor", options);
     while (true) {
       this.#read();
       if (condition(this)) return true;

@@ -1,63 +1,60 @@
-// Refuses options that a call would otherwise ignore, where that changes its effect.
+// Refuses the options that a call does not have, because ignoring one would change its effect.
 
 import { isObject } from "./json.js";
 
-/** Matches the names that people try for a condition, an expiry or a write concern. */
-const MEANINGFUL_NAME = /^(if|ttl|expir|version|replica|(cas|ex|px|nx|xx)$)/i;
+const WRITE_OPTIONS = "ifUnchanged, replicas, signal";
+const PATCH_OPTIONS = "ifUnchanged, ifExists, ttl, expire, replicas, signal";
+const PAGE_OPTIONS = "prefix, after, reverse, values, limit, signal";
 
-const TOUCH_OPTIONS = ["ifUnchanged", "replicas", "signal"];
-const PATCH_OPTIONS = ["ifUnchanged", "ifExists", "ttl", "expire", "replicas", "signal"];
-
-const WRITE_FORMS = {
+/** The form of each call, which ends with the names of its options. */
+const FORMS = {
+  Session: "new Session(nodes, { token, metadata, deadline, preferAvailable, caFile, fetch })",
+  another: "another({ waitForMissing, waivedUntil, failsFast })",
+  get: "get(key, { signal })",
   put: "put(key, value, { ifUnchanged, ttl, replicas, signal })",
   delete: "delete(key, { ifUnchanged, force, replicas, signal })",
-  touch: `touch(key, ttl, { ${TOUCH_OPTIONS.join(", ")} })`,
-  increment: `increment(key, amount, { id, ${PATCH_OPTIONS.join(", ")} })`,
-  updateFields: `updateFields(key, fields, { ${PATCH_OPTIONS.join(", ")} })`,
-  add: `add(key, members, { ${PATCH_OPTIONS.join(", ")} })`,
-  remove: `remove(key, members, { ${PATCH_OPTIONS.join(", ")} })`,
+  touch: `touch(key, ttl, { ${WRITE_OPTIONS} })`,
+  increment: `increment(key, amount, { id, ${PATCH_OPTIONS} })`,
+  updateFields: `updateFields(key, fields, { ${PATCH_OPTIONS} })`,
+  add: `add(key, members, { ${PATCH_OPTIONS} })`,
+  remove: `remove(key, members, { ${PATCH_OPTIONS} })`,
+  getMany: "getMany(keys, { signal })",
   writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
+  count: "count({ prefix, signal })",
+  deletePrefix: "deletePrefix(prefix, { force, onProgress, signal })",
+  list: `list({ atMost, ${PAGE_OPTIONS} })`,
+  listPage: `listPage({ ${PAGE_OPTIONS} })`,
+  watch: "watch({ prefix, values, cursor, onInterrupt, signal })",
+  mirror: "mirror({ prefix, signal })",
+  waitFor: "waitFor(condition, { signal })",
 };
 
-/** @param {keyof WRITE_FORMS} call @param {import("../causet.js").WriteOptions} options */
-export function checkWriteOptions(call, options) {
-  const known = call === "writeMany" ? ["replicas"] : ["ifUnchanged", "ttl", "replicas"];
-  checkOptions(call, options, (name) => MEANINGFUL_NAME.test(name) && !known.includes(name));
-}
-
 /**
- * Refuses every unknown option, because an `id` by another name would count twice.
- * @param {keyof WRITE_FORMS} call @param {import("../causet.js").WriteOptions} options
+ * Returns the options of a call, or throws an error that shows its form.
+ * @template T
+ * @param {keyof FORMS} call @param {T} options @returns {T}
  */
-export function checkPatchOptions(call, options) {
-  const known = call === "touch" ? TOUCH_OPTIONS : [...PATCH_OPTIONS, call === "increment" && "id"];
-  checkOptions(call, options, (name) => !known.includes(name));
-}
-
-/**
- * @param {keyof WRITE_FORMS} call @param {import("../causet.js").WriteOptions} options
- * @param {(name: string) => boolean} isStray
- */
-function checkOptions(call, options, isStray) {
-  const form = WRITE_FORMS[call];
+export function checkedOptions(call, options) {
+  const form = FORMS[call];
   if (!isObject(options)) throw new TypeError(`the options are an object, as in ${form}`);
-  if ("version" in options) {
+  if ("version" in options && form.includes("ifUnchanged")) {
     throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
   }
+  const isStray = (/** @type {string} */ name) => !optionsIn(form).includes(name);
   const stray = Object.keys(options).find(isStray);
-  if (stray) throw new TypeError(`there is no option ${stray}; write ${form}`);
-  const { replicas } = options;
-  if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
-    throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
-  }
+  if (stray !== undefined) throw new TypeError(`there is no option ${stray}; write ${form}`);
+  checkCount("replicas", options.replicas, 1);
+  checkCount("atMost", options.atMost, 0);
+  return options;
 }
 
-/**
- * Refuses a bare prefix, which would be read as no options and select every key.
- * @template T
- * @param {T} options
- */
-export function checkedOptions(options) {
-  if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
-  return options;
+/** @param {string} form */
+function optionsIn(form) {
+  return form.slice(form.lastIndexOf("{ ") + 2, -" })".length).split(", ");
+}
+
+/** @param {string} name @param {any} count @param {number} least */
+function checkCount(name, count, least) {
+  if (count === undefined || (Number.isSafeInteger(count) && count >= least)) return;
+  throw new RangeError(`${name} is an integer${least ? " above 0" : ", 0 or more"}, not ${count}`);
 }

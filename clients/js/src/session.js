@@ -1,17 +1,18 @@
 // The interface: a session's reads, writes, lists and watches, and the metadata that orders them.
 
-import { BATCH_GET, Needed } from "./attempt.js";
+import { BATCH_GET, Needed, isRead } from "./attempt.js";
 import { conditionField, encodeWrite, entriesOf, resultsOf, valueField } from "./batch.js";
+import { BatchProgress } from "./batch-progress.js";
 import { expireField, forceField, patchOptionFields, statusOf, ttlField } from "./batch.js";
 import { Cluster } from "./cluster.js";
 import { Context } from "./context.js";
-import { KeyChanged } from "./errors.js";
+import { CausetError, KeyChanged } from "./errors.js";
 import { decode, isObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
 import { Mirror } from "./mirror.js";
-import { checkPatchOptions, checkWriteOptions, checkedOptions } from "./options.js";
+import { checkedOptions } from "./options.js";
 import { incrementFields, mayCountTwice, memberFields, objectFields } from "./patch.js";
-import { now } from "./time.js";
+import { now, sleep } from "./time.js";
 import { Turnstile } from "./turnstile.js";
 import { Waiver } from "./waiver.js";
 import { Watch } from "./watch.js";
@@ -65,12 +66,14 @@ export class Session {
   #context = new Context();
   #turnstile = new Turnstile();
   #waitForMissing = 0;
+  #failsFast = false;
 
   /**
    * @param {string | URL | Iterable<string | URL> | Cluster} nodes
    * @param {import("../causet.js").SessionOptions} options
    */
   constructor(nodes, options = {}) {
+    checkedOptions("Session", options);
     const list = typeof nodes === "string" || nodes instanceof URL ? [nodes] : nodes;
     this.#cluster = list instanceof Cluster ? list : new Cluster(list, options);
     this.preferAvailable = options.preferAvailable ?? false;
@@ -85,6 +88,10 @@ export class Session {
     return this.#context.hasWaived;
   }
 
+  get hasWritten() {
+    return this.#context.hasWritten;
+  }
+
   get waivedUntil() {
     return this.#context.waivedUntil;
   }
@@ -95,7 +102,8 @@ export class Session {
   }
 
   /** @param {string} key @param {import("../causet.js").CallOptions} options */
-  async get(key, { signal } = {}) {
+  async get(key, options = {}) {
+    const { signal } = checkedOptions("get", options);
     return entryOf(key, await this.#ask({ method: "GET", path: keyPath(key) }, signal));
   }
 
@@ -104,7 +112,7 @@ export class Session {
    * @param {import("../causet.js").PutOptions} options
    */
   async put(key, value, options = {}) {
-    checkWriteOptions("put", options);
+    checkedOptions("put", options);
     const fields = valueField(value) + ttlField(options.ttl);
     return writtenOf(await this.#write(key, { method: "PUT", fields }, options));
   }
@@ -114,7 +122,7 @@ export class Session {
    * @param {import("../causet.js").WriteOptions} options
    */
   async touch(key, ttl, options = {}) {
-    checkPatchOptions("touch", options);
+    checkedOptions("touch", options);
     const answer = await this.#write(key, { method: "PATCH", fields: expireField(ttl) }, options);
     return answer.status === 404 ? null : patchedOf(answer);
   }
@@ -124,7 +132,7 @@ export class Session {
    * @param {import("../causet.js").IncrementOptions} options
    */
   async increment(key, amount, options = {}) {
-    checkPatchOptions("increment", options);
+    checkedOptions("increment", options);
     const fields = incrementFields(amount, options.id) + patchOptionFields(options);
     const once = mayCountTwice({ increment: amount, id: options.id });
     const answer = await this.#write(key, { method: "PATCH", fields, once }, options);
@@ -138,7 +146,7 @@ export class Session {
    * @param {import("../causet.js").PatchOptions} options
    */
   async updateFields(key, fields, options = {}) {
-    checkPatchOptions("updateFields", options);
+    checkedOptions("updateFields", options);
     return this.#patch(key, objectFields(fields), options);
   }
 
@@ -147,7 +155,7 @@ export class Session {
    * @param {import("../causet.js").PatchOptions} options
    */
   async add(key, members, options = {}) {
-    checkPatchOptions("add", options);
+    checkedOptions("add", options);
     return this.#patch(key, memberFields("add", members), options);
   }
 
@@ -156,13 +164,13 @@ export class Session {
    * @param {import("../causet.js").PatchOptions} options
    */
   async remove(key, members, options = {}) {
-    checkPatchOptions("remove", options);
+    checkedOptions("remove", options);
     return this.#patch(key, memberFields("remove", members), options);
   }
 
   /** @param {string} key @param {import("../causet.js").DeleteOptions} options */
   async delete(key, options = {}) {
-    checkWriteOptions("delete", options);
+    checkedOptions("delete", options);
     const write = this.#forcesByDefault(options)
       ? { method: "DELETE", fields: forceField(true), unforced: "" }
       : { method: "DELETE", fields: forceField(options.force) };
@@ -171,7 +179,8 @@ export class Session {
   }
 
   /** @param {Iterable<string>} keys @param {import("../causet.js").CallOptions} options */
-  async getMany(keys, { signal } = {}) {
+  async getMany(keys, options = {}) {
+    const { signal } = checkedOptions("getMany", options);
     if (typeof keys === "string") throw new TypeError("the keys are an array, not a string");
     const fields = `"keys":${JSON.stringify([...keys].map((key) => wellFormed(key, "a key")))},`;
     return entriesOf(await this.#ask({ method: "POST", path: BATCH_GET, fields }, signal));
@@ -182,18 +191,37 @@ export class Session {
    * @param {import("../causet.js").BatchOptions} options
    */
   async writeMany(writes, options = {}) {
-    checkWriteOptions("writeMany", options);
-    const [list, { ordered = true, replicas, signal }] = [[...writes], options];
-    const body = this.#batchBody(list, Boolean(ordered));
-    const isConditional = list.some((write) => write.ifUnchanged !== undefined);
-    const once = isConditional || list.some(mayCountTwice);
-    const operation = { method: "POST", path: "/batch/write", ...body, once, replicas };
-    return resultsOf(await this.#ask({ ...operation, isConditional }, signal));
+    const { ordered = true, replicas, signal } = checkedOptions("writeMany", options);
+    const [list, began] = [[...writes], now()];
+    // A write's members may be an iterator, which can be read only once.
+    const items = list.map(encodeWrite);
+    const progress = new BatchProgress(list, Boolean(ordered));
+    const send = async (/** @type {number[]} */ indexes) => {
+      const part = indexes.map((at) => list[at]);
+      const body = this.#batchBody(part, indexes.map((at) => items[at]), Boolean(ordered));
+      const isConditional = part.some((write) => write.ifUnchanged !== undefined);
+      const once = isConditional || part.some(mayCountTwice);
+      const operation = { method: "POST", path: "/batch/write", ...body, once, replicas };
+      const answer = await this.#ask({ ...operation, isConditional }, signal, began);
+      progress.record(indexes, resultsOf(answer));
+    };
+    await send([...list.keys()]);
+    const nextRound = () => progress.nextRound(began + this.#cluster.deadline - now());
+    for (let round = nextRound(); round; round = nextRound()) {
+      const [{ pending, pause }, earlier] = [round, this.report];
+      await sleep(pause, signal);
+      await send(pending).catch((error) => {
+        if (!(error instanceof CausetError)) throw error;
+        progress.abandon(pending, error);
+      });
+      this.#context.reportFewestReplicas(earlier);
+    }
+    return progress.finish();
   }
 
   /** @param {import("../causet.js").PrefixOptions} options */
   async count(options = {}) {
-    const { prefix = "", signal } = checkedOptions(options);
+    const { prefix = "", signal } = checkedOptions("count", options);
     let [total, after] = [0, ""];
     do {
       const { members } = await this.#list({ prefix, after, count: "true" }, signal);
@@ -203,7 +231,8 @@ export class Session {
   }
 
   /** @param {string} prefix @param {import("../causet.js").DeletePrefixOptions} options */
-  async deletePrefix(prefix, { force, onProgress, signal } = {}) {
+  async deletePrefix(prefix, options = {}) {
+    const { force, onProgress, signal } = checkedOptions("deletePrefix", options);
     if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
     let [deleted, after] = [0, ""];
     do {
@@ -220,20 +249,22 @@ export class Session {
 
   /** @param {import("../causet.js").ListOptions} options */
   async *list(options = {}) {
-    let { after } = checkedOptions(options);
-    do {
-      const page = await this.listPage({ ...options, after });
-      yield* page.items;
-      after = page.after;
-    } while (after !== null);
+    const { atMost = Infinity, limit = PAGE_MAX_KEYS, ...page } = checkedOptions("list", options);
+    for (let left = atMost; left > 0; ) {
+      const { items, after } = await this.listPage({ ...page, limit: limit > left ? left : limit });
+      yield* items;
+      if (after === null) return;
+      [left, page.after] = [left - items.length, after];
+    }
   }
 
   /**
-   * @param {import("../causet.js").ListOptions} options
+   * @param {import("../causet.js").PageOptions} options
    * @returns {Promise<import("../causet.js").Page>}
    */
   async listPage(options = {}) {
-    const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = checkedOptions(options);
+    checkedOptions("listPage", options);
+    const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = options;
     const query = { prefix, limit: `${limit}`, values: `${Boolean(values)}`, after: after ?? "" };
     const answer = await this.#list({ ...query, reverse: options.reverse ? "true" : "" }, signal);
     const texts = parts(answer.texts.get("values") ?? "[]");
@@ -247,7 +278,7 @@ export class Session {
    * @returns {import("../causet.js").Watch}
    */
   watch(options = {}) {
-    return new Watch(this.#cluster, this.#needed(), checkedOptions(options));
+    return new Watch(this.#cluster, this.#needed(), checkedOptions("watch", options));
   }
 
   /**
@@ -255,7 +286,7 @@ export class Session {
    * @returns {Promise<import("../causet.js").Mirror>}
    */
   async mirror(options = {}) {
-    const { prefix, signal } = checkedOptions(options);
+    const { prefix, signal } = checkedOptions("mirror", options);
     const needed = this.#needed();
     return Mirror.start((recover) => new Watch(this.#cluster, needed, { prefix, signal }, recover));
   }
@@ -277,15 +308,18 @@ export class Session {
   /** @param {import("../causet.js").Session} other */
   merge(other) {
     this.restore(other.save());
+    this.#context.hasWritten ||= other.hasWritten;
   }
 
   /**
    * @param {import("../causet.js").WaiverOptions} options
    * @returns {import("../causet.js").Session}
    */
-  another({ waitForMissing = this.#waitForMissing, waivedUntil = 0 } = {}) {
+  another(options = {}) {
+    const { waitForMissing, waivedUntil = 0, failsFast } = checkedOptions("another", options);
     const session = new Session(this.#cluster, { preferAvailable: this.preferAvailable });
-    session.#waitForMissing = waitForMissing;
+    session.#waitForMissing = waitForMissing ?? this.#waitForMissing;
+    session.#failsFast = failsFast ?? this.#failsFast;
     session.#context.waivedUntil = waivedUntil;
     return session;
   }
@@ -310,10 +344,12 @@ export class Session {
     return this.preferAvailable && force === null && ifUnchanged === undefined;
   }
 
-  /** @param {import("../causet.js").Write[]} writes @param {boolean} ordered */
-  #batchBody(writes, ordered) {
+  /**
+   * @param {import("../causet.js").Write[]} writes @param {string[]} given Their JSON.
+   * @param {boolean} ordered
+   */
+  #batchBody(writes, given, ordered) {
     const fieldsOf = (/** @type {string[]} */ items) => `"writes":[${items}],"ordered":${ordered},`;
-    const given = writes.map(encodeWrite);
     const forces = writes.map((write) => write.delete && this.#forcesByDefault(write));
     if (!forces.some(Boolean)) return { fields: fieldsOf(given) };
     const forced = given.map((it, at) => `{${forceField(forces[at])}${it.slice(1)}`);
@@ -325,13 +361,16 @@ export class Session {
   }
 
   /** @param {Operation} operation @param {AbortSignal | undefined} signal */
-  #ask(operation, signal) {
-    const [needed, options] = [this.#needed(), { signal, began: now() }];
+  async #ask(operation, signal, began = now()) {
+    const [needed, options] = [this.#needed(), { signal, began, failsFast: this.#failsFast }];
     // The wait leaves half of the deadline for the call itself.
     const wait = Math.min(this.#waitForMissing, this.#cluster.deadline / 2);
     const mayWaive = this.preferAvailable && !operation.isConditional;
     const asked = { ...operation, waiver: mayWaive ? new Waiver(this.#context, wait) : undefined };
-    return this.#turnstile.run(() => this.#cluster.ask(asked, needed, options), signal);
+    const ask = () => this.#cluster.ask(asked, needed, options);
+    const answer = await this.#turnstile.run(ask, signal);
+    this.#context.hasWritten ||= answer.status < 300 && !isRead(operation);
+    return answer;
   }
 
   /**

@@ -171,7 +171,8 @@ test("the deletes of a prefix are forced like others", async (t) => {
     [true, undefined, true],
     [true, false, undefined],
   ]) {
-    const { url, requests } = await pretender(t, served(1, '"keys":["k"]'), batchOf());
+    const deleted = batchOf({ key: "k", status: 200 });
+    const { url, requests } = await pretender(t, served(1, '"keys":["k"]'), deleted);
     await new Session(url, { preferAvailable }).deletePrefix("k", { force });
     assert.equal(sent(requests[1]).writes[0].force, expected);
   }

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 
 import { patientClient } from "./client.js";
-import { metadata, pretender, refusal, served, until } from "./pretender.js";
+import { collect, metadata, pretender, refusal, served, until } from "./pretender.js";
 import { VirtualWorld } from "./virtual.js";
 
 const { RawJson, Session, Undecodable } = patientClient();
@@ -79,6 +79,40 @@ test("options that a write would ignore are refused with the right form", async 
   }
   await assert.rejects(session.put("k", 1, { replicas: 0 }), RangeError);
   assert.deepEqual(requests, []);
+});
+
+test("every call refuses an option that it does not have", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  const session = new Session(url);
+  const calls = {
+    prefx: () => session.count({ prefx: "a" }),
+    descending: () => session.listPage({ descending: true }),
+    atMost: () => session.listPage({ atMost: 1 }),
+    max: () => collect(session.list({ max: 1 })),
+    timeout: () => session.get("a", { timeout: 1 }),
+    values: () => session.getMany(["a"], { values: false }),
+    dryRun: () => session.deletePrefix("a", { dryRun: true }),
+    since: () => collect(session.watch({ since: "" })),
+    start: () => session.mirror({ start: "a" }),
+    atomic: () => session.writeMany([{ key: "a", value: 1 }], { atomic: true }),
+    deadlineMs: () => new Session(url, { deadlineMs: 1 }),
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    const refused = { name: "TypeError", message: RegExp(`no option ${name}; write `) };
+    await assert.rejects(async () => call(), refused);
+  }
+  assert.deepEqual(requests, []);
+});
+
+test("a list ends after `atMost` items, and asks for no more", async (t) => {
+  const pages = ['"keys":["e","d"],"after":"d"', '"keys":["c"],"after":"c"'];
+  const { url, requests } = await pretender(t, ...pages.map((page) => served(1, page)));
+  const session = new Session(url);
+  const newest = await collect(session.list({ reverse: true, limit: 2, atMost: 3 }));
+  assert.deepEqual(newest.map(({ key }) => key), ["e", "d", "c"]);
+  assert.deepEqual(await collect(session.list({ atMost: 0 })), []);
+  assert.deepEqual(requests.map((it) => /limit=(\d+)/.exec(it.url)[1]), ["2", "1"]);
+  await assert.rejects(collect(session.list({ atMost: -1 })), RangeError);
 });
 
 test("tokens of the known shape are merged by the maximum of each entry", () => {

@@ -18,9 +18,14 @@ async function serve(causet, { pathname, searchParams }) {
   return { value: entry?.value ?? null, stale: causet.mayBeStale };
 }
 
+function cacheControl({ searchParams }) {
+  return searchParams.has("cache") ? { "Cache-Control": searchParams.get("cache") } : {};
+}
+
 const middleware = causalMiddleware(options);
 const handler = causalHandler(options, async (request, causet) => {
-  return Response.json(await serve(causet, new URL(request.url)));
+  const url = new URL(request.url);
+  return Response.json(await serve(causet, url), { headers: cacheControl(url) });
 });
 
 createServer(async (req, res) => {
@@ -28,10 +33,15 @@ createServer(async (req, res) => {
   res.setHeader("Access-Control-Allow-Origin", req.headers.origin ?? "*");
   res.setHeader("Access-Control-Allow-Credentials", "true");
   if (KIND === "Express") {
-    middleware(req, res, async () => res.end(JSON.stringify(await serve(req.causet, url))));
+    middleware(req, res, async () => {
+      const body = JSON.stringify(await serve(req.causet, url));
+      res.writeHead(200, { ...cacheControl(url), "Content-Length": body.length }).end(body);
+    });
   } else {
     const response = await handler(new Request(url, { method: req.method, headers: req.headers }));
     res.setHeader("Set-Cookie", response.headers.getSetCookie());
+    const directives = response.headers.get("Cache-Control");
+    if (directives) res.setHeader("Cache-Control", directives);
     res.end(await response.text());
   }
 }).listen(PORT, "127.0.0.1");

@@ -13,44 +13,58 @@ import { VirtualWorld } from "./virtual.js";
 const FIXTURE = JSON.parse(
   readFileSync(new URL("../../../tests/fixtures/cookie-1.json", import.meta.url)),
 );
+const CACHING = JSON.parse(readFileSync(new URL("../../caching-cases.json", import.meta.url)));
 const DEFAULTS = { session: new Session("127.0.0.1:1"), secret: "secret" };
 
 function seen(writers, stamp = 5) {
   return { stamp, clocks: { "0/1": Object.fromEntries([...writers].map((it) => [it, stamp])) } };
 }
 
-/** Each returns a function that serves one request by `act`, and returns the `Set-Cookie`s. */
+/** Returns the work of a request that writes, and then depends on this metadata. */
+function writes(metadata) {
+  return (causet) => causet.merge({ save: () => JSON.stringify(metadata), hasWritten: true });
+}
+
+/**
+ * Each returns a function that serves one request for `/page` by `act`. It returns the
+ * `Set-Cookie`s, with the `cacheControl` of the response, whose own headers are `given`.
+ */
 const KINDS = {
   express(options) {
     const middleware = causalMiddleware({ ...DEFAULTS, ...options });
-    return async (headers, act) => {
-      const [req, set] = [{ headers }, {}];
-      const setHeader = (name, value) => (set[name] = value);
-      const res = { writeHead() {}, getHeader: (name) => set[name], setHeader };
+    return async (headers, act, given) => {
+      const [req, set] = [{ headers, url: "/page?a" }, { ...given }];
+      const setHeader = (name, value) => (set[name.toLowerCase()] = value);
+      const res = { writeHead() {}, getHeader: (name) => set[name.toLowerCase()], setHeader };
       await new Promise((next) => middleware(req, res, next));
       await act(req.causet);
       res.writeHead(200);
-      return set["Set-Cookie"] ?? [];
+      return withCacheControl(set["set-cookie"] ?? [], set["cache-control"]);
     };
   },
   fetch(options) {
-    const handler = causalHandler({ ...DEFAULTS, ...options }, async (_, causet, act) => {
+    const handler = causalHandler({ ...DEFAULTS, ...options }, async (_, causet, act, headers) => {
       await act(causet);
-      return Response.redirect("http://localhost/next");
+      return headers ? new Response("", { headers }) : Response.redirect("http://localhost/next");
     });
-    return async (headers, act) => {
-      const response = await handler(new Request("http://localhost/", { headers }), act);
-      assert.equal(response.headers.get("location"), "http://localhost/next");
-      return response.headers.getSetCookie();
+    return async (headers, act, given) => {
+      const response = await handler(new Request("http://localhost/page", { headers }), act, given);
+      if (!given) assert.equal(response.headers.get("location"), "http://localhost/next");
+      const cacheControl = response.headers.get("cache-control");
+      return withCacheControl(response.headers.getSetCookie(), cacheControl);
     };
   },
 };
 
+function withCacheControl(cookies, value) {
+  return Object.defineProperty(cookies, "cacheControl", { value });
+}
+
 class Jar extends Map {
-  send(server, act, headers = {}) {
+  send(server, act, headers = {}, given = undefined) {
     const cookie = [...this].map((pair) => pair.join("=")).join("; ");
     const learn = (causet) => causet.restore(JSON.stringify({ ...act, read: Math.random() }));
-    return server({ cookie, ...headers }, typeof act === "function" ? act : learn);
+    return server({ cookie, ...headers }, typeof act === "function" ? act : learn, given);
   }
 
   apply(headers) {
@@ -112,7 +126,8 @@ for (const [kind, server] of Object.entries(KINDS)) {
 
     test("a bad option is named", () => {
       const bad = { secret: undefined, wait: "5", strict: "no", cookieName: "a;", wiat: 1 };
-      for (const [name, value] of Object.entries({ ...bad, session: [], sameSite: "x" })) {
+      const cases = { ...bad, session: [], sameSite: "x", exempt: "/" };
+      for (const [name, value] of Object.entries(cases)) {
         assert.throws(() => server({ [name]: value }), new RegExp(name));
       }
     });
@@ -123,24 +138,78 @@ for (const [kind, server] of Object.entries(KINDS)) {
       assert.deepEqual(await (await new Jar().visit(one, seen("ab"))).send(one, seen("ba")), []);
     });
 
-    test("parallel responses lose nothing, and leave one cookie for each process", async () => {
-      const servers = [server(), server()];
-      const jar = await new Jar().visit(servers[0], seen("a"));
-      const send = (writer, at) => jar.send(servers[at % 2], seen(writer));
-      const responses = await Promise.all([..."bcdefg"].map(send));
+    test("a read of stable writes sets no cookie, unless the middleware is strict", async () => {
+      const stable = { stamp: 9, base: 9, clocks: {} };
+      assert.deepEqual(await new Jar().send(server(), stable), []);
+      assert.equal((await new Jar().send(server({ strict: true }), stable)).length, 1);
+      assert.equal((await new Jar().send(server(), writes(stable))).length, 1);
+    });
+
+    test("a response for a shared cache has no cookie, or becomes private", async () => {
+      const one = server();
+      for (const { is_shared: isShared, ...given } of CACHING) {
+        const read = await new Jar().send(one, seen("a"), {}, given);
+        assert.equal(read.length, isShared ? 0 : 1, JSON.stringify(given));
+        assert.equal(read.cacheControl, given["cache-control"]);
+        const written = await new Jar().send(one, writes(seen("a")), {}, given);
+        assert.equal(written.length, 1);
+        if (isShared) assert.match(written.cacheControl, /^private(?!.*(public|s-maxage|private))/i);
+        else assert.equal(written.cacheControl, given["cache-control"]);
+      }
+    });
+
+    test("an exempt path reads the cookie, and sets none", async () => {
+      const exempt = server({ exempt: ["/pa"] });
+      const jar = await new Jar().visit(server(), seen("a"));
+      assert.equal(await jar.writers(exempt), "a");
+      assert.deepEqual(await jar.send(exempt, writes(seen("b"))), []);
+      assert.equal((await jar.send(server({ exempt: ["/x"] }), seen("b"))).length, 2);
+    });
+
+    test("the parallel writes of one process lose nothing in any order, nor to reads", async () => {
+      const one = server();
+      const jar = await new Jar().visit(one, writes(seen("a")));
+      const write = (writer) => jar.send(one, writes(seen(writer)));
+      const responses = await Promise.all([..."bcdefg"].map(write));
+      for (let read = 0; read < 100; read++) responses.push(await jar.send(server(), seen("a", 9)));
       const reversed = new Jar(jar).apply([...responses].reverse().flat());
-      assert.equal(await reversed.writers(servers[0]), "abcdefg");
-      assert.equal(await jar.apply(responses.flat()).writers(servers[0]), "abcdefg");
-      const sequential = await new Jar().visit(servers[0], seen("a"));
-      const burst = [];
-      for (const it of "bcdefg") burst.push(...(await sequential.send(servers[0], seen(it))));
-      assert.equal(sequential.apply(burst).size, 1);
+      assert.equal(await reversed.writers(one), "abcdefg");
+      assert.equal(await jar.apply(responses.flat()).writers(one), "abcdefg");
+      assert.equal((await jar.visit(one, writes(seen("h")))).size, 1);
+    });
+
+    test("no burst at any number of processes takes the cookies beyond 8 KiB", async () => {
+      for (const writers of ["a", "abcdefghijklmnopqrstuvwxyz"]) {
+        const jar = await new Jar().visit(server(), seen("a"));
+        const metadata = (at) => seen([...writers].map((it) => it.repeat(30)), 1e15 + at);
+        const send = (_, at) => jar.send(server(), at % 2 ? metadata(at) : writes(metadata(at)));
+        jar.apply((await Promise.all(Array.from({ length: 200 }, send))).flat());
+        assert.ok([...jar].join("; ").length < 7000, `${jar.size} cookies`);
+      }
+    });
+
+    test("after a call has found no node, others fail at once until one responds", async () => {
+      let isDown = true;
+      const world = new VirtualWorld();
+      const node = world.node((_, response) => {
+        response.writeHead(isDown ? 502 : 200, { "Causal-Metadata": "{}" });
+        response.end(isDown ? "" : JSON.stringify({ value: 1, "causal-metadata": seen("") }));
+      });
+      const one = server({ session: new world.client.Session(node.url) });
+      const read = () => new Jar().send(one, (causet) => causet.get("a"));
+      await assert.rejects(read(), world.client.Unavailable);
+      assert.ok(node.requests.length > 5);
+      node.requests.length = 0;
+      await assert.rejects(read(), /was not done: no node has responded since/);
+      assert.equal(node.requests.length, 1, "only the probe");
+      isDown = false;
+      await read();
     });
 
     test("visitors without a cookie share nothing", async () => {
       const one = server();
-      await new Jar().visit(one, seen("a"));
-      assert.equal(await (await new Jar().visit(one, seen("b"))).writers(one), "b");
+      await new Jar().visit(one, writes(seen("a")));
+      assert.equal(await (await new Jar().visit(one, writes(seen("b")))).writers(one), "b");
     });
 
     test("a cookie stays small, and keeps the newest writes", async (t) => {

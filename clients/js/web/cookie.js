@@ -52,10 +52,11 @@ export function parseCookies(header, prefix) {
   });
 }
 
-/** @param {string} prefix */
-export function newName(prefix) {
-  return `${prefix}.${toBase64(crypto.getRandomValues(new Uint8Array(6)))}`;
-}
+/**
+ * Returns the bytes that a cookie with this unsigned value takes in a `Cookie` header.
+ * @param {string} prefix @param {string} value
+ */
+export const sizeOf = (prefix, value) => `${prefix}.12345678=${value}.; `.length + 22;
 
 /** @param {string} saved @param {number} waivedUntil */
 export function unsignedValue(saved, waivedUntil) {

@@ -19,6 +19,8 @@ export interface CausalOptions {
   sameSite?: "Lax" | "Strict" | "None";
   /** By default, the cookie is `Secure` if the request came by HTTPS, also through a proxy. */
   secure?: boolean | null;
+  /** No response sets the cookie if its path starts with one of these. */
+  exempt?: readonly string[];
 }
 
 /**

@@ -23,36 +23,45 @@ export function causalMiddleware(options) {
     return toBase64(digest.subarray(0, SIGNATURE_BYTES));
   };
   return (req, res, next) => {
-    const cookies = sessions.find(req.headers.cookie).filter(({ signed, signature }) => {
+    const header = req.headers.cookie ?? "";
+    const cookies = sessions.find(header).filter(({ signed, signature }) => {
       return sessions.secrets.some((secret) => isSame(sign(secret, signed), signature));
     });
-    const visit = sessions.open(cookies);
+    const visit = sessions.open(header, cookies);
     const isHttps = Boolean(req.socket?.encrypted) || cameByHttps(req.headers["x-forwarded-proto"]);
     req.causet = visit.session;
-    beforeHead(res, () => {
-      const update = sessions.close(visit, isHttps);
-      return update ? update.headers(sign(sessions.secrets[0], update.signed)) : [];
+    if (sessions.isExempt(req.originalUrl ?? req.url ?? "")) return next();
+    beforeHead(res, (responseHeader) => {
+      const update = sessions.close(visit, isHttps, responseHeader);
+      const signature = update ? sign(sessions.secrets[0], update.signed) : "";
+      return update && { cookies: update.headers(signature), cacheControl: update.cacheControl };
     });
     next();
   };
 }
 
+/** @typedef {{cookies: string[], cacheControl: string | null}} Changes */
+
 /**
- * Adds `Set-Cookie` headers at the last moment, so that the application cannot replace them.
- * @param {any} res @param {() => string[]} cookies
+ * Changes the headers at the last moment, so that the application cannot replace the cookies.
+ * @param {any} res @param {(header: (name: string) => string) => Changes | null} decide
  */
-function beforeHead(res, cookies) {
+function beforeHead(res, decide) {
   const writeHead = res.writeHead;
   res.writeHead = (/** @type {number} */ status, /** @type {any[]} */ ...rest) => {
     res.writeHead = writeHead;
-    const added = cookies();
-    if (added.length === 0) return res.writeHead(status, ...rest);
-    const reason = typeof rest[0] === "string" ? [rest.shift()] : [];
-    // The argument of `writeHead` would replace the headers that were set before.
-    const given = headerPairs(rest[0] ?? rest[1]);
+    const reason = typeof rest[0] === "string" ? [rest[0]] : [];
+    // The argument of `writeHead` replaces the headers that were set before.
+    const given = headerPairs(rest[reason.length] ?? rest[1]);
+    const changes = decide((name) => {
+      const values = given.filter(([it]) => it.toLowerCase() === name).map(([, value]) => value);
+      return String(values.length > 0 ? values : (res.getHeader(name) ?? ""));
+    });
+    if (!changes) return res.writeHead(status, ...rest);
     for (const [name] of given) res.removeHeader(name);
     for (const [name, value] of given) res.appendHeader(name, value);
-    res.setHeader("Set-Cookie", [res.getHeader("Set-Cookie") ?? [], added].flat());
+    res.setHeader("Set-Cookie", [res.getHeader("Set-Cookie") ?? [], changes.cookies].flat());
+    if (changes.cacheControl) res.setHeader("Cache-Control", changes.cacheControl);
     return res.writeHead(status, ...reason);
   };
 }
@@ -78,20 +87,25 @@ export function causalHandler(options, handler) {
     return signatures.some((expected) => isSame(expected, signature));
   };
   return async (request, ...rest) => {
-    const found = sessions.find(request.headers.get("cookie"));
+    const header = request.headers.get("cookie") ?? "";
+    const found = sessions.find(header);
     const verdicts = await Promise.all(found.map(isGenuine));
-    const visit = sessions.open(found.filter((_, at) => verdicts[at]));
+    const visit = sessions.open(header, found.filter((_, at) => verdicts[at]));
     const response = await handler(request, visit.session, ...rest);
     const forwarded = request.headers.get("x-forwarded-proto");
     const isHttps = request.url.startsWith("https:") || cameByHttps(forwarded);
     // A network error and an upgrade to a WebSocket cannot be copied.
-    const update = response?.status >= 200 ? sessions.close(visit, isHttps) : null;
+    if (!(response?.status >= 200) || sessions.isExempt(new URL(request.url).pathname)) {
+      return response;
+    }
+    const update = sessions.close(visit, isHttps, (name) => response.headers.get(name) ?? "");
     if (!update) return response;
     // The headers of a redirect or of a fetched response are immutable.
     const copy = new Response(response.body, response);
-    for (const header of update.headers(await signers[0](update.signed))) {
-      copy.headers.append("Set-Cookie", header);
+    for (const cookie of update.headers(await signers[0](update.signed))) {
+      copy.headers.append("Set-Cookie", cookie);
     }
+    if (update.cacheControl) copy.headers.set("Cache-Control", update.cacheControl);
     return copy;
   };
 }

@@ -6,7 +6,7 @@ import os
 import causet
 import uvicorn
 from causet.asgi import CausalMiddleware
-from fastapi import FastAPI, Request
+from fastapi import Depends, FastAPI, Request, Response
 from fastapi.middleware.cors import CORSMiddleware
 
 app = FastAPI()
@@ -18,12 +18,17 @@ app.add_middleware(CORSMiddleware, allow_origin_regex=".*", allow_credentials=Tr
 reads = []
 
 
-@app.post("/put")
+def cache_control(response: Response, cache: str = ""):
+    if cache:
+        response.headers["Cache-Control"] = cache
+
+
+@app.post("/put", dependencies=[Depends(cache_control)])
 async def put(request: Request, key: str, value: str):
     await request.state.causet.put(key, value)
 
 
-@app.get("/get")
+@app.get("/get", dependencies=[Depends(cache_control)])
 async def get(request: Request, key: str, pause: int = 0):
     reads.append(key)
     entry = await request.state.causet.get(key)

@@ -3,7 +3,7 @@
 import unittest
 
 import causet
-from causet.blocking_http import split_plain
+from causet.plain_http import split_plain
 from pretender import Pretender
 
 BODY = b'{"value":"soup","causal-metadata":1}'

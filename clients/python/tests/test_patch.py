@@ -123,7 +123,8 @@ class ForcedDeletes(unittest.TestCase):
         self.assertEqual(second, [{"key": "a", "delete": True}, *first[1:]])
 
     def test_the_deletes_of_a_prefix_are_forced_like_others(self) -> None:
-        page, done = reply(200, keys=["a"], after=None, v={}), reply(200, complete=True, results=[], v={})
+        page = reply(200, keys=["a"], after=None, v={})
+        done = reply(200, complete=True, results=[{"key": "a", "status": 200}], v={})
         cases = [(False, None, None), (False, True, True), (True, None, True), (True, False, None)]
         for prefers, force, expected in cases:
             with self.subTest(prefers=prefers, force=force), scripted(page, done) as node:

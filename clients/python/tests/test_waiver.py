@@ -41,7 +41,8 @@ class Waiting(unittest.TestCase):
         (type(shared)(visit.session) if hasattr(shared, "inner") else visit.session).get("a")
         self.waited = round(self.clock.monotonic() - began, 3)
         self.assertTrue(visit.session.may_be_stale)
-        self.cookie = "; ".join(f"{it.name}={it.value}" for it in sessions.close(visit, False)[:1]) or self.cookie
+        cookies = sessions.close(visit, lambda: False, lambda _: "").cookies
+        self.cookie = "; ".join(f"{it.name}={it.value}" for it in cookies[:1]) or self.cookie
         return [asked.headers.get("prefer", "") for asked in self.node.asked]
 
     def test_only_the_first_request_waits_for_a_write(self):

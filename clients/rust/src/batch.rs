@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
+use crate::batch_progress::BatchProgress;
 use crate::call::Caller;
 use crate::entry::Entry;
 use crate::error::{Error, parse_value};
@@ -43,8 +45,8 @@ pub(crate) async fn get_many<T: DeserializeOwned>(
 ///
 /// Awaiting it returns one result for each write. It may have 100 writes, or 1,000 if unordered.
 ///
-/// A batch whose response is lost is sent again, unless it has a condition or an increment without
-/// an `id`.
+/// Writes that a shard has not served are sent again until the deadline. A write that may have been
+/// applied is not, if it has a condition or is an increment without an `id`.
 #[derive(Debug)]
 #[must_use = "nothing is written before this is awaited"]
 pub struct Batch<'a> {
@@ -58,6 +60,7 @@ pub struct Batch<'a> {
 
 #[derive(Debug)]
 struct BatchWrite {
+    key: String,
     kind: OperationKind,
     /// The JSON members apart from `force`, separated by commas.
     members: String,
@@ -199,6 +202,7 @@ impl<'a> Batch<'a> {
     fn begin(&mut self, kind: OperationKind, key: &str) -> &mut BatchWrite {
         let index = self.writes.len();
         self.writes.push(BatchWrite {
+            key: key.to_owned(),
             kind,
             members: format!(r#""key":{}"#, json!(key)),
             is_delete: false,
@@ -220,26 +224,49 @@ impl<'a> Batch<'a> {
         self
     }
 
-    fn operation(&self, is_forced_by_default: impl Fn(&BatchWrite) -> bool) -> Operation {
-        let kinds = self.writes.iter().map(|write| write.kind);
-        let kind = kinds.max().unwrap_or(OperationKind::Write);
-        let writes = self
-            .writes
-            .iter()
-            .map(|it| it.json(is_forced_by_default(it)));
-        let mut operation = Operation::batch(kind, &writes.collect::<Vec<_>>());
+    fn operation(
+        &self,
+        indexes: &[usize],
+        is_forced_by_default: impl Fn(&BatchWrite) -> bool,
+    ) -> Operation {
+        let writes = || indexes.iter().map(|index| &self.writes[*index]);
+        let kind = writes().map(|write| write.kind).max();
+        let items: Vec<_> = (writes().map(|it| it.json(is_forced_by_default(it)))).collect();
+        let mut operation = Operation::batch(kind.unwrap_or(OperationKind::Write), &items);
         operation.replicas = self.replicas;
         operation.with("ordered", &self.is_ordered.to_string())
     }
 
     async fn execute(mut self) -> Result<Vec<WriteResult>, Error> {
         self.mistake.take().map_or(Ok(()), Err)?;
-        let is_forced_by_default = |write: &BatchWrite| write.is_forced_by_default(self.caller);
-        let mut operation = self.operation(is_forced_by_default);
-        if self.writes.iter().any(is_forced_by_default) {
-            operation = operation.or_unforced(self.operation(|_| false));
+        let mut caller = self.caller.clone();
+        let ends = Instant::now() + caller.deadline;
+        let writes = self.writes.iter();
+        let writes = writes.map(|it| (it.key.as_str(), it.kind.is_repeatable()));
+        let mut progress = BatchProgress::new(writes.collect(), self.is_ordered);
+        let all: Vec<usize> = (0..self.writes.len()).collect();
+        progress.record(&all, self.send(&caller, &all).await?);
+        let mut weakest = caller.report();
+        while let Some((pending, pause)) = progress.next_round(ends - Instant::now()) {
+            sleep(pause).await;
+            caller.deadline = ends - Instant::now();
+            match self.send(&caller, &pending).await {
+                Ok(results) => progress.record(&pending, results),
+                Err(error) => progress.abandon(&pending, &error),
+            }
+            weakest = caller.report_fewest_replicas(&weakest);
         }
-        let body = self.caller.call(&operation).await?.body;
+        progress.finish()
+    }
+
+    /// Sends the writes with these indexes as one request.
+    async fn send(&self, caller: &Caller, indexes: &[usize]) -> Result<Vec<WriteResult>, Error> {
+        let is_forced_by_default = |write: &BatchWrite| write.is_forced_by_default(caller);
+        let mut operation = self.operation(indexes, is_forced_by_default);
+        if (indexes.iter()).any(|index| is_forced_by_default(&self.writes[*index])) {
+            operation = operation.or_unforced(self.operation(indexes, |_| false));
+        }
+        let body = caller.call(&operation).await?.body;
         let result = |it: ResponseBody| WriteResult {
             version: it.version.as_deref().map(Version::new),
             is_in_doubt: it.status == 503 && it.detail.is_some(),
@@ -251,12 +278,7 @@ impl<'a> Batch<'a> {
             error: it.error,
             detail: it.detail,
         };
-        let results = body.results.into_iter().map(result).collect();
-        if body.complete {
-            Ok(results)
-        } else {
-            Err(Error::Incomplete(results))
-        }
+        Ok(body.results.into_iter().map(result).collect())
     }
 }
 

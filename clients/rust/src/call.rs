@@ -75,6 +75,16 @@ impl Caller {
         lock(&self.state.report).clone()
     }
 
+    /// Makes the report name the fewer replicas of its own and of `earlier`, and returns it.
+    pub(crate) fn report_fewest_replicas(&self, earlier: &Report) -> Report {
+        let mut report = lock(&self.state.report);
+        if (earlier.replicas).is_some_and(|count| report.replicas.is_none_or(|it| count < it)) {
+            report.replicas = earlier.replicas;
+            report.replicas_requested = earlier.replicas_requested;
+        }
+        report.clone()
+    }
+
     pub(crate) fn context(&self) -> MutexGuard<'_, CausalContext> {
         lock(&self.state.context)
     }

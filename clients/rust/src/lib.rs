@@ -93,6 +93,7 @@
 mod access_token;
 mod attempt;
 mod batch;
+mod batch_progress;
 mod builder;
 mod call;
 mod clocks;

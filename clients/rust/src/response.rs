@@ -37,7 +37,6 @@ pub(crate) struct ResponseBody {
     pub(crate) replicas_requested: Option<usize>,
     pub(crate) snapshot: Option<bool>,
     pub(crate) count: u64,
-    pub(crate) complete: bool,
     pub(crate) results: Vec<ResponseBody>,
     pub(crate) key: String,
     pub(crate) status: u16,

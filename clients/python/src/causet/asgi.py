@@ -7,7 +7,7 @@ A handler then uses `request.state.causet`, which is `scope["state"]["causet"]`.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping, Sequence
 from typing import Any
 
 from .base_session import BaseSession
@@ -15,6 +15,7 @@ from .cookie_sessions import CookieSessions, Options, Secret, came_by_https
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
+Headers = Iterable[Sequence[bytes]]
 Send = Callable[[Message], Awaitable[None]]
 Application = Callable[[Message, Receive, Send], Awaitable[None]]
 
@@ -42,28 +43,42 @@ class CausalMiddleware:
         cookie_domain: str | None = Options.cookie_domain,
         same_site: str = Options.same_site,
         secure: bool | None = Options.secure,
+        exempt: Sequence[str] = Options.exempt,
     ) -> None:
         self.app = app
         self._sessions = CookieSessions(
-            session, secret, Options(wait, strict, cookie_name, cookie_domain, same_site, secure)
+            session, secret, Options(wait, strict, cookie_name, cookie_domain, same_site, secure, exempt)
         )
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         if scope["type"] not in ("http", "websocket"):
             await self.app(scope, receive, send)
             return
-        visit = self._sessions.open(header(scope, b"cookie"))
-        scope.setdefault("state", {})["causet"] = visit.session
-        is_https = scope.get("scheme") in ("https", "wss") or came_by_https(header(scope, b"x-forwarded-proto"))
+        received = [*scope["headers"]]
+        visit = self._sessions.open(header(received, "cookie"))
+        # A server may give all requests of a connection the same `state`.
+        scope = {**scope, "headers": received, "state": {**scope.get("state", {}), "causet": visit.session}}
+        if self._sessions.is_exempt(scope.get("path", "")):
+            await self.app(scope, receive, send)
+            return
+
+        def is_https() -> bool:
+            return scope.get("scheme") in ("https", "wss") or came_by_https(header(received, "x-forwarded-proto"))
 
         async def send_with_cookies(message: Message) -> None:
             if message["type"] in HEADS:
-                added = [(b"set-cookie", it.header().encode()) for it in self._sessions.close(visit, is_https)]
-                message = {**message, "headers": [*(message.get("headers") or []), *added]}
+                headers = [*(message.get("headers") or [])]
+                update = self._sessions.close(visit, is_https, lambda name: header(headers, name))
+                if update.cache_control:
+                    headers = [it for it in headers if it[0].lower() != b"cache-control"]
+                    headers.append((b"cache-control", update.cache_control.encode("latin-1")))
+                added = [(b"set-cookie", it.header().encode()) for it in update.cookies]
+                message = {**message, "headers": [*headers, *added]}
             await send(message)
 
         await self.app(scope, receive, send_with_cookies)
 
 
-def header(scope: Message, name: bytes) -> str:
-    return b",".join(value for given, value in scope["headers"] if given == name).decode("latin-1")
+def header(headers: Headers, name: str) -> str:
+    wanted = name.encode()
+    return b",".join(value for given, value in headers if given.lower() == wanted).decode("latin-1")

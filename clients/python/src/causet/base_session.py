@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import copy
 import os
 import ssl
 import time
-from collections.abc import Iterable
+from collections.abc import Awaitable, Iterable
 from typing import Any, ClassVar, TypeVar
 
 from .access_token import token_source
@@ -16,8 +15,8 @@ from .context import Context
 from .credentials import Credentials
 from .encoding import body_members, compared, count, entry, path, pieces
 from .errors import KeyChanged
-from .node import Answer
-from .patch import may_count_twice
+from .node import Answer, Request
+from .patch import is_repeatable
 from .report import Report
 from .runtime import Runtime
 from .waiver import Waiver
@@ -52,6 +51,7 @@ class BaseSession:
         self.prefer_available = prefer_available
         self._context = Context()
         self._wait_s = 0.0  # With `prefer_available`, a call first waits this long for a missing write.
+        self._fails_fast = False  # During an outage of all nodes, a call fails at once.
 
     @property
     def report(self) -> Report:
@@ -66,6 +66,7 @@ class BaseSession:
     def merge(self, other: BaseSession) -> None:
         """From now on this session is shown nothing older than what the other one has seen until now, either."""
         self._context.add(other._context.tokens)
+        self._context.has_written |= other._context.has_written
 
     def save(self) -> str:
         """What this session has seen, as text, for `restore`: in a file or a message, but never unsigned in a cookie."""
@@ -77,7 +78,8 @@ class BaseSession:
 
     def another(self: S) -> S:  # noqa: PYI019 - Python 3.9 has no `Self`.
         """A session that has seen nothing, over the same connections: a server can afford one for each of its users."""
-        session = copy.copy(self)
+        session = object.__new__(type(self))  # `copy.copy` would take four times as long.
+        vars(session).update(vars(self))
         session._context = Context()
         return session
 
@@ -91,35 +93,60 @@ class BaseSession:
         is_plain_delete = isinstance(write, Delete) and write.force is None and write.if_unchanged is ANYHOW
         return is_plain_delete and self.prefer_available
 
-    async def _ask(
+    def _ask(
         self,
         method: str,
         target: str,
         replicas: int | None = None,
         unforced: dict[str, Any] | None = None,
         **members: Any,
-    ) -> Answer:
+    ) -> Awaitable[Answer]:
+        return self._ask_by(time.monotonic() + self.deadline, method, target, members, replicas, unforced)
+
+    def _ask_by(
+        self,
+        ends: float,
+        method: str,
+        target: str,
+        members: dict[str, Any],
+        replicas: int | None,
+        unforced: dict[str, Any] | None,
+    ) -> Awaitable[Answer]:
         """`unforced` replaces the members at a node that refuses them; see `Operation.unforced`."""
         if not members:  # A read or a plain delete has nothing to encode or to inspect.
-            operation = Operation(method, target, replicas=replicas)
-            return await self._send(operation, self.prefer_available, self.deadline)
+            return self._send(Operation(method, target, replicas=replicas), self.prefer_available, ends)
         writes = members.get("writes", [members])
         is_conditional = any("if-unchanged" in write for write in writes)
         operation = Operation(
             method,
             target,
             body_members(members),
-            once=is_conditional or any(map(may_count_twice, writes)),
+            once=not all(map(is_repeatable, writes)),
             replicas=replicas,
             if_exists="if-exists" in members,
             unforced=None if unforced is None else body_members(unforced),
         )
-        return await self._send(operation, self.prefer_available and not is_conditional, self.deadline)
+        return self._send(operation, self.prefer_available and not is_conditional, ends)
 
-    async def _send(self, operation: Operation, may_waive: bool, deadline: float) -> Answer:
+    async def _send(self, operation: Operation, may_waive: bool, ends: float) -> Answer:
+        now = time.monotonic()
         # The wait leaves half of the deadline for the call itself.
-        waiver = Waiver(self._context, min(self._wait_s, deadline / 2), time.monotonic()) if may_waive else None
-        return await self._cluster.ask(operation, self._needed(), deadline, waiver)
+        waiver = Waiver(self._context, min(self._wait_s, (ends - now) / 2), now) if may_waive else None
+        answer = await self._cluster.ask(operation, self._needed(), ends - now, waiver, self._fails_fast)
+        if answer.status < 300 and not operation.is_read:
+            self._context.has_written = True
+        return answer
+
+    async def _read_level(self) -> int:
+        """Returns a node's level, or 0 if it does not tell."""
+        request = Request("GET", "/level", b"", "")
+        answer = await self._cluster.run(
+            Operation(request.method, request.path),
+            lambda node, _, limits: node.ask(request, limits),
+            self.deadline,
+            fails_fast=self._fails_fast,
+        )
+        return level if type(level := answer.members.get("level")) is int else 0
 
     async def _patch(self, patch: Patch | Touch, replicas: int | None) -> Answer:
         return await self._write("PATCH", patch.key, content_of(patch), (patch.if_unchanged, replicas))

@@ -1,12 +1,23 @@
-"""The results of a batch write."""
+"""The results of a batch write, and which of its writes are sent again.
+
+A node never repeats a write whose owner has fallen silent, because only the client knows whether
+that is safe. In the next request, the node avoids that owner.
+"""
 
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from .errors import REJECTIONS, Error, Happened, PatchRejected
+from .node import LEVEL_BLOCKED, OWNERS_OUTDATED
+from .patch import is_repeatable
+
+PAUSE_S = 0.05  # Before the first repetition; doubled each time.
+PAUSE_MAX_S = 1.0
+MARGIN_S = 0.5  # No request starts this close to the deadline. It would only leave more writes in doubt.
 
 
 @dataclass(frozen=True)
@@ -58,9 +69,56 @@ def result_of(members: dict[str, Any]) -> WriteResult:
     return WriteResult(members["key"], status, version, members.get("error"), happened, value, detail, members.get("ttl"))
 
 
-def results_of(members: dict[str, Any]) -> list[WriteResult]:
-    """Returns the results in a response, or raises `Incomplete`."""
-    results = [*map(result_of, members["results"])]
-    if not members["complete"]:
-        raise Incomplete(results)
-    return results
+def is_passing(result: WriteResult | None) -> bool:
+    """True for a failure that may pass by itself."""
+    return result is not None and result.status == 503 and result.error not in (LEVEL_BLOCKED, OWNERS_OUTDATED)
+
+
+def has_succeeded(result: WriteResult | None) -> bool:
+    return result is not None and result.error is None
+
+
+class BatchProgress:
+    """The latest result of each write of one batch. It does no I/O."""
+
+    def __init__(self, writes: Sequence[dict[str, Any]], is_ordered: bool) -> None:
+        self._writes = writes
+        self._is_ordered = is_ordered
+        self._results: list[WriteResult | None] = [None] * len(writes)  # None: not attempted.
+        self._pause_s: float | None = PAUSE_S  # None once a whole request has failed.
+
+    def record(self, indexes: Sequence[int], members: dict[str, Any]) -> None:
+        """Records the response to the writes with these indexes."""
+        for index, result in zip(indexes, map(result_of, members["results"])):
+            stays_in_doubt = result.error and self._is_in_doubt(index)
+            self._results[index] = replace(result, happened=Happened.MAYBE) if stays_in_doubt else result
+
+    def abandon(self, indexes: Sequence[int], error: Error) -> None:
+        """Records that no node has served a repetition, which ends the batch."""
+        self._pause_s = None
+        for index in indexes if error.happened else ():
+            self._results[index] = WriteResult(self._writes[index]["key"], 503, None, str(error), Happened.MAYBE)
+
+    def next_round(self, left_s: float) -> tuple[Sequence[int], float] | None:
+        """Returns the indexes of the writes to send again, and the pause before that."""
+        pause_s, results = self._pause_s, self._results
+        pending: Sequence[int] = [index for index, result in enumerate(results) if is_passing(result)]
+        if not pending or pause_s is None or pause_s + MARGIN_S >= left_s:
+            return None
+        self._pause_s = min(2 * pause_s, PAUSE_MAX_S)
+        if self._is_ordered:
+            if not all(map(has_succeeded, results[: pending[0]])):
+                return None
+            pending = range(pending[0], len(results))
+        is_safe = all(is_repeatable(self._writes[index]) or not self._is_in_doubt(index) for index in pending)
+        return (pending, pause_s) if is_safe else None
+
+    def finish(self) -> list[WriteResult]:
+        """Returns the results, or raises `Incomplete`."""
+        results = [result for result in self._results if result]
+        if not all(map(has_succeeded, self._results)):
+            raise Incomplete(results)
+        return results
+
+    def _is_in_doubt(self, index: int) -> bool:
+        return (result := self._results[index]) is not None and result.happened == Happened.MAYBE

@@ -1,40 +1,16 @@
-"""HTTP/1.1 for the blocking client.
-
-`http.client` takes more CPU for a response's headers than the rest of a call. A plain response that
-arrives in one piece, as nearly all do, is therefore split here. `http.client` reads all others.
-"""
+"""HTTP/1.1 for the blocking client. `http.client` reads the responses that are not plain."""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
 import io
-import re
 from collections.abc import Iterator
 from typing import Any, cast
 
 from .patience import Impatience, Patience
+from .plain_http import send_request, split_plain
 from .runtime import RECEIVE_BYTES, Channel, Head, complete
-
-JOINED_MAX_BYTES = 16 * 1024  # A larger body is sent after its head, which saves a copy.
-STATUS_LINE = re.compile(r"HTTP/1\.1 ([24]\d\d) ?([^\r]*)", re.ASCII)
-USED_HEADERS = re.compile(
-    r"\n(age|causal-metadata|connection|content-length|content-type|retry-after|transfer-encoding): *([^\r]*)"
-)
-
-
-def split_plain(data: bytes) -> tuple[Head, bytes] | None:
-    """Returns the head and the body, if `data` is one whole response that keeps its connection open."""
-    head, is_complete, body = data.partition(b"\r\n\r\n")
-    text = head.decode("latin-1")
-    if not is_complete or not (status_line := STATUS_LINE.match(text)):
-        return None
-    headers = dict(USED_HEADERS.findall(text.lower()))
-    if headers.get("content-length") != str(len(body)) or "transfer-encoding" in headers:
-        return None
-    if "close" in headers.get("connection", ""):
-        return None
-    return Head(int(status_line[1]), status_line[2], headers), body
 
 
 class ChannelFile(io.RawIOBase):
@@ -80,13 +56,7 @@ class BlockingConnection:
         self._plain_body: bytes | None = None
 
     async def request(self, method: str, target: str, headers: dict[str, str], body: bytes, patience: Patience) -> Head:
-        fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-        head = f"{method} {target} HTTP/1.1\r\n{fields}\r\n".encode("ascii")
-        try:
-            for part in [head + body] if len(body) <= JOINED_MAX_BYTES else [head, body]:
-                await self._channel.send(part, patience)
-        except ConnectionError:
-            self.is_reusable = False
+        self.is_reusable &= await send_request(self._channel, method, target, headers, body, patience)
         data = await self._channel.receive(patience)
         if plain := split_plain(data):
             self._plain_body = plain[1]

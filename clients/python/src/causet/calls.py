@@ -6,13 +6,15 @@ the members of `BaseSession`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from .attempt import BATCH_GET, BATCH_WRITE
 from .base_session import BaseSession
-from .batch import WriteResult, results_of, status_of, version_of
+from .batch import BatchProgress, WriteResult, status_of, version_of
 from .encoding import count, entry, entry_of, members_of, path, written
+from .errors import Error
 from .listing import PAGE, Pages
 from .patch import Incremented
 from .report import Written
@@ -169,17 +171,32 @@ class Calls(BaseSession):
 
         With `ordered=False` there may be 1,000 writes. All are attempted, and only those to one key keep their order.
 
-        A batch whose answer is lost is sent again, unless it has a condition or an increment without `id`.
+        Writes that a shard has not served are sent again until the deadline. A write that may have
+        been applied is not, if it has a condition or is an increment without `id`.
         """
-        listed = [*writes]
-        items = [*map(members_of, listed)]
-        unforced = None
-        if any(forces := [*map(self._forces_by_default, listed)]):
-            unforced = {"writes": items, "ordered": bool(ordered)}
-            items = [{**item, "force": True} if force else item for item, force in zip(items, forces)]
-        replicas = count("replicas", replicas)
-        answer = await self._ask("POST", BATCH_WRITE, replicas, unforced, writes=items, ordered=bool(ordered))
-        return results_of(answer.members)
+        listed, replicas, ends = [*writes], count("replicas", replicas), time.monotonic() + self.deadline
+        items, forces = [*map(members_of, listed)], [*map(self._forces_by_default, listed)]
+
+        async def send(indexes: Sequence[int]) -> None:
+            members = {"writes": [items[index] for index in indexes], "ordered": bool(ordered)}
+            unforced = None
+            if any(forces[index] for index in indexes):
+                forced = [{**items[index], "force": True} if forces[index] else items[index] for index in indexes]
+                members, unforced = {**members, "writes": forced}, members
+            answer = await self._ask_by(ends, "POST", BATCH_WRITE, members, replicas, unforced)
+            progress.record(indexes, answer.members)
+
+        progress = BatchProgress(items, bool(ordered))
+        await send(range(len(items)))
+        while next_round := progress.next_round(ends - time.monotonic()):
+            (pending, pause_s), earlier = next_round, self.report
+            await self._runtime.sleep(pause_s)
+            try:
+                await send(pending)
+            except Error as error:
+                progress.abandon(pending, error)
+            self._context.report = self.report.with_fewest_replicas(earlier)
+        return progress.finish()
 
     async def count(self, prefix: str = "") -> int:
         """The number of keys that begin with `prefix`."""

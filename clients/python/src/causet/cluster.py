@@ -7,8 +7,10 @@ from typing import Awaitable, Callable, Dict, Iterable, List, Optional, TypeVar,
 
 from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
 from .credentials import Credentials
+from .errors import Error
 from .failures import Failures
 from .node import Answer, Failure, Node
+from .outage import Outage
 from .patience import Limits, Missing
 from .route import Route
 from .runtime import Runtime
@@ -34,16 +36,19 @@ class Cluster:
         if not self._nodes:
             raise ValueError("a session needs at least one node")
         self._names = frozenset(node.name for node in self._nodes)
+        self._outage = Outage(self._nodes, runtime, SILENCE)
 
     def close_idle(self) -> None:
         for node in self._nodes:
             node.close_idle()
 
-    async def ask(self, operation: Operation, needed: Needed, deadline: float, waiver: Optional[Waiver] = None) -> Answer:
+    def ask(
+        self, operation: Operation, needed: Needed, deadline: float, waiver: Optional[Waiver] = None, fails_fast: bool = False
+    ) -> Awaitable[Answer]:
         def attempt(node: Node, route: Route, limits: Limits) -> Awaitable[Answer]:
             return Attempt(node, route, limits, needed).run(operation)
 
-        return await self.run(operation, attempt, deadline, waiver=waiver)
+        return self.run(operation, attempt, deadline, waiver=waiver, fails_fast=fails_fast)
 
     def others(self, node: Node) -> List[Node]:
         """Returns all nodes but this one, the healthy ones first."""
@@ -58,12 +63,17 @@ class Cluster:
         deadline: float,
         last: Optional[Node] = None,
         waiver: Optional[Waiver] = None,
+        fails_fast: bool = False,
     ) -> T:
         """Returns the result of the first attempt that succeeds. `last` comes after the other healthy nodes.
 
-        With a `waiver`, the call may do without a missing write.
+        With a `waiver`, the call may do without a missing write. With `fails_fast`, it does not wait for the end of
+        an outage.
         """
-        ends = time.monotonic() + deadline
+        if fails_fast and self._outage.has_begun:
+            await self._outage.check(f"{operation.method} {operation.path}")
+        began = time.monotonic()
+        ends = began + deadline
         last_start = ends - min(RETRY_MARGIN, deadline / 2)
         failures = Failures(operation, self._names)
         routes: Dict[str, Route] = {}
@@ -71,14 +81,17 @@ class Cluster:
         while True:
             for node in self._in_order(last):
                 if time.monotonic() >= last_start:
-                    raise failures.error()
+                    raise self._timed_out(failures, began)
                 if not (limits := self._limits(node, failures, ends, waiver)):
                     continue
                 try:
                     answer = await attempt(node, routes.setdefault(node.name, Route()), limits)
                 except (Failure, Rejected, Undeliverable, HandshakeFailed) as reason:
+                    if is_from_node(reason):
+                        self._outage.end()
                     record(node, reason, failures, ends)
                 else:
+                    self._outage.end()
                     node.rests_until, node.is_silent = 0.0, False
                     # A denial counts only now: a request that all nodes deny must not change their order.
                     for other in self._nodes if failures.denials else ():
@@ -93,8 +106,13 @@ class Cluster:
             wait = min(pause, waiver.due_in(failures, now)) if waiver else pause
             await self.runtime.sleep(max(0.0, min(wait, last_start - now)))
             if now + wait >= last_start:  # The clock must not decide this, because a timer may fire early.
-                raise failures.error()
+                raise self._timed_out(failures, began)
             pause = min(2 * pause, PAUSE_MAX)
+
+    def _timed_out(self, failures: Failures, began: float) -> Error:
+        error = failures.error()
+        self._outage.suspect(error, began)
+        return error
 
     def _limits(self, node: Node, failures: Failures, ends: float, waiver: Optional[Waiver]) -> Optional[Limits]:
         """Returns None if the call passes over the node."""
@@ -121,6 +139,11 @@ class Cluster:
             # This call finds out whether it works again. Meanwhile the others keep away from it.
             order[0].rests_until = now + REST
         return order
+
+
+def is_from_node(reason: Union[Failure, Rejected, Undeliverable, HandshakeFailed]) -> bool:
+    answer = reason.answer if isinstance(reason, (Failure, Rejected)) else None
+    return answer is not None and not answer.is_foreign
 
 
 def record(node: Node, reason: Union[Failure, Rejected, Undeliverable, HandshakeFailed], failures: Failures, ends: float) -> None:

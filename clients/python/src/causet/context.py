@@ -13,7 +13,8 @@ import threading
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from .report import Report
+from .report import NOTHING
+from .values import compact
 
 
 class Clocks(NamedTuple):
@@ -38,7 +39,7 @@ class Clocks(NamedTuple):
         for (shard_range, writer), timestamp in sorted(self.entries.items()):
             clocks.setdefault(shard_range, {})[writer] = timestamp
         base = {"base": self.base} if self.base else {}
-        return json.dumps({"stamp": self.stamp, **base, "clocks": clocks}, separators=(",", ":"))
+        return compact({"stamp": self.stamp, **base, "clocks": clocks})
 
 
 def parse(token: str) -> Clocks | None:
@@ -64,6 +65,23 @@ def newest_timestamp(missing: Any) -> float:
     return max(clocks.entries.values()) if clocks and clocks.entries else math.inf
 
 
+class State(NamedTuple):
+    """The dependencies of a context at one moment."""
+
+    known: Clocks | None
+    opaque: frozenset[str]
+    waived_until: int
+
+    @property
+    def entries(self) -> dict[tuple[str, str], int]:
+        return self.known.entries if self.known else {}
+
+    def names_more_than(self, earlier: State) -> bool:
+        """True if this state has a write that `earlier` lacks, and that not all replicas may have."""
+        before = earlier.entries
+        return not self.opaque <= earlier.opaque or any(last > before.get(it, 0) for it, last in self.entries.items())
+
+
 class Context:
     """Any number of threads may use a context at once."""
 
@@ -73,7 +91,8 @@ class Context:
         self._opaque: set[str] = set()
         # Usually a response replaces the only token. It then stays here, and is parsed only if another joins it.
         self._only: str | None = None
-        self.report = Report()
+        self.report = NOTHING
+        self.has_written = False
         self.has_waived = False  # Some call was served without a write that the session depends on.
         self.waived_until = 0  # The session has stopped waiting for missing writes up to this timestamp.
 
@@ -84,11 +103,25 @@ class Context:
                 return frozenset([self._only])
             return frozenset([*self._opaque, self._known[0]] if self._known else self._opaque)
 
-    def add(self, tokens: Iterable[str]) -> None:
+    @property
+    def state(self) -> State:
         with self._lock:
             self._parse_only()
+            return State(self._known[1] if self._known else None, frozenset(self._opaque), self.waived_until)
+
+    @property
+    def is_stable(self) -> bool:
+        """True if a response has just shown that all replicas have what the session has seen."""
+        return (only := self._only) is not None and only.endswith(',"clocks":{}}')
+
+    def add(self, tokens: Iterable[str]) -> None:
+        with self._lock:
             for token in tokens:
-                self._add(token)
+                if self._only is None and not self._known and not self._opaque:
+                    self._only = token
+                else:
+                    self._parse_only()
+                    self._add(token)
 
     def learn(self, token: str, covered: list[str], members: dict[str, Any]) -> None:
         """Records a response, which covers the tokens that its request is proven to have carried."""

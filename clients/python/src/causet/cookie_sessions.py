@@ -1,10 +1,10 @@
 """Turns a request's cookies into a session, and that session into the cookies of the response.
 
-A response never overwrites a cookie, because a parallel response may have put more into it. It sets
-a cookie under a new name, and removes only those that the new one covers.
+`docs/reference/cookie.md` has the rules. A response sets a cookie only if that protects a write, and
+removes only those that its new one covers.
 
-Many parallel responses would add as many cookies. Each therefore also covers and removes the cookie
-that this process last issued for the same request cookies: its *sibling*.
+The parallel responses of one process to one browser are *siblings*. The cookie of one that has
+written covers those of the earlier ones, and avoids their names.
 """
 
 from __future__ import annotations
@@ -12,18 +12,21 @@ from __future__ import annotations
 import re
 import threading
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple, TypeVar, Union
 
 from .base_session import BaseSession
-from .context import Context
-from .cookie import Cookie, canonical, fitted, genuine_cookies, new_name
-from .encoding import pieces
+from .context import Context, State
+from .cookie import Cookie, fitted, genuine_cookies, size_of
+from .cookie_names import CookieNames
+from .shared_caches import invites_shared_caching, made_private
 
 MAX_AGE_S = 10 * 24 * 3600  # By default, a cluster waits this long for a member that is down.
-# More would make the head of the response too large for a proxy. Later responses go on.
-REMOVALS_MAX = 8
+# A proxy may limit the head of a response to 4 KiB. Later responses go on with the removals.
+HEADERS_MAX_BYTES = 3700
+REMOVALS_BYTES = 2000
+EXPIRES = "; expires=Thu, 01 Jan 1970 00:00:00 GMT"  # Django adds this to each cookie.
 SIBLINGS_MAX = 4096
 
 S = TypeVar("S", bound=BaseSession)
@@ -41,6 +44,7 @@ class Options:
     cookie_domain: str | None = None  # For sites under several host names.
     same_site: str = "Lax"
     secure: bool | None = None  # None: the cookie is `Secure` if the request came by HTTPS.
+    exempt: Sequence[str] = ()  # No response sets the cookie if its path starts with one of these.
 
     def __post_init__(self) -> None:
         if type(self.wait) not in (int, float) or not self.wait >= 0:
@@ -53,10 +57,13 @@ class Options:
             raise ValueError(f"cookie_domain is a host name without a scheme or a port, not {self.cookie_domain!r}")
         if str(self.same_site).lower() not in ("lax", "strict", "none"):
             raise ValueError(f"same_site is Lax, Strict or None, not {self.same_site!r}")
+        if not isinstance(self.exempt, (list, tuple)) or not all(str(it).startswith("/") for it in self.exempt):
+            raise ValueError(f"exempt is a list of paths that start with /, not {self.exempt!r}")
 
     def new_session(self, shared: S) -> S:
         session = shared.another()
         session.prefer_available, session._wait_s = not self.strict, self.wait
+        session._fails_fast = True
         return session
 
 
@@ -77,13 +84,35 @@ class SetCookie(NamedTuple):
         )
 
 
-@dataclass(frozen=True)
+class Update(NamedTuple):
+    """The changes to the headers of a response."""
+
+    cookies: Sequence[SetCookie] = ()
+    cache_control: str | None = None  # This replaces the response's own.
+
+
+NO_UPDATE = Update()
+
+
 class Visit(Generic[S]):
     """One request."""
 
-    session: S
-    names: list[str]  # Those of its genuine cookies.
-    state: tuple[str, int]  # That of the session at the start.
+    def __init__(self, session: S, cookie_header: str, cookies: list[Cookie]) -> None:
+        self.session = session
+        self.cookie_header = cookie_header
+        self.cookies = cookies  # The genuine ones.
+        self.tokens = session._context.tokens
+        self.waived_until = session._context.waived_until
+
+    def first_state(self) -> State:
+        context = Context()
+        context.add(self.tokens)
+        return context.state._replace(waived_until=self.waived_until)
+
+
+class Siblings(NamedTuple):
+    latest: State
+    names: frozenset[str]
 
 
 def came_by_https(forwarded_proto: str) -> bool:
@@ -91,8 +120,10 @@ def came_by_https(forwarded_proto: str) -> bool:
     return forwarded_proto.partition(",")[0].strip().lower() == "https"
 
 
-def state_of(context: Context) -> tuple[str, int]:
-    return canonical(context.tokens), context.waived_until
+def has_waited_in_vain(before: State, after: State) -> bool:
+    """True if the cookie must record a wait, so that the next request does not repeat it."""
+    is_new = bool(before.opaque) or any(last > before.waived_until for last in before.entries.values())
+    return after.waived_until > before.waived_until and (is_new or not before.waived_until)
 
 
 class CookieSessions(Generic[S]):
@@ -107,42 +138,79 @@ class CookieSessions(Generic[S]):
         self._secrets: list[bytes] = [it.encode() if isinstance(it, str) else it for it in given]
         self._shared = session
         self._options = options
+        self._exempt = tuple(options.exempt)
+        self._names = CookieNames(options.cookie_name)
         self._lock = threading.Lock()
-        self._siblings: OrderedDict[frozenset[str], Cookie] = OrderedDict()
+        self._siblings: OrderedDict[frozenset[Cookie], Siblings] = OrderedDict()
 
     def open(self, cookie_header: str) -> Visit[S]:
         session = self._options.new_session(self._shared)
         cookies = genuine_cookies(cookie_header, self._options.cookie_name, self._secrets)
         for cookie in cookies:
-            absorb(session._context, cookie)
-        return Visit(session, [cookie.name for cookie in cookies], state_of(session._context))
+            session._context.add(cookie.tokens())
+            session._context.waived_until = max(session._context.waived_until, cookie.waived_until)
+        return Visit(session, cookie_header, cookies)
 
-    def close(self, visit: Visit[S], is_https: bool) -> list[SetCookie]:
-        """Returns no cookie if the session is unchanged."""
-        if state_of(visit.session._context) == visit.state:
-            return []
+    def is_exempt(self, path: str) -> bool:
+        return path.startswith(self._exempt)
+
+    def close(self, visit: Visit[S], is_https: Callable[[], bool], header: Callable[[str], str]) -> Update:
+        """`header` returns the response's header with this name in lower case, or an empty text."""
+        context = visit.session._context
+        has_waived = context.waived_until != visit.waived_until
+        if context.tokens == visit.tokens and not has_waived:
+            return NO_UPDATE
+        has_written = context.has_written or (has_waived and has_waited_in_vain(visit.first_state(), context.state))
+        if not (has_written or context.report.lost or self._has_read_more(visit)):
+            return NO_UPDATE
+        cache_control, expires = header("cache-control"), header("expires")
+        is_shared = bool(cache_control or expires) and invites_shared_caching(cache_control, expires)
+        if is_shared and not has_written:
+            return NO_UPDATE
+        state = context.state
+        cookie = self._issue_write(visit, state) if has_written else self._issue(visit, state, False)
+        # A parallel response may have written under the name of one of the request's cookies.
+        covered = [it.name for it in visit.cookies if has_written or it.name not in self._names.of_writes]
+        headers = self._headers(cookie, [name for name in covered if name != cookie.name], is_https)
+        return Update(headers, made_private(cache_control) if is_shared else None)
+
+    def _has_read_more(self, visit: Visit[S]) -> bool:
+        context = visit.session._context
+        if self._options.strict:
+            return context.state != visit.first_state()
+        return not context.is_stable and context.state.names_more_than(visit.first_state())
+
+    def _issue(self, visit: Visit[S], state: State, has_written: bool, taken: frozenset[str] = frozenset()) -> Cookie:
+        saved = fitted(state)
+        size = size_of(self._options.cookie_name, saved, state.waived_until)
+        # The header may also have cookies with these names that another secret has signed.
+        return Cookie(self._names.draw(has_written, size, visit.cookie_header, taken), saved, state.waived_until)
+
+    def _issue_write(self, visit: Visit[S], state: State) -> Cookie:
+        key = frozenset(visit.cookies)
         with self._lock:
-            cookie, covered = self._issue(visit)
+            siblings = self._siblings.pop(key, None)
+            # Requests without a cookie may come from different browsers, so they share only names.
+            if siblings and key:
+                state = merged(state, siblings.latest)
+            taken = siblings.names if siblings else frozenset()
+            cookie = self._issue(visit, state, True, taken)
+            self._siblings[key] = Siblings(state, frozenset([cookie.name]) | (set() if cookie.name in taken else taken))
+            if len(self._siblings) > SIBLINGS_MAX:
+                self._siblings.popitem(last=False)
+        return cookie
+
+    def _headers(self, cookie: Cookie, covered: list[str], is_https: Callable[[], bool]) -> list[SetCookie]:
         options = self._options
-        attributes = options.same_site, options.cookie_domain, is_https if options.secure is None else options.secure
-        removals = (SetCookie(name, "", 0, *attributes) for name in covered[:REMOVALS_MAX])
-        return [SetCookie(cookie.name, cookie.value(self._secrets[0]), MAX_AGE_S, *attributes), *removals]
-
-    def _issue(self, visit: Visit[S]) -> tuple[Cookie, list[str]]:
-        """Returns the new cookie, and the names of those that it covers."""
-        merged, key = Context(), frozenset(visit.names)
-        merged.add(visit.session._context.tokens)
-        merged.waived_until = visit.session._context.waived_until
-        if sibling := self._siblings.pop(key, None):
-            absorb(merged, sibling)
-        cookie = Cookie(new_name(self._options.cookie_name), fitted(merged.tokens), merged.waived_until)
-        if key:  # Requests without a cookie may come from different browsers.
-            self._siblings[key] = cookie
-        if len(self._siblings) > SIBLINGS_MAX:
-            self._siblings.popitem(last=False)
-        return cookie, [sibling.name, *visit.names] if sibling else visit.names
+        attributes = options.same_site, options.cookie_domain, is_https() if options.secure is None else options.secure
+        new = SetCookie(cookie.name, cookie.value(self._secrets[0]), MAX_AGE_S, *attributes)
+        removals = [SetCookie(name, "", 0, *attributes) for name in covered]
+        if len(removals) > 1:
+            room = min(REMOVALS_BYTES, HEADERS_MAX_BYTES - len(new.header()))
+            del removals[max(1, room // len(f"Set-Cookie: {removals[0].header()}{EXPIRES}\r\n")) :]
+        return [new, *removals]
 
 
-def absorb(context: Context, cookie: Cookie) -> None:
-    context.add(pieces(cookie.saved))
-    context.waived_until = max(context.waived_until, cookie.waived_until)
+def merged(one: State, other: State) -> State:
+    known = one.known.merged(other.known) if one.known and other.known else one.known or other.known
+    return State(known, one.opaque | other.opaque, max(one.waived_until, other.waived_until))

@@ -45,6 +45,7 @@ class Refused(Error):
     """A node has said that this request cannot be done, and so would all others; after 429 or 507, none has done it."""
 
     is_foreign = False  # True: only a proxy or another server has answered, until the deadline.
+    is_evictable = False  # True: the store lacks room for this evictable key, but may have some for others.
 
     def __init__(self, asked: str, status: int, reason: str, detail: str, happened: Happened) -> None:
         super().__init__(asked, status, reason, detail, happened)

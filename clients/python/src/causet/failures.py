@@ -176,4 +176,5 @@ class Failures:
             detail = f"it has {length} characters; raise --key-max-chars on the replicas"
         error = kind(self._asked, answer.status, reason, detail, self._happened)
         error.is_foreign = answer.is_foreign
+        error.is_evictable = said.get("evictable") is True
         return error

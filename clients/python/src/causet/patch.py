@@ -46,6 +46,6 @@ def checked_members(members: Iterable[str]) -> list[str]:
     return listed
 
 
-def may_count_twice(write: Mapping[str, Any]) -> bool:
-    """True if the JSON members of a write are those of an increment that a retry would repeat."""
-    return "increment" in write and "id" not in write
+def is_repeatable(write: Mapping[str, Any]) -> bool:
+    """False if the JSON members of a write have a condition, or an increment that would count twice."""
+    return "if-unchanged" not in write and ("increment" not in write or "id" in write)

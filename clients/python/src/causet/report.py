@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 
@@ -23,6 +23,12 @@ class Report:
         lost = members.get("lost", self.lost)
         others = map(members.get, ("replicas", "replicas-requested", "snapshot"))
         return Report(members.get("missing"), lost, *others)
+
+    def with_fewest_replicas(self, earlier: Report) -> Report:
+        """Returns the report of a call whose `earlier` request may have reached fewer replicas."""
+        if earlier.replicas is None or (self.replicas is not None and self.replicas <= earlier.replicas):
+            return self
+        return replace(self, replicas=earlier.replicas, replicas_requested=earlier.replicas_requested)
 
 
 NOTHING = Report()

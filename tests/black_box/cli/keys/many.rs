@@ -1,8 +1,9 @@
 //! The commands for many keys: `batch`, `get` with several keys, counts, and `delete --prefix`.
 
 use super::Fixture;
-use crate::support::Finished;
 use crate::support::process::run_with_input;
+use crate::support::shards::{shard_of_node, sharded};
+use crate::support::{Finished, TIMEOUT, timeouts};
 
 fn batch(fixture: &Fixture, flags: &[&str], input: &str) -> Finished {
     run_with_input(fixture.command(&[&["batch"], flags].concat()), input)
@@ -72,4 +73,24 @@ fn a_prefix_is_counted_listed_in_reverse_and_deleted_only_with_consent() {
         .expect_code(0);
     assert!(deleted.stderr.contains("deleted 1200 keys"), "{deleted:?}");
     assert_eq!(fixture.stdout_of(&["list"]), "t0\n");
+}
+
+#[test]
+fn a_batch_goes_on_at_another_owner_if_one_hangs() {
+    timeouts::use_defaults();
+    let cluster = sharded(4, 2);
+    let entry = &cluster[0];
+    let others = cluster
+        .iter()
+        .filter(|it| shard_of_node(it) != shard_of_node(entry));
+    // The node prefers one of the two owners.
+    for owner in others.collect::<Vec<_>>() {
+        let writes = (0..50).map(|key| format!("{{\"key\": \"{key}\", \"value\": 1}}"));
+        let command = entry.cli_command(&["batch", "--unordered", "--fresh"]);
+        owner.freeze();
+        let output = run_with_input(command, &writes.collect::<String>());
+        owner.thaw();
+        assert_eq!(output.expect_code(0).stdout.lines().count(), 50);
+        cluster.await_links(TIMEOUT);
+    }
 }

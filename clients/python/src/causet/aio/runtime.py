@@ -40,6 +40,11 @@ async def within(seconds: float, step: Awaitable[T]) -> T:
     return task.result()
 
 
+def wake(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
 class AsyncioChannel:
     def __init__(self, connected: socket.socket) -> None:
         self.socket = connected
@@ -57,12 +62,32 @@ class AsyncioChannel:
             rest = rest[size:]
 
     async def receive(self, patience: Patience) -> bytes:
-        if left := patience.left(time.monotonic()):
-            data = await within(left, asyncio.get_running_loop().sock_recv(self.socket, RECEIVE_BYTES))
+        loop = asyncio.get_running_loop()
+        left = patience.left(time.monotonic())
+        if left and not hasattr(loop, "_proactor"):
+            data = await self._receive_within(left, loop)
+        elif left:  # The default loop on Windows cannot watch a socket.
+            data = await within(left, loop.sock_recv(self.socket, RECEIVE_BYTES))
         else:
             data = self.socket.recv(RECEIVE_BYTES)
         patience.received(len(data), time.monotonic())
         return data
+
+    async def _receive_within(self, seconds: float, loop: asyncio.AbstractEventLoop) -> bytes:
+        """Like `within`, but without a task, which would take as much CPU as the rest of a call."""
+        # A number, because the loop formats a socket for an error that it then discards.
+        woken, descriptor = loop.create_future(), self.socket.fileno()
+        timer = loop.call_later(seconds, wake, woken)
+        loop.add_reader(descriptor, wake, woken)
+        try:
+            await woken
+        finally:
+            loop.remove_reader(descriptor)
+            timer.cancel()
+        try:
+            return self.socket.recv(RECEIVE_BYTES)
+        except BlockingIOError:
+            raise TimeoutError("timed out") from None
 
 
 class AsyncioRuntime:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import time
 from collections.abc import AsyncIterator
 from typing import Any, Literal, overload
 
@@ -108,7 +107,6 @@ class Session(Calls):
     def _turnstile(self) -> Turnstile:
         return Turnstile()
 
-    async def _send(self, operation: Operation, may_waive: bool, deadline: float) -> Answer:
-        ends = time.monotonic() + deadline
+    async def _send(self, operation: Operation, may_waive: bool, ends: float) -> Answer:
         async with self._turnstile:
-            return await super()._send(operation, may_waive, ends - time.monotonic())
+            return await super()._send(operation, may_waive, ends)

@@ -1,0 +1,32 @@
+"""Reads and changes the headers by which a response invites a shared cache to store it (RFC 9111 §3)."""
+
+from __future__ import annotations
+
+import re
+import time
+from email.utils import mktime_tz, parsedate_tz
+
+DIRECTIVE = re.compile(r'''(([^\s,="]+)(?:\s*=\s*("[^"]*"|[^\s,]*))?)''')
+
+
+def invites_shared_caching(cache_control: str, expires: str) -> bool:
+    # `private` with a list of fields leaves the rest of the response to a shared cache.
+    found = DIRECTIVE.findall(cache_control.lower())
+    if any(whole in ("private", "no-store") for whole, _, _ in found):
+        return False
+    ages = [argument.strip('"') for _, name, argument in found if name == "max-age"]
+    has_age = any(age.isdigit() and age.strip("0") for age in ages)
+    return has_age or any(name in ("public", "s-maxage") for _, name, _ in found) or is_future(expires)
+
+
+def is_future(date: str) -> bool:
+    try:
+        return (parsed := parsedate_tz(date)) is not None and mktime_tz(parsed) > time.time()
+    except (OverflowError, ValueError):
+        return False
+
+
+def made_private(cache_control: str) -> str:
+    found = DIRECTIVE.findall(cache_control)
+    kept = [whole for whole, name, _ in found if name.lower() not in ("public", "s-maxage", "private")]
+    return ", ".join(["private", *kept])
