@@ -1,8 +1,7 @@
 """A message board on causet. Each site runs this application beside its own nodes.
 
     key                   value
-    login/HASH            The user's name. Written once, and deleted at logout
-    login/HASH/seen       Expires when the user is idle. A login needs both keys
+    login/HASH            The user's name. Expires when the user is idle, and is deleted at logout
     board/comment/ID      Author, text, time, and the ID of the comment that it answers
     board/likes/ID        The set of users who like the comment
     board/profile/NAME    An object whose fields merge
@@ -71,14 +70,11 @@ def login_key(token: str) -> str:
 
 async def visitor(db: Db, token: Token = "") -> str | None:
     """Returns the name of the user who is logged in, and extends the login."""
-    key = login_key(token)
-    login, seen = (await db.get_many([key, f"{key}/seen"])).values() if token else (None, None)
-    if not login or not seen:
-        return None
-    # Writing the login itself could undo a logout at the other site.
-    if (seen.ttl or 0) < IDLE_S - 60:
-        await db.put(f"{key}/seen", True, ttl=IDLE_S)
-    return login.value or None
+    login = await db.get(login_key(token)) if token else None
+    # Unlike a put, a touch cannot undo a logout at the other site.
+    if login and (login.ttl or 0) < IDLE_S - 60:
+        await db.touch(login_key(token), IDLE_S)
+    return login.value if login else None
 
 
 async def member(name: Annotated[str | None, Depends(visitor)]) -> str:
@@ -94,15 +90,14 @@ Member = Annotated[str, Depends(member)]
 async def log_in(login: Login, db: Db, response: Response) -> None:
     """There are no passwords here. A real application would check one."""
     token = secrets.token_urlsafe()
-    key = login_key(token)
-    await db.write_many([causet.Put(key, login.name, LOGIN_S), causet.Put(f"{key}/seen", True, IDLE_S)])
+    await db.put(login_key(token), login.name, ttl=IDLE_S)
     response.set_cookie("login", token, LOGIN_S, httponly=True)
 
 
 @app.delete("/api/login")
 async def log_out(db: Db, response: Response, token: Token = "") -> None:
-    # The put lets the delete succeed at a site which the login has not reached.
-    await db.write_many([causet.Put(login_key(token), None, ttl=60), causet.Delete(login_key(token))])
+    # A forced delete also ends a login that has not reached this site.
+    await db.delete(login_key(token), force=True)
     response.delete_cookie("login")
 
 

@@ -1,22 +1,22 @@
-"""Django's middleware and backends, beyond what Django's own tests cover. See run_django.py."""
+"""Django's middleware, beyond what Django's own tests cover. See run_django.py."""
 
-import decimal
-import os
-import uuid
-from concurrent.futures import ThreadPoolExecutor
+import asyncio
 
-import causet
+import causet.django
 from causet.django import CausalMiddleware, current_session
-from causet.django.cache import Cache
-from causet.django.sessions import PREFIX, SessionStore, keys_of
+from django.conf import settings
 from django.core.cache import cache
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import call_command
-from django.http import JsonResponse
+from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.test import SimpleTestCase, override_settings
 from django.urls import path
+from django.utils.cache import patch_vary_headers
 
 MIDDLEWARE = ["causet.django.CausalMiddleware", "django.contrib.sessions.middleware.SessionMiddleware"]
+UPDATE = "django.middleware.cache.UpdateCacheMiddleware"
+FETCH = "django.middleware.cache.FetchFromCacheMiddleware"
+
+renders = []
 
 
 def blocking_view(request):
@@ -31,13 +31,42 @@ async def asynchronous_view(request):
     return JsonResponse({"is_shared": request.causet.save() == request.acauset.save() != "[]"})
 
 
-urlpatterns = [path("blocking", blocking_view), path("asynchronous", asynchronous_view)]
+def call_cache(request):
+    getattr(cache, request.GET["call"])("key", *map(int, request.GET.getlist("value")))
+    return HttpResponse()
+
+
+def page(request):
+    renders.append(request.causet.put("page", 1) if "write" in request.GET else request.causet.get("page"))
+    response = HttpResponse("page")
+    patch_vary_headers(response, ["Cookie"])
+    return response
+
+
+def stream(request):
+    def chunks():
+        yield str(current_session() is request.causet)
+
+    async def asynchronous_chunks():
+        await asyncio.sleep(0)
+        yield str(current_session() is request.causet)
+
+    return StreamingHttpResponse(asynchronous_chunks() if "asynchronous" in request.GET else chunks())
+
+
+urlpatterns = [
+    path("blocking", blocking_view),
+    path("asynchronous", asynchronous_view),
+    path("cache", call_cache),
+    path("page", page),
+    path("stream", stream),
+]
 
 
 @override_settings(MIDDLEWARE=MIDDLEWARE, ROOT_URLCONF=__name__)
 class Middleware(SimpleTestCase):
     def test_a_write_of_the_cache_follows_its_user_only(self):
-        (cookie,) = self.client.get("/blocking?write", secure=True).cookies.values()
+        (cookie,) = self.client.post("/blocking?write", secure=True).cookies.values()
         self.assertEqual((cookie["httponly"], cookie["secure"], cookie["samesite"]), (True, True, "Lax"))
         again = self.client.get("/blocking")
         self.assertEqual((again.json(), len(again.cookies)), ({"had_seen": True, "is_current": True}, 0))
@@ -47,8 +76,15 @@ class Middleware(SimpleTestCase):
         self.assertTrue((await self.async_client.get("/asynchronous")).json()["is_shared"])
         self.assertEqual((await self.async_client.get("/blocking")).json(), {"had_seen": True, "is_current": True})
 
+    def test_a_streamed_body_has_the_session_of_its_request(self):
+        self.assertEqual([*self.client.get("/stream").streaming_content], [b"True"])
+
+    async def test_an_asynchronous_streamed_body_has_it_too(self):
+        response = await self.async_client.get("/stream?asynchronous")
+        self.assertEqual([chunk async for chunk in response.streaming_content], [b"True"])
+
     def test_a_fallback_of_the_secret_key_is_accepted(self):
-        self.client.get("/blocking?write")
+        self.client.post("/blocking?write")
         for fallbacks in ([], ["for tests"]):
             with self.settings(SECRET_KEY="new", SECRET_KEY_FALLBACKS=fallbacks):
                 client = self.client_class()
@@ -72,72 +108,43 @@ class Middleware(SimpleTestCase):
                 CausalMiddleware(blocking_view)
 
 
-class Caching(SimpleTestCase):
+@override_settings(MIDDLEWARE=MIDDLEWARE, ROOT_URLCONF=__name__)
+class Cookie(SimpleTestCase):
     def setUp(self):
         self.addCleanup(cache.clear)
+        renders.clear()
 
-    def test_keys_of_any_length_and_script_stay_apart(self):
-        keys = ["a" * 200, "a" * 201, "a" * 27, "a" * 28, "ключ/%2F?", ".", "\ud800", 7]
-        cache.set_many({key: at for at, key in enumerate(keys)})
-        self.assertEqual([cache.get(key) for key in keys], [*range(len(keys))])
+    def test_in_a_get_request_only_a_delete_or_an_increment_of_the_cache_sets_it(self):
+        cache.set("key", 1)
+        calls = {"get": 0, "has_key": 0, "touch": 0, "set&value=1": 0, "add&value=1": 0, "incr": 1, "delete": 1}
+        for call, count in calls.items():
+            self.assertEqual(len(self.client_class().get(f"/cache?call={call}").cookies), count, call)
 
-    def test_values_keep_their_types(self):
-        for value in [True, 1, 1.0, 2**63, "1", b"1", None, (1,), {1}, float("inf"), decimal.Decimal(1), uuid.uuid4()]:
-            cache.set("key", value)
-            self.assertEqual(repr(cache.get("key", "absent")), repr(value))
+    def test_the_per_site_cache_renders_a_page_that_varies_by_cookie_once(self):
+        for middleware in ([UPDATE, *MIDDLEWARE, FETCH], [MIDDLEWARE[0], UPDATE, MIDDLEWARE[1], FETCH]):
+            with self.subTest(middleware[0]), self.settings(MIDDLEWARE=middleware):
+                cache.clear()
+                renders.clear()
+                client = self.client_class()
+                responses = [client.get("/page") for _ in range(20)]
+                self.assertEqual((len(renders), sum(len(it.cookies) for it in responses)), (1, 0))
+                self.assertIn("max-age=600", responses[-1]["Cache-Control"])
 
-    def test_batches_beyond_the_limits_of_one_request(self):
-        data = {f"key{number}": "x" * (2_500_000 if number < 3 else 1) for number in range(1200)}
-        self.assertEqual(cache.set_many(data), [])
-        self.assertTrue(cache.get_many(data) == data)
-        cache.delete_many(data)
-        self.assertEqual(cache.get_many(data), {})
+    @override_settings(MIDDLEWARE=[UPDATE, *MIDDLEWARE, FETCH])
+    def test_the_per_site_cache_does_not_store_a_page_that_has_written(self):
+        responses = [self.client_class().get("/page?write") for _ in range(2)]
+        self.assertEqual([(len(it.cookies), it["Cache-Control"]) for it in responses], [(1, "private")] * 2)
+        self.assertEqual(len(renders), 2)
 
-    def test_concurrent_increments_add_up_and_keep_the_timeout(self):
-        cache.set("count", 0, 1000)
-        with ThreadPoolExecutor(8) as threads:
-            list(threads.map(cache.incr, ["count"] * 100))
-        self.assertEqual(cache.get("count"), 100)
-        self.assertEqual([cache.incr("count", delta) for delta in (2**63 - 1, -(2**63), 0.5)], [2**63 + 99, 99, 99.5])
-        self.assertLessEqual(current_session().get(cache._key("count", None)).ttl, 1001)
+    def test_a_view_or_a_path_can_be_exempt(self):
+        class Urls:
+            urlpatterns = (*urlpatterns, path("exempt", causet.django.cookie_exempt(lambda it: page(it))))
 
-    def test_clearing_spares_sessions_and_other_locations(self):
-        other, session = Cache("other", {}), SessionStore()
-        other.set("key", 1)
-        session.create()
-        cache.clear()
-        self.assertEqual((other.get("key"), session.exists(session.session_key)), (1, True))
+        with self.settings(ROOT_URLCONF=Urls, CAUSET={**settings.CAUSET, "EXEMPT": ["/block"]}):
+            counts = [len(self.client.post(f"/{it}?write").cookies) for it in ("exempt", "blocking", "page")]
+            self.assertEqual(counts, [0, 0, 1])
 
-    @override_settings(CAUSET={"NODES": os.environ["FULL_NODE"]})
-    def test_a_full_store_refuses_writes_and_evicts_nothing(self):
-        count = current_session().count()
-        with self.assertRaisesMessage(causet.Refused, "Store is full"):
-            cache.set("key", 1)
-        self.assertEqual(cache.set_many({"a": 1, "b": 2}), ["a", "b"])
-        self.assertEqual(current_session().count(), count)
-
-    @override_settings(CAUSET={"NODES": os.environ["FULL_NODE"]})
-    def test_a_stale_session_can_delete_in_a_full_store(self):
-        current_session()._context.has_waived = True
-        self.assertFalse(cache.delete("key"))
-
-
-class Sessions(SimpleTestCase):
-    def test_data_that_returns_after_a_logout_is_no_session(self):
-        session = SessionStore()
-        session["user"] = "ann"
-        session.save()
-        key, data_key = session.session_key, keys_of(session.session_key)[1]
-        data = current_session().get(data_key).value
-        session.flush()
-        current_session().put(data_key, data, ttl=60)
-        self.assertEqual((SessionStore(key).get("user"), session.exists(key)), (None, False))
-
-    def test_clearsessions_deletes_only_what_is_left_of_expired_sessions(self):
-        current_session().delete_prefix(PREFIX)
-        live, expired = SessionStore(), SessionStore()
-        for session in (live, expired):
-            session.create()
-        current_session().delete(keys_of(expired.session_key)[1])
-        call_command("clearsessions")
-        self.assertEqual([*current_session().list(PREFIX)], [*keys_of(live.session_key)])
+    @override_settings(SESSION_COOKIE_SAMESITE="None", SESSION_COOKIE_SECURE=True)
+    def test_it_reaches_a_frame_that_the_login_reaches(self):
+        (cookie,) = self.client.post("/blocking?write").cookies.values()
+        self.assertEqual((cookie["samesite"], cookie["secure"]), ("None", True))

@@ -1,6 +1,6 @@
-"""Runs a module of Django tests against the cluster in NODES, with the Python of `scripts/web-tools`.
+"""Runs modules of Django tests against the cluster in NODES, with the Python of `scripts/web-tools`.
 
-python run_django.py MODULE
+python run_django.py MODULE...
 """
 
 import os

@@ -2,18 +2,29 @@
 
 import os
 import time
+from unittest import mock
 
+from causet.django.sessions import SessionStore
 from django.conf import settings
+from django.core.cache import cache
+from django.core.management import call_command
 from django.core.servers.basehttp import run
 from django.core.wsgi import get_wsgi_application
 from django.http import JsonResponse
 from django.urls import path
+from django.views.decorators.cache import cache_page
 
 settings.configure(
     ALLOWED_HOSTS=["*"],
     ROOT_URLCONF=__name__,
     SECRET_KEY="one for all servers",
-    CAUSET={"NODES": os.environ["NODE"], "DEADLINE": 60, "STRICT": os.environ["POLICY"] == "Strict"},
+    CAUSET={
+        "NODES": os.environ["NODE"],
+        "DEADLINE": 60,
+        **{"Strict": {"STRICT": True}, "Brief": {"WAIT": 0}}.get(os.environ["POLICY"], {}),
+    },
+    CACHES={"default": {"BACKEND": "causet.django.cache.Cache"}},
+    INSTALLED_APPS=["django.contrib.sessions"],
     MIDDLEWARE=[
         "django.middleware.common.CommonMiddleware",
         "causet.django.CausalMiddleware",
@@ -41,23 +52,57 @@ def log_out(request):
     request.session.flush()
 
 
+def log_in_with_two_keys(request):
+    with mock.patch("causet.django.config.Config.has_touches", return_value=False, create=True):
+        request.session["user"] = "ann"
+        request.session.create()
+
+
+def expire_data(request):
+    for key in request.causet.list("django/session/"):
+        if key.endswith("/data"):
+            request.causet.delete(key)
+
+
+def call_cache(request):
+    method, key, *values = request.GET["call"].split("/")
+    return getattr(cache, method)(key, *(int(it) if it.isdigit() else it for it in values))
+
+
+def fail_login(_request):
+    """Counts as django-axes does."""
+    if not cache.add("failures", 1, 600):
+        cache.incr("failures")
+        cache.touch("failures", 600)
+
+
 ACTIONS = {
     "put": lambda request: request.causet.put(request.GET["key"], request.GET["value"]),
     "get": get,
     "login": lambda request: request.session.update({"user": "ann"}),
     "me": lambda request: request.session.get("user"),
     "logout": log_out,
+    "login_in_two_keys": log_in_with_two_keys,
+    "set": lambda request: request.session.update(request.GET.dict()),
+    "session": lambda request: dict(request.session.items()),
+    "revoke": lambda request: SessionStore().delete(request.GET["key"]),
+    "expire_data": expire_data,
+    "clearsessions": lambda _request: call_command("clearsessions"),
+    "cache": call_cache,
+    "fail": fail_login,
 }
 
 
 def view(request, action):
-    allowed = {
+    headers = {
         "Access-Control-Allow-Origin": request.headers.get("Origin", "*"),
         "Access-Control-Allow-Credentials": "true",
     }
-    return JsonResponse(ACTIONS[action](request), safe=False, headers=allowed)
+    if "cache" in request.GET:
+        headers["Cache-Control"] = request.GET["cache"]
+    return JsonResponse(ACTIONS[action](request), safe=False, headers=headers)
 
 
-urlpatterns = [path("<slug:action>", view)]
+urlpatterns = [path("cached", cache_page(600)(view), {"action": "get"}), path("<slug:action>", view)]
 
 run("127.0.0.1", int(os.environ["PORT"]), get_wsgi_application(), threading=True)

@@ -3,34 +3,56 @@
 use std::time::Duration;
 
 use super::servers::{Middleware, Policy, Server, Visitor, two_sites};
+use crate::support::directories::upgraded_cluster_in;
+use crate::support::files::temp_dir;
 use crate::support::full_replica::full_replica;
 use crate::support::python::{assert_passes, web_python};
 use crate::support::waiting::sleep;
-use crate::support::{Cluster, TIMEOUT, http, secured_mode};
+use crate::support::{Cluster, Replica, TIMEOUT, http, secured_mode};
 
-/// Runs a test module of `clients/python/tests` against a sharded cluster with default settings.
-fn assert_module_passes(module: &str) {
+/// Runs test modules of `clients/python/tests` against a sharded cluster with default settings.
+fn assert_modules_pass(modules: &[&str]) {
+    secured_mode::without_security();
+    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
+    cluster.await_level(3);
+    assert_modules_pass_at(&cluster, modules);
+}
+
+fn assert_modules_pass_at(cluster: &Cluster, modules: &[&str]) {
     let Some(mut python) = web_python() else {
         return;
     };
-    secured_mode::without_security();
-    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
     let full = full_replica();
+    let small = [("store-max-bytes", "1048576"), ("body-max-bytes", "262144")];
+    let evicting = [&small[..], &[("evict", "django/cache/")]].concat();
+    let small = Replica::builder().settings(&small).start();
+    let evicting = Replica::builder().settings(&evicting).start();
     let nodes = cluster.iter().map(|it| it.client_address().to_string());
     python.env("NODES", nodes.collect::<Vec<_>>().join(","));
-    python.env("FULL_NODE", full.client_address().to_string());
-    python.args(["tests/run_django.py", module]);
+    for (name, node) in [("FULL", &full), ("SMALL", &small), ("EVICTING", &evicting)] {
+        python.env(format!("{name}_NODE"), node.client_address().to_string());
+    }
+    python.arg("tests/run_django.py").args(modules);
     println!("{}", assert_passes(python));
 }
 
 #[test]
 fn django_s_own_tests_of_sessions_and_caches_pass() {
-    assert_module_passes("django_conformance");
+    assert_modules_pass(&["django_conformance"]);
 }
 
 #[test]
 fn the_tests_of_the_middleware_and_the_backends_pass() {
-    assert_module_passes("django_backends");
+    assert_modules_pass(&["django_middleware", "django_cache", "django_sessions"]);
+}
+
+#[test]
+fn below_level_3_the_backends_work_and_do_not_end_the_way_back() {
+    secured_mode::without_security();
+    let dir = temp_dir();
+    let cluster = upgraded_cluster_in(&dir, 2);
+    assert_modules_pass_at(&cluster, &["django_level_2"]);
+    assert_eq!(cluster[0].level(), 2);
 }
 
 /// Each request of this server extends the session.

@@ -5,5 +5,7 @@
 mod board;
 mod cookies;
 mod django;
+mod django_sites;
 mod outage;
 mod servers;
+mod shared_caches;

@@ -1,7 +1,8 @@
 //! Two sites, and small web servers that use each kind of middleware.
 //!
 //! Every server has `POST /put?key=K&value=V`, and `GET /get?key=K&pause=MS`, which returns the
-//! `value` and whether it may be `stale`. All sign their cookies with the same secret.
+//! `value` and whether it may be `stale`. With `cache=DIRECTIVES`, the response has that
+//! `Cache-Control`. All sign their cookies with the same secret.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +22,8 @@ use crate::support::{
 pub(super) fn two_sites() -> (Cluster, Proxy) {
     secured_mode::without_security();
     timeouts::detect_silence();
-    let (cluster, link) = Cluster::with_proxy(2);
+    let (cluster, link) = Cluster::with_proxy_and_settings(2, &[("settle-ms", "500")]);
+    cluster.await_level(3);
     link.delay(Duration::from_millis(40));
     (cluster, link)
 }
@@ -42,6 +44,8 @@ impl Middleware {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Policy {
     Default,
+    /// Does without it at once. Only Django has this policy.
+    Brief,
     /// Waits for up to a minute, and then fails.
     Strict,
 }

@@ -1,10 +1,10 @@
-"""Reads the setting `CAUSET`, and knows the session that the backends use."""
+"""Reads the setting `CAUSET`."""
 
 from __future__ import annotations
 
 import functools
+import time
 from collections.abc import Mapping
-from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from django.conf import settings
@@ -12,17 +12,17 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 
 from ..cookie_sessions import CookieSessions, Options
+from ..runtime import complete
 from ..session import Session
 
 if TYPE_CHECKING:
     from .. import aio
 
 CONNECTION = ("NODES", "DEADLINE", "TOKEN", "TOKEN_FILE", "CA_FILE", "SSL_CONTEXT")
-OPTIONS = ("WAIT", "STRICT", "COOKIE_NAME", "COOKIE_DOMAIN", "SAME_SITE", "SECURE")
+OPTIONS = ("WAIT", "STRICT", "COOKIE_NAME", "COOKIE_DOMAIN", "SAME_SITE", "SECURE", "EXEMPT")
 NAMES = (*CONNECTION, *OPTIONS, "SECRET", "SESSION_LIFETIME")
-SESSION_LIFETIME_S = 365 * 24 * 3600
-
-request_session: ContextVar[Session] = ContextVar("causet")
+TOUCH_LEVEL = 3
+LEVEL_RECHECK_S = 1.0  # A cluster below that level is asked again after this time.
 
 
 class Config:
@@ -31,14 +31,28 @@ class Config:
         if isinstance(given["NODES"], str):
             self._connection["nodes"] = given["NODES"].split(",")
         # The cookie must reach every server that the login reaches.
-        defaults = {"cookie_domain": settings.SESSION_COOKIE_DOMAIN, "secure": settings.SESSION_COOKIE_SECURE or None}
+        defaults: dict[str, Any] = {
+            "cookie_domain": settings.SESSION_COOKIE_DOMAIN,
+            "secure": settings.SESSION_COOKIE_SECURE or None,
+            "same_site": "None" if str(settings.SESSION_COOKIE_SAMESITE or "").lower() == "none" else "Lax",
+        }
         self._options = Options(**{**defaults, **{name.lower(): given[name] for name in OPTIONS if name in given}})
         self._secret = given.get("SECRET")
         # Code outside a request, such as a command or a worker, shares this session.
         self.process_session = self._options.new_session(Session(**self._connection))
-        self.session_lifetime_s: float = given.get("SESSION_LIFETIME", SESSION_LIFETIME_S)
-        if type(self.session_lifetime_s) not in (int, float) or not self.session_lifetime_s > 0:
-            raise ValueError(f"SESSION_LIFETIME is a number of seconds above 0, not {self.session_lifetime_s!r}")
+        lifetime_s = given.get("SESSION_LIFETIME")
+        if lifetime_s is not None and (type(lifetime_s) not in (int, float) or not lifetime_s > 0):
+            raise ValueError(f"SESSION_LIFETIME is a number of seconds above 0, not {lifetime_s!r}")
+        self.session_lifetime_s: float | None = lifetime_s
+        self._has_touches = False
+        self._next_level_check = 0.0
+
+    def has_touches(self) -> bool:
+        """True if the cluster is at level 3. Below it, a touch would raise the level, and end the way back."""
+        if not self._has_touches and time.monotonic() >= self._next_level_check:
+            self._has_touches = complete(self.process_session._read_level()) >= TOUCH_LEVEL
+            self._next_level_check = time.monotonic() + LEVEL_RECHECK_S
+        return self._has_touches
 
     def cookie_sessions(self) -> CookieSessions[Session]:
         secret = self._secret or [settings.SECRET_KEY, *settings.SECRET_KEY_FALLBACKS]
@@ -70,13 +84,8 @@ def config() -> Config:
         raise ImproperlyConfigured(f"CAUSET is invalid: {error}") from None
 
 
-def current_session() -> Session:
-    """Returns the session of the present request, or outside a request that of the process."""
-    return request_session.get(None) or config().process_session
-
-
 def forget_config(setting: str, **_: object) -> None:
-    if setting == "CAUSET":
+    if setting == "CAUSET" or setting.startswith("SESSION_COOKIE_"):
         config.cache_clear()
 
 

@@ -1,57 +1,55 @@
 """Django's session backend: `SESSION_ENGINE = "causet.django.sessions"`.
 
-A session has two keys, and exists only while both do. The *anchor* is written once, at creation. The
-*data* is written at each save, and has the expiry. A logout deletes both. A concurrent save at another
-site may bring the data back, but nothing writes the anchor again, so the logout is final.
-
-The keys have a hash of the session key, so a reader of the store cannot take over a session.
+During a cut, a user may arrive with a session that this site lacks. That session is *missing*, not
+gone, so the browser keeps its key. If the request changes the session, a new one takes the place of
+the missing one, and names it. Once the missing one arrives, the two are merged.
 """
 
 from __future__ import annotations
 
-import itertools
 from typing import Any
 
 from django.contrib.sessions.backends.base import CreateError, SessionBase, UpdateError
 
-from .config import config, current_session
-from .keys import BATCH_KEYS, as_ttl, digest, erase
+from . import session_keys
+from .scope import current_session
+from .session_keys import Stored, name_of
 
-PREFIX = "django/session/"
-DATA = "/data"
-
-
-def keys_of(session_key: str) -> tuple[str, str]:
-    anchor = PREFIX + digest(session_key)
-    return anchor, anchor + DATA
-
-
-def read(session_key: str) -> str | None:
-    """Returns the encoded data of a session that exists."""
-    anchor, data = current_session().get_many(keys_of(session_key)).values()
-    return data.value if anchor and anchor.value and data else None
+MISSING = "_causet_missing"  # In the stored data, the name of the session that this one stands in for.
 
 
 class SessionStore(SessionBase):
-    # A session that was not found while writes were missing may yet arrive, so a logout must delete it.
-    _missing_key: str | None = None
+    _loaded_key: str | None = None
+    _stored: Stored | None = None
+    _missing: str | None = None  # The name of the missing session, also after it has arrived.
+    _is_merged = False
 
     def load(self) -> dict[str, Any]:
-        key = self.session_key
-        if key and (encoded := read(key)):
-            return self.decode(encoded)
-        if current_session().may_be_stale:
-            self._missing_key = key
-        self._session_key = None
-        return {}
+        session, self._loaded_key = current_session(), self.session_key
+        name = name_of(self._loaded_key or "")
+        self._stored = session_keys.read(session, name) if self._loaded_key else None
+        if self._stored is None:
+            if session.may_be_stale:
+                self._missing = name
+            else:
+                self._session_key = None
+            return {}
+        data: dict[str, Any] = self.decode(self._stored.encoded)
+        if missing := data.pop(MISSING, None):
+            if arrived := session_keys.read(session, missing):
+                # The stand-in's values were made without knowing those of the missing session.
+                data.update(self.decode(arrived.encoded))
+                data.pop(MISSING, None)
+            self._missing, self._is_merged = missing if arrived or session.may_be_stale else None, bool(arrived)
+        return data
 
     def exists(self, session_key: str | None) -> bool:
-        return bool(session_key and read(session_key))
+        return bool(session_key and session_keys.read(current_session(), name_of(session_key)))
 
     def create(self) -> None:
         # This key is unused, and too random for another site to choose it meanwhile.
         self._session_key = self._get_new_session_key()  # type: ignore[attr-defined]
-        self._write(self._session_key, self._get_session(no_load=True), is_new=True)  # type: ignore[attr-defined]
+        self._create(self._get_session(no_load=True))  # type: ignore[attr-defined]
         self.modified = True
 
     def save(self, must_create: bool = False) -> None:
@@ -59,28 +57,50 @@ class SessionStore(SessionBase):
         data = self._get_session(no_load=must_create)  # type: ignore[attr-defined]
         if self.session_key is None:
             self.create()
-            return
-        anchor = current_session().get(keys_of(self.session_key)[0])
-        if bool(anchor and anchor.value) == must_create:
-            raise CreateError if must_create else UpdateError
-        self._write(self.session_key, data, is_new=must_create)
+        elif must_create:
+            if self.exists(self.session_key):
+                raise CreateError
+            self._create(data)
+        elif self._stored or not self._missing:
+            self._update(name_of(self.session_key), data)
+        elif data:
+            self.create()
 
     def delete(self, session_key: str | None = None) -> None:
-        given = [session_key] if session_key else [self.session_key, self._missing_key]
-        erase(current_session(), [key for it in given if it for key in keys_of(it)])
+        key = session_key or self.session_key
+        names = [name_of(key)] if key else []
+        if self._missing and session_key in (None, self._loaded_key):
+            names.append(self._missing)
+            self._missing = None
+        session_keys.delete(current_session(), *names)
 
     @classmethod
     def clear_expired(cls) -> None:
-        """Deletes the anchors of expired sessions, which would otherwise stay for their lifetime."""
-        session = current_session()
-        anchors = (key for key in session.list(PREFIX) if not key.endswith(DATA))
-        while batch := [*itertools.islice(anchors, BATCH_KEYS)]:
-            data = session.get_many(anchor + DATA for anchor in batch)
-            erase(session, [anchor for anchor in batch if not data[anchor + DATA]])
+        session_keys.delete_orphans(current_session())
 
-    def _write(self, session_key: str, data: dict[str, Any], is_new: bool) -> None:
-        session, (anchor, data_key), age = current_session(), keys_of(session_key), self.get_expiry_age()
-        # The data comes first, so that `clear_expired` never finds a new anchor alone.
-        session.put(data_key, self.encode(data) if age > 0 else None, ttl=as_ttl(age))
-        if is_new:
-            session.put(anchor, True, ttl=as_ttl(max(age, config().session_lifetime_s)))
+    def _create(self, data: dict[str, Any]) -> None:
+        name = name_of(self.session_key or "")
+        self._stored = session_keys.create(current_session(), name, self._encoded(data), self.get_expiry_age())
+
+    def _update(self, name: str, data: dict[str, Any]) -> None:
+        session = current_session()
+        stored = self._stored or session_keys.read(session, name)
+        # A program may change a mutable value in place, and rely on `SESSION_SAVE_EVERY_REQUEST`.
+        is_same = stored and not self.modified and not self._is_merged and self._has_data(stored, data)
+        encoded = None if is_same else self._encoded(data)
+        if not stored or not session_keys.update(session, name, stored, encoded, self.get_expiry_age()):
+            raise UpdateError
+        self._stored = stored._replace(encoded=encoded or stored.encoded)
+        if self._is_merged and self._missing:
+            session_keys.delete(session, self._missing)
+            self._missing, self._is_merged = None, False
+
+    def _has_data(self, stored: Stored, data: dict[str, Any]) -> bool:
+        serializer = self.serializer()  # It tells 1 from True.
+        return bool(serializer.dumps(self.decode(stored.encoded)) == serializer.dumps(self._with_missing(data)))
+
+    def _encoded(self, data: dict[str, Any]) -> str:
+        return self.encode(self._with_missing(data))
+
+    def _with_missing(self, data: dict[str, Any]) -> dict[str, Any]:
+        return {**data, MISSING: self._missing} if self._missing and not self._is_merged else data

@@ -1,0 +1,101 @@
+"""The keys and values in which the cache keeps its entries.
+
+An integer is stored as it is, so that `incr` is an increment, which merges with concurrent ones. Any
+other value is pickled, and stored as Base64 text. Release 0.2.0 writes `null` before it deletes a key.
+
+A long key is stored under its hash. So that a pattern can find it, the key follows the pickle, where
+`pickle.loads` ignores it. An integer has no such room, and its key lies in a *label* beside it.
+"""
+
+from __future__ import annotations
+
+import base64
+import pickle
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from ..session import Session
+from ..writes import Entry, Put
+from .keys import KEY_MAX_CHARS, digest
+
+HASHED = "#"  # No readable key starts with this.
+LABEL = "="  # No hash ends with this.
+TRAILER = b"\x00key"  # No pickle ends with this.
+LENGTH_BYTES = 4
+
+
+def is_counter(value: Any) -> bool:
+    return type(value) is int and -(2**63) <= value < 2**63
+
+
+def has_value(entry: Entry | None) -> bool:
+    return entry is not None and entry.value is not None
+
+
+def decode(entry: Entry) -> Any:
+    return entry.value if isinstance(entry.value, int) else pickle.loads(base64.b64decode(entry.value))
+
+
+def to_bytes(text: str) -> bytes:
+    return text.encode("utf-8", "surrogatepass")
+
+
+def with_trailer(data: bytes, made: str) -> str:
+    name = to_bytes(made)
+    return base64.b64encode(data + name + len(name).to_bytes(LENGTH_BYTES, "big") + TRAILER).decode()
+
+
+def made_key_in(value: Any) -> str | None:
+    """Returns the key in a label or behind a pickle, if there is one."""
+    data = base64.b64decode(value) if isinstance(value, str) else b""
+    if not data.endswith(TRAILER):
+        return None
+    end = len(data) - len(TRAILER) - LENGTH_BYTES
+    return data[end - int.from_bytes(data[end : end + LENGTH_BYTES], "big") : end].decode("utf-8", "surrogatepass")
+
+
+class Place(NamedTuple):
+    """The keys of one entry."""
+
+    made: str  # The result of Django's `make_key`.
+    key: str  # The key in the store.
+    label: str | None  # None unless `key` is a hash.
+
+    @property
+    def keys(self) -> list[str]:
+        return [self.key, self.label] if self.label else [self.key]
+
+    def encode(self, value: Any) -> int | str:
+        if is_counter(value):
+            return int(value)
+        pickled = pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
+        return with_trailer(pickled, self.made) if self.label else base64.b64encode(pickled).decode()
+
+    def labels(self, value: Any, ttl: float | None) -> list[Put]:
+        """Returns the writes that must come before that of this value."""
+        return [Put(self.label, with_trailer(b"", self.made), ttl)] if self.label and is_counter(value) else []
+
+
+def place_of(prefix: str, made: str) -> Place:
+    if len(prefix + made) <= KEY_MAX_CHARS and made.isprintable() and not made.startswith(HASHED):
+        return Place(made, prefix + made, None)
+    key = prefix + HASHED + digest(made)
+    return Place(made, key, key + LABEL)
+
+
+def scan(session: Session, prefix: str, start: str) -> Iterator[tuple[str, str | None]]:
+    """Yields the stored key and Django's key of the entries that may begin with `start`.
+
+    Django's key is None for a hashed entry of release 0.2.0, and for an integer whose label was evicted.
+    """
+    if len(prefix + start) <= KEY_MAX_CHARS and start.isprintable():
+        readable = (key for key in session.list(prefix + start) if not key.startswith(prefix + HASHED))
+        yield from ((key, key[len(prefix) :]) for key in readable)
+    label: tuple[str, Any] = ("", None)
+    # In this order, a label comes directly before its integer.
+    for key, value in session.list(prefix + HASHED, values=True, reverse=True):
+        if key.endswith(LABEL):
+            label = key, value
+        elif value is not None:
+            is_labelled = isinstance(value, int) and label[0] == key + LABEL
+            yield key, made_key_in(label[1] if is_labelled else value)
