@@ -8,7 +8,9 @@
   footprint   memory, files and start time of one server with a million keys
   memory      memory of one server for a session with a TTL, a touched one, and a member of a set
   pauses      the longest pause during background work on three million keys; one run
+  eviction    hit rate of a cache with room for a fifth of the keys, beside Redis' allkeys-lru
   python      CPU time of a read in a Python program, beside redis-py
+  django      time of a Django request that reads or writes its session, beside Redis
 
 Each section makes two runs, and extends both until they agree within a tenth. That takes 20 to 50
 minutes after the build, and needs Linux and a quiet machine. Peers that are not installed
@@ -35,6 +37,7 @@ from local_cluster import REPOSITORY, TARGET, binary, run
 from . import (
     batches,
     costs,
+    eviction,
     footprint,
     instructions,
     machine,
@@ -59,7 +62,9 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "footprint": footprint.measure,
     "memory": memory.measure,
     "pauses": pauses.measure,
-    "python": python_client.measure,
+    "eviction": eviction.measure,
+    "python": python_client.measure_reads,
+    "django": python_client.measure_django,
 }
 
 

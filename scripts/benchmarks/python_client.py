@@ -1,8 +1,9 @@
-"""Measures the CPU time that a Python program spends on one read, with redis-py and with causet's clients."""
+"""Measures Python programs on Redis and on causet: a read by the clients, and a request to Django."""
 
 import json
 import os
 import subprocess
+from typing import cast
 
 from local_cluster import REPOSITORY
 
@@ -10,22 +11,29 @@ from . import subjects
 from .plan import Plan
 from .results import Run, Section
 
-COLUMN = "a read"
 PYTHON = REPOSITORY / "target/web-tools/bin/python"
-READS = 2_000
 
 
-def measure(plan: Plan) -> Section:
+def measure_program(plan: Plan, module: str, calls: int, columns: list[str]) -> Section:
+    """The program gets the calls in a round, and the addresses. It prints a `Run` in microseconds."""
+
     def measure_pass() -> Run:
         if not redis:
             return {}
         with subjects.causet(plan.causet).start() as nodes, redis[0].start() as servers:
-            arguments = str(round(READS * plan.scale)), servers.addresses[0], *nodes.addresses
+            arguments = str(round(calls * plan.scale)), servers.addresses[0], *nodes.addresses
             environment = {**os.environ, "PYTHONPATH": f"{REPOSITORY}/clients/python/src:{REPOSITORY}/scripts"}
-            command = [str(PYTHON), "-B", "-m", "benchmarks.python_reads", *arguments]
-            times = json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout)
-        return {client: {COLUMN: rounds} for client, rounds in times.items()}
+            command = [str(PYTHON), "-B", "-m", f"benchmarks.{module}", *arguments]
+            return cast(Run, json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout))
 
     redis = plan.available(subjects.plain_redis())
     subprocess.run([REPOSITORY / "scripts/web-tools"], check=True)
-    return plan.until_agreed({COLUMN: "µs"}, measure_pass)
+    return plan.until_agreed(dict.fromkeys(columns, "µs"), measure_pass)
+
+
+def measure_reads(plan: Plan) -> Section:
+    return measure_program(plan, "python_reads", 2_000, ["a blocking read", "a read in asyncio"])
+
+
+def measure_django(plan: Plan) -> Section:
+    return measure_program(plan, "django_requests", 500, ["reading the session", "writing it"])

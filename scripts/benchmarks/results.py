@@ -39,7 +39,7 @@ class Section(TypedDict):
 
 Results = dict[str, Section]
 
-SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint", "memory", "pauses", "python"
+SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint", "memory", "pauses", "eviction", "python", "django"
 
 
 def record(run: Run, subject: str, column: str, *values: float) -> None:

@@ -36,7 +36,8 @@ const OPTIONS = ["session", "secret", "wait", "strict", "exempt", ...ATTRIBUTES]
 function checked(options) {
   const stray = Object.keys(options ?? {}).find((it) => !OPTIONS.includes(it));
   if (stray) throw new TypeError(`there is no option ${stray}; there are ${OPTIONS.join(", ")}`);
-  const { session, secret, wait = 5, strict = false, secure = null, exempt = [] } = options ?? {};
+  const { session, secret, wait = 5, strict = false, secure = null } = options ?? {};
+  const exempt = options?.exempt ?? [];
   if (typeof session?.another !== "function") throw new TypeError("session is a Session");
   const secrets = [secret].flat();
   if (secrets.length === 0 || !secrets.every((it) => it && typeof it === "string")) {
@@ -177,7 +178,7 @@ export class CookieSessions {
   /** @param {Visit} visit @param {State} state */
   #issueWrite(visit, state) {
     const key = visit.cookies.map((it) => it.signature).sort().join();
-    const { latest = state, names = [] } = this.#siblings.get(key) ?? {};
+    const { latest, names } = this.#siblings.get(key) ?? { latest: state, names: [] };
     // Requests without a cookie may come from different browsers, so they share only names.
     const earlier = key ? latest : state;
     const waivedUntil = Math.max(state.waivedUntil, earlier.waivedUntil);
