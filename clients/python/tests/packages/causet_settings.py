@@ -5,5 +5,14 @@ import os
 BACKEND = "causet.django.cache.Cache"
 CAUSET = {"NODES": os.environ["NODES"]}
 CACHES = {"default": {"BACKEND": BACKEND}, "other": {"BACKEND": BACKEND, "LOCATION": "other"}}
-SESSION_ENGINE = "causet.django.sessions"
-CAUSAL_MIDDLEWARE = "causet.django.CausalMiddleware"
+
+
+def over(module):
+    """Returns the settings of a module, with causet's caches, sessions and middleware."""
+    return {
+        **{name: value for name, value in vars(module).items() if name.isupper()},
+        "CAUSET": CAUSET,
+        "CACHES": CACHES,
+        "SESSION_ENGINE": "causet.django.sessions",
+        "MIDDLEWARE": ["causet.django.CausalMiddleware", *module.MIDDLEWARE],
+    }

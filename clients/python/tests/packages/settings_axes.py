@@ -5,8 +5,7 @@ from causet.django.cache import Cache
 
 from tests import settings
 
-globals().update(vars(settings), **vars(causet_settings))
-MIDDLEWARE = [causet_settings.CAUSAL_MIDDLEWARE, *settings.MIDDLEWARE]
+globals().update(causet_settings.over(settings))
 CACHES = {"default": {"BACKEND": f"{__name__}.CountedCache"}}
 
 

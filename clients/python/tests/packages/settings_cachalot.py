@@ -2,9 +2,12 @@
 
 import causet_settings
 import settings
+from cachalot.settings import SUPPORTED_CACHE_BACKENDS
 
-globals().update(vars(settings), **vars(causet_settings))
-MIDDLEWARE = [causet_settings.CAUSAL_MIDDLEWARE, *settings.MIDDLEWARE]
+# One test expects no warning that the backend is unknown.
+SUPPORTED_CACHE_BACKENDS.add(causet_settings.BACKEND)
+
+globals().update(causet_settings.over(settings))
 DATABASES = {
     "default": settings.DATABASES["default"],
     "other": {"ENGINE": "django.db.backends.sqlite3", "NAME": "other.sqlite3"},
