@@ -19,18 +19,23 @@ const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Write all keys of a running cluster to standard output or a file, as JSON lines.
 ///
 /// Each line is {"key": KEY, "value": VALUE}; a key that expires also has "expires", in seconds
-/// since 1970. The export holds every write that a reachable replica had when it began, and waits
-/// up to 35 s for a replica that has them all. Each shard is a snapshot of one replica. The command
-/// may contact replicas other than --node. The cluster keeps accepting writes. `causet import`
-/// reads the output, and refuses that of a failed export.
+/// since 1970, and a counter has the "ids" of its increments.
+///
+/// The export holds every write that a reachable replica had when it began, and waits up to 35 s
+/// for a replica that has them all. Each shard is a snapshot of one replica. The command may
+/// contact replicas other than --node. The cluster keeps accepting writes. `causet import` reads
+/// the output, and refuses that of a failed export.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(super) struct ExportArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Replace FILE once the export is complete, and add a count and a checksum; - is standard output
+    /// Replace FILE once the export is complete, and add its origin, a count and a checksum; - is standard output
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Fail if the export may lack writes, as when a node is down [default: record a warning]
+    #[arg(long)]
+    require_all: bool,
 }
 
 const AFTER_HELP: &str = "\
@@ -44,12 +49,12 @@ Exit codes: 0 all keys were written, 1 some are missing, 2 bad arguments.";
 
 pub(super) fn run(args: &ExportArgs, variables: &Variables) -> ExitCode {
     match Output::open(args.output.as_deref()) {
-        Ok(output) => block_on(run_with(&output, &args.node, variables)),
+        Ok(output) => block_on(run_with(&output, args, variables)),
         Err(error) => fail(FAILED, &error),
     }
 }
 
-async fn run_with(output: &Output, node: &NodeArgs, variables: &Variables) -> ExitCode {
+async fn run_with(output: &Output, args: &ExportArgs, variables: &Variables) -> ExitCode {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
         Err(error) => return fail(FAILED, &format_args!("cannot handle signals: {error}")),
@@ -57,7 +62,7 @@ async fn run_with(output: &Output, node: &NodeArgs, variables: &Variables) -> Ex
     let result = tokio::select! {
         biased;
         name = signals.next() => Err(ExportError::Signal(name)),
-        result = export(output, node, variables) => result,
+        result = export(output, args, variables) => result,
     };
     let result = match result {
         Ok(keys) => finish(output.commit(), &mut signals).await.map(|()| keys),
@@ -113,9 +118,10 @@ fn exit_code(error: &ExportError) -> u8 {
 
 async fn export(
     output: &Output,
-    node: &NodeArgs,
+    args: &ExportArgs,
     variables: &Variables,
 ) -> Result<u64, ExportError> {
-    let candidates = node.candidates(variables).map_err(ExportError::Usage)?;
-    export::export(&candidates.choose().await, output).await
+    let candidates = args.node.candidates(variables);
+    let target = candidates.map_err(ExportError::Usage)?.choose().await;
+    export::export(&target, output, args.require_all).await
 }

@@ -3,21 +3,26 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::builder::NonEmptyStringValueParser;
+
 use super::node_args::NodeArgs;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::core::id::ShardId;
 use crate::tools::import::{self, Format, ImportOptions};
 
-/// Write an export of causet, etcd or Consul into a running cluster.
+/// Write an export of causet, etcd, Consul or Workers KV into a running cluster.
 ///
 /// Each entry is {"key": KEY, "value": VALUE}, with an optional "ttl" in seconds or "expires" in
-/// seconds since 1970. Other members are ignored. Entries stand one on each line or in a JSON
-/// array, in UTF-8 or UTF-16, and may be compressed with gzip. The output of `etcdctl get --prefix
-/// -w json` and of `consul kv export` is recognized too.
+/// seconds since 1970. An unknown member is named once, and ignored. Entries stand one on each line
+/// or in a JSON array, in UTF-8 or UTF-16, and may be compressed with gzip. The output of `etcdctl
+/// get --prefix -w json` and of `consul kv export`, and a bulk file of Workers KV, are recognized
+/// too.
 ///
 /// The whole input is checked first: nothing is written from an export that failed, or whose count
-/// or checksum is wrong. Existing keys are overwritten. If a key stands twice, the later entry
-/// wins. It is safe to repeat an interrupted import.
+/// or checksum is wrong. Existing keys are overwritten, unless --shard, --prefix or --missing leave
+/// them out. If a key stands twice, the later entry wins. It is safe to repeat an interrupted
+/// import.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(super) struct ImportArgs {
@@ -29,7 +34,16 @@ pub(super) struct ImportArgs {
     /// The format of the entries [default: recognized by their members]
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// Check the input and list what would be refused, but write nothing
+    /// Write only the keys that now belong to this shard, such as s1; may be repeated
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    shard: Vec<ShardId>,
+    /// Write only the keys that start with this text; may be repeated
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Vec<String>,
+    /// Write only the keys that do not exist
+    #[arg(long)]
+    missing: bool,
+    /// Count the keys that would be overwritten and list those that would be refused; write nothing
     #[arg(long)]
     dry_run: bool,
     /// Import the keys of an export that failed, is cut off, or was altered
@@ -41,22 +55,27 @@ const AFTER_HELP: &str = "\
 Examples:
 
   causet import --node http://127.0.0.1:8082 backup.jsonl
+  causet import --shard s1 --missing backup.jsonl
   etcdctl get '' --prefix -w json | causet import --dry-run
 
 A token needs the grant write on the keys. Entries outside its prefixes are listed and left out.
+With monitor, the command also compares the cluster with that of the export.
 
 Exit codes: 0 all lines were written, 1 some or all were not, 2 bad arguments.";
 
 pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
     let options = ImportOptions {
         format: args.format,
+        shards: args.shard.clone(),
+        prefixes: args.prefix.clone(),
+        only_missing: args.missing,
         dry_run: args.dry_run,
         allow_incomplete: args.allow_incomplete,
     };
     let target = block_on(args.node.choose(variables));
     match target.and_then(|target| Ok((target, import::open(args.file.as_deref())?))) {
         Err(reason) => fail(USAGE_ERROR, &reason),
-        Ok((target, file)) => match block_on(import::import(&target, file, options)) {
+        Ok((target, file)) => match block_on(import::import(&target, file, &options)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(reason) => fail(FAILED, &reason),
         },

@@ -10,22 +10,50 @@
 //! | failed | either of the above, if any | [`Marker::Failed`] |
 //!
 //! `Begin` promises an `End`, so a file that was cut off at a line break is detected too.
+//!
+//! A release adds members without a new format number, if earlier ones may ignore them. An export
+//! without markers has its warnings in its last key line, as [`WARNINGS_MEMBER`], because the
+//! programs that read it expect a key in every line.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::tools::admin::ClusterLayout;
+
 /// The format number that this version writes, and the highest that it reads.
 pub(super) const FORMAT: u32 = 1;
+/// The member of a key line that lists the reasons why the export may lack writes.
+pub(super) const WARNINGS_MEMBER: &str = "export-warnings";
+
+/// The circumstances of an export. Releases before 0.3.0 record none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Origin {
+    /// The start of the export, in the form of RFC 3339.
+    pub(super) time: String,
+    #[serde(flatten)]
+    pub(super) layout: ClusterLayout,
+}
 
 /// A line that describes the export instead of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "causet-export", rename_all = "lowercase")]
 pub(super) enum Marker {
     /// The key lines that follow are complete only if a matching `End` follows them.
-    Begin { format: u32 },
-    /// The number of key lines since `Begin`, and their [`Checksum`] as 32 lower-case hex digits.
-    End { keys: u64, xxh3: String },
+    Begin {
+        format: u32,
+        #[serde(flatten)]
+        origin: Option<Origin>,
+    },
+    End {
+        /// The number of key lines since `Begin`.
+        keys: u64,
+        /// Their [`Checksum`], as 32 lower-case hex digits.
+        xxh3: String,
+        /// The reasons why the export may lack writes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
+    },
     /// The export failed with `error`, so keys are missing.
     Failed { error: String },
 }
@@ -80,11 +108,17 @@ impl Checksum {
         self.keys
     }
 
+    /// Returns the hash of the lines added so far.
+    pub(super) fn hash(&self) -> String {
+        format!("{:032x}", self.hasher.digest128())
+    }
+
     /// Returns the `End` marker for the lines added so far.
-    pub(super) fn end_marker(&self) -> Marker {
+    pub(super) fn end_marker(&self, warnings: Vec<String>) -> Marker {
         Marker::End {
             keys: self.keys,
-            xxh3: format!("{:032x}", self.hasher.digest128()),
+            xxh3: self.hash(),
+            warnings,
         }
     }
 }
@@ -98,16 +132,28 @@ mod tests {
         for line in lines {
             checksum.add_line(line.as_bytes());
         }
-        checksum.end_marker()
+        checksum.end_marker(Vec::new())
     }
 
     #[test]
     fn markers_keep_their_stored_form() {
         let error = "no\nreplica".to_owned();
+        let begin = |origin| Marker::Begin {
+            format: FORMAT,
+            origin,
+        };
+        let origin = Origin {
+            time: "T".to_owned(),
+            layout: ClusterLayout {
+                shard_count: 2,
+                cluster_name: Some("a".to_owned()),
+            },
+        };
         for (marker, line) in [
+            (begin(None), r#"{"causet-export":"begin","format":1}"#),
             (
-                Marker::Begin { format: FORMAT },
-                r#"{"causet-export":"begin","format":1}"#,
+                begin(Some(origin)),
+                r#"{"causet-export":"begin","format":1,"time":"T","shard-count":2,"cluster-name":"a"}"#,
             ),
             (
                 end_marker(&[]),

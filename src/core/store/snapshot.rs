@@ -96,17 +96,18 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
         let until = row.deadline().unwrap_or(Timestamp::MAX);
         let is_plain = data.cells.get(row.key()).is_none();
         if let Some(value) = row.value().filter(|_| is_plain && now < until) {
-            push_line(lines, row.key(), value, until);
+            push_line(lines, row.key(), value, until, &[]);
         }
     }
     for (key, cells) in data.cells.iter() {
         if let Some((value, until)) = cells.value_at(now) {
-            push_line(lines, key, &value, until);
+            push_line(lines, key, &value, until, &cells.increments_at(now));
         }
     }
 }
 
-fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp) {
+/// `ids` are the increments with an `id` that the value includes.
+fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp, ids: &[(&str, i128)]) {
     let key = serde_json::Value::from(key.as_str());
     let deadline_ms = (until < Timestamp::MAX).then(|| until.ms());
     let expires = deadline_ms.map_or_else(String::new, |ms| {
@@ -122,5 +123,10 @@ fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp) {
         }
         lines.push_str(part);
     }
-    let _ = writeln!(lines, "{expires}}}");
+    lines.push_str(&expires);
+    for (index, (id, amount)) in ids.iter().enumerate() {
+        let start = if index == 0 { r#","ids":{"# } else { "," };
+        let _ = write!(lines, "{start}{}:{amount}", serde_json::Value::from(*id));
+    }
+    lines.push_str(if ids.is_empty() { "}\n" } else { "}}\n" });
 }

@@ -88,6 +88,11 @@ impl EnvelopeIdentity {
         }
     }
 
+    /// Returns the cluster's name, if it has one. A long name ends with a hash.
+    pub fn cluster(&self) -> Option<&str> {
+        Some(self.cluster.as_str()).filter(|it| !it.is_empty())
+    }
+
     /// Returns the node's address.
     pub fn address(&self) -> &str {
         &self.address

@@ -84,6 +84,7 @@ pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpRespons
     };
     let body = json!({
         "map": status.map.id().to_string(),
+        "cluster-name": request.handle().sender().identity().cluster(),
         "shard-count": status.map.shard_count(),
         "settled": status.is_settled,
         "pending": status.is_pending,

@@ -16,6 +16,8 @@ pub(crate) enum ExportError {
          status"
     )]
     Silent(String),
+    #[error("--require-all is not met: {0}")]
+    NotAll(String),
     #[error("keys may be missing: {0}")]
     MemberDenied(AdminError),
     #[error("shard {0} is missing: {1}")]

@@ -11,6 +11,8 @@ mod patience;
 mod source;
 mod survey;
 
+use time::UtcDateTime;
+
 pub(crate) use self::error::ExportError;
 pub(crate) use self::output::Output;
 use self::patience::Patience;
@@ -19,25 +21,36 @@ use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{Credentials, Target};
+use crate::tools::export_format::Origin;
 
-/// Writes the keys of all shards, and returns the number of keys.
-pub(crate) async fn export(target: &Target, output: &Output) -> Result<u64, ExportError> {
+/// Writes the keys of all shards, and returns the number of keys. With `requires_all`, any reason
+/// why the export may lack writes is a failure.
+pub(crate) async fn export(
+    target: &Target,
+    output: &Output,
+    requires_all: bool,
+) -> Result<u64, ExportError> {
+    let time = rfc_3339(UtcDateTime::now());
     let client = &target.client();
     let node = &target.node;
     let mut exporter = Exporter {
         output,
+        requires_all,
         keys: 0,
         counter: KeyCounter::default(),
         inconsistent: Vec::new(),
     };
     exporter.warn_of_exposure(&target.credentials).await?;
     let (survey, denials) = &survey::take(client, node, exporter.patience()).await?;
-    for warning in survey::warnings(survey, denials) {
-        output.warn(warning).await?;
-    }
+    exporter.report(survey::warnings(survey, denials)).await?;
     let mut patience = exporter.patience();
     loop {
         let status = client.status(node).await?;
+        let mut layout = client.layout(node).await?;
+        // The keys are read under the map of `status`, even if it has just changed.
+        layout.shard_count = status.shard_count;
+        let time = time.clone();
+        output.begin(Origin { time, layout }).await?;
         let sources = Sources {
             client,
             node,
@@ -52,18 +65,24 @@ pub(crate) async fn export(target: &Target, output: &Output) -> Result<u64, Expo
             result => break result?,
         }
     }
-    for shard in &exporter.inconsistent {
-        let warning = format!(
+    let warnings = exporter.inconsistent.iter().map(|shard| {
+        format!(
             "shard {shard} is no snapshot: some of its keys depend on writes that its replica lacks"
-        );
-        output.warn(warning).await?;
-    }
+        )
+    });
+    exporter.report(warnings.collect()).await?;
     Ok(exporter.keys)
+}
+
+fn rfc_3339(time: UtcDateTime) -> String {
+    let (hour, minute, second) = time.as_hms();
+    format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
 }
 
 /// An export in progress.
 struct Exporter<'a> {
     output: &'a Output,
+    requires_all: bool,
     /// The number of keys written so far.
     keys: u64,
     counter: KeyCounter,
@@ -74,6 +93,17 @@ struct Exporter<'a> {
 impl Exporter<'_> {
     fn patience(&self) -> Patience {
         Patience::new(self.output.is_shared_with_stderr())
+    }
+
+    /// Records the reasons why the export may lack writes, or fails because of them.
+    async fn report(&self, warnings: Vec<String>) -> Result<(), ExportError> {
+        if self.requires_all && !warnings.is_empty() {
+            return Err(ExportError::NotAll(warnings.join("; ")));
+        }
+        for warning in warnings {
+            self.output.record_warning(warning).await?;
+        }
+        Ok(())
     }
 
     /// Shows the warning about a token on plain HTTP, unless it would land between the keys.

@@ -15,8 +15,9 @@ use tokio::sync::oneshot;
 
 use super::destination::Destination;
 use super::error::ExportError;
+use crate::terminal::escape;
 use crate::terminal::progress::KeyCounter;
-use crate::tools::export_format::{Checksum, FORMAT, Marker};
+use crate::tools::export_format::{Checksum, FORMAT, Marker, Origin, WARNINGS_MEMBER};
 
 /// The closing brace and the line break.
 const HELD_BACK_BYTES: usize = 2;
@@ -30,7 +31,9 @@ pub(crate) struct Output {
 }
 
 enum Command {
+    Begin(Origin),
     Comment(String),
+    Warning(String),
     Lines(Vec<u8>),
     Commit,
     Fail(String),
@@ -69,6 +72,17 @@ impl Output {
         Ok(())
     }
 
+    /// Like [`warn`](Self::warn), for a reason why the export may lack writes. The export keeps it.
+    pub(super) async fn record_warning(&self, warning: String) -> Result<(), ExportError> {
+        self.run(Command::Warning(warning.clone())).await?;
+        self.warn(warning).await
+    }
+
+    /// Sets the origin in the begin marker. Call it before the first key.
+    pub(super) async fn begin(&self, origin: Origin) -> Result<(), ExportError> {
+        self.run(Command::Begin(origin)).await
+    }
+
     /// Writes one or more key lines, each with its line break.
     pub(super) async fn write(&self, lines: Vec<u8>) -> Result<(), ExportError> {
         self.run(Command::Lines(lines)).await
@@ -100,15 +114,26 @@ struct LineWriter {
     checksum: Option<Checksum>,
     /// The bytes to write before the next line: the begin marker, or the end of the previous line.
     pending: Vec<u8>,
+    /// The warnings that the output does not have yet.
+    warnings: Vec<String>,
 }
 
 impl LineWriter {
     fn new(destination: Destination, has_markers: bool) -> Self {
-        let begin = has_markers.then(|| Marker::Begin { format: FORMAT }.to_line());
-        Self {
+        let mut writer = Self {
             destination,
             checksum: has_markers.then(Checksum::default),
-            pending: begin.unwrap_or_default().into_bytes(),
+            pending: Vec::new(),
+            warnings: Vec::new(),
+        };
+        writer.begin(None);
+        writer
+    }
+
+    fn begin(&mut self, origin: Option<Origin>) {
+        if self.checksum.is_some() {
+            let format = FORMAT;
+            self.pending = Marker::Begin { format, origin }.to_line().into_bytes();
         }
     }
 
@@ -116,6 +141,14 @@ impl LineWriter {
         // The last reply follows the drop of the destination, which removes a temporary file.
         while let Ok((command, reply)) = commands.recv() {
             let result = match command {
+                Command::Begin(origin) => {
+                    self.begin(Some(origin));
+                    Ok(())
+                }
+                Command::Warning(text) => {
+                    self.warnings.push(text);
+                    Ok(())
+                }
                 Command::Comment(text) => self.destination.write(format!("# {text}\n").as_bytes()),
                 Command::Lines(lines) => self.write(&lines),
                 Command::Commit => return drop(reply.send(self.commit())),
@@ -141,7 +174,11 @@ impl LineWriter {
 
     fn commit(mut self) -> io::Result<()> {
         if let Some(checksum) = &self.checksum {
-            self.pending.extend(checksum.end_marker().to_line().bytes());
+            let end = checksum.end_marker(self.warnings);
+            self.pending.extend(end.to_line().bytes());
+        } else if !self.warnings.is_empty() && !self.pending.is_empty() {
+            let warnings = escape::json(&serde_json::Value::from(self.warnings).to_string());
+            self.pending = format!(",\"{WARNINGS_MEMBER}\":{warnings}}}\n").into_bytes();
         }
         self.destination.write(&self.pending)?;
         self.destination.commit()

@@ -7,11 +7,10 @@ use tokio::time::Instant;
 
 use super::entry::ImportEntry;
 use super::pending::remaining_s;
-use super::put::{RETRY_TIMEOUT, lacks_copies};
+use super::put::{Destination, RETRY_TIMEOUT, lacks_copies};
 use super::records::Place;
 use super::report::ImportOutcome;
 use crate::core::batch::BATCH_MAX;
-use crate::tools::admin::{AdminClient, Endpoint};
 
 /// A batch is sent once its keys and values have this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -61,11 +60,8 @@ struct EntryResult {
 }
 
 /// Fails only if the node has stalled for longer than a PUT would be retried.
-pub(super) async fn write(
-    client: &AdminClient,
-    node: &Endpoint,
-    batch: Batch,
-) -> Result<Written, (Place, String)> {
+pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Place, String)> {
+    let Destination { client, node, .. } = to;
     let mut written = Written::default();
     let mut sent = Vec::new();
     let start = Instant::now();
@@ -76,7 +72,7 @@ pub(super) async fn write(
             Some(..=0.0) => written.outcomes.push((place, ImportOutcome::Expired)),
             ttl_s => {
                 body.push_str(if sent.is_empty() { "" } else { "," });
-                push_write(&mut body, &entry, ttl_s);
+                push_write(&mut body, &entry, ttl_s, to.only_missing);
                 sent.push((place, entry));
             }
         }
@@ -108,18 +104,22 @@ pub(super) async fn write(
                     },
                 ));
             }
+            Some(409) if to.only_missing => written.outcomes.push((place, ImportOutcome::Kept)),
             _ => written.left.push((place, entry)),
         }
     }
     Ok(written)
 }
 
-fn push_write(body: &mut String, entry: &ImportEntry, ttl_s: Option<f64>) {
+fn push_write(body: &mut String, entry: &ImportEntry, ttl_s: Option<f64>, only_missing: bool) {
     let key = serde_json::to_string(&entry.key).expect("a string always serializes");
     body.extend([r#"{"key":"#, &key, r#","value":"#, &entry.value]);
     if let Some(seconds) = ttl_s {
         // Writing to a string cannot fail.
         let _ = write!(body, r#","ttl":{seconds}"#);
+    }
+    if only_missing {
+        body.push_str(r#","if-unchanged":null"#);
     }
     body.push('}');
 }

@@ -1,5 +1,7 @@
 //! The first pass over the input. It writes nothing, and decides whether the import may start.
 
+use std::collections::BTreeSet;
+
 use fixedbitset::FixedBitSet;
 
 use super::ImportOptions;
@@ -12,11 +14,13 @@ use super::repeats::RepeatFinder;
 use super::ticker::Ticker;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
-use crate::tools::export_format::{FORMAT, Marker};
+use crate::tools::export_format::{FORMAT, Marker, Origin};
 
 /// How many records, and how many bytes of each, help to name an unknown format.
 const SAMPLES_MAX: usize = 5;
 const SAMPLE_MAX_BYTES: usize = 200;
+/// Further names of unknown members are not reported.
+const UNKNOWN_NAMES_MAX: usize = 20;
 
 /// The result of the first pass, which directs the second.
 pub(super) struct Plan {
@@ -26,10 +30,12 @@ pub(super) struct Plan {
     pub(super) superseded: FixedBitSet,
     /// True if the input has no record, not even one that describes an export without keys.
     pub(super) is_blank: bool,
+    /// One for each export in the input that records its origin.
+    pub(super) origins: Vec<Origin>,
 }
 
 /// Reads the whole input. Fails if no key of it should be written.
-pub(super) fn check(input: &mut Input, options: ImportOptions) -> Result<Plan, String> {
+pub(super) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, String> {
     let mut survey = Survey::default();
     let mut repeats = RepeatFinder::new();
     let mut records = input.records()?;
@@ -60,6 +66,7 @@ pub(super) fn check(input: &mut Input, options: ImportOptions) -> Result<Plan, S
         records: survey.records,
         superseded,
         is_blank,
+        origins: survey.origins,
     })
 }
 
@@ -81,6 +88,10 @@ struct Survey {
     first_refusal: Option<String>,
     /// The starts of the first records that are not entries.
     samples: Vec<String>,
+    origins: Vec<Origin>,
+    /// The reasons that the export gives why it may lack writes.
+    warnings: Vec<String>,
+    unknown_members: BTreeSet<String>,
 }
 
 impl Survey {
@@ -96,6 +107,12 @@ impl Survey {
                 self.entries += 1;
                 self.values += u64::from(!entry.is_value_omitted);
                 self.omitted_values += u64::from(entry.is_value_omitted);
+                self.warnings.extend(entry.export_warnings);
+                let room = UNKNOWN_NAMES_MAX.saturating_sub(self.unknown_members.len());
+                let unknown = entry.unknown.into_iter();
+                let new = unknown.filter(|it| !self.unknown_members.contains(it));
+                let new: Vec<String> = new.take(room).collect();
+                self.unknown_members.extend(new);
             }
             Item::Refused(ImportRefusal { key: Some(_), .. }) => self.entries += 1,
             Item::Refused(ImportRefusal { reason, .. }) => self.add_unrecognized(record, &reason),
@@ -104,7 +121,7 @@ impl Survey {
                 self.add_unrecognized(record, &format!("the text is {error}"));
                 self.encoding_error.get_or_insert(message);
             }
-            Item::Marker(Ok(Marker::Begin { format })) if format > FORMAT => {
+            Item::Marker(Ok(Marker::Begin { format, .. })) if format > FORMAT => {
                 return Err(format!(
                     "{place}: the export has format {format}, and this version reads formats up to \
                      {FORMAT}; import it with a later version of causet"
@@ -113,6 +130,11 @@ impl Survey {
             Item::Marker(Ok(marker)) => {
                 let verdict = self.verifier.add_marker(&marker, place);
                 self.add_defect(verdict.err());
+                match marker {
+                    Marker::Begin { origin, .. } => self.origins.extend(origin),
+                    Marker::End { warnings, .. } => self.warnings.extend(warnings),
+                    Marker::Failed { .. } => {}
+                }
             }
             Item::Marker(Err(_)) => self.add_defect(Some(format!(
                 "the \"causet-export\" marker in {place} is damaged, or from a later version"
@@ -155,7 +177,7 @@ impl Survey {
     }
 
     /// Fails if the input must be refused whole.
-    fn judge(&self, options: ImportOptions) -> Result<(), String> {
+    fn judge(&self, options: &ImportOptions) -> Result<(), String> {
         if self.entries == 0 {
             let refusal = foreign::describe(&self.samples);
             let others = [&self.defect, &self.encoding_error, &self.first_refusal];
@@ -198,6 +220,13 @@ impl Survey {
                 note += "; the other lines have no checksum";
             }
             KeyCounter::overwrite(&note);
+        }
+        for warning in &self.warnings {
+            let warning = warning.replace(char::is_control, " ");
+            KeyCounter::overwrite(&format!("warning from the export: {warning}"));
+        }
+        for name in &self.unknown_members {
+            KeyCounter::overwrite(&format!("the unknown member {name:?} is ignored"));
         }
         if superseded > 0 {
             let lines = pluralize(superseded as u64, "line");

@@ -31,7 +31,7 @@ impl Verifier {
                     "the export is incomplete: {place} says that it failed ({error})"
                 ))
             }
-            Marker::End { keys, .. } => {
+            Marker::End { keys, xxh3, .. } => {
                 self.begun_at = None;
                 let lines = found.keys();
                 if lines != *keys {
@@ -40,7 +40,7 @@ impl Verifier {
                          export has {lines} lines"
                     ));
                 }
-                if found.end_marker() != *marker {
+                if found.hash() != *xxh3 {
                     return Err(format!(
                         "the export is damaged or altered: its lines do not match the checksum in \
                          {place}"

@@ -3,34 +3,75 @@
 use hyper::Method;
 
 use super::entry::{ImportEntry, ImportRefusal};
+use super::existence;
 use super::grants::WriteGrants;
 use super::limit::{Limit, Quantity};
 use super::pending::{Pending, remaining_s};
 use super::probe::{ProbeError, Prober};
-use super::put::{NOT_GRANTED, key_too_long, value_too_large};
+use super::put::{Destination, NOT_GRANTED, key_too_long, value_too_large};
 use super::report::{ImportOutcome, Report};
+use super::restore::divide;
 use crate::config::Limits;
 use crate::terminal::progress::KeyCounter;
-use crate::tools::admin::{AdminError, KeyRequest, Target};
+use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, KeyRequest, Target};
 
-/// Adds the predicted outcome of all pending entries to `report`. Every write counts as created.
-/// `absence` is the reason why the node cannot be asked, if there is one.
+/// The number of keys whose existence one request tests.
+const KEYS_AT_ONCE: usize = 100;
+
+/// Adds the predicted outcome of all pending entries to `report`. `absence` is the reason why the
+/// node cannot be asked, if there is one.
 pub(super) async fn predict_all(
     target: &Target,
     absence: Option<AdminError>,
+    only_missing: bool,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
-    let mut predictor = Predictor::new(target, absence);
+    let destination = Destination {
+        client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials),
+        node: target.node.clone(),
+        only_missing,
+    };
+    let is_absent = absence.is_some();
+    let mut predictor = Predictor::new(target, &destination, absence);
     while !pending.is_done() {
-        if let Some((place, entry)) = pending.read_record(report)? {
-            report.add(place, predictor.predict(entry).await?);
+        let mut writable = Vec::new();
+        while !pending.is_done() && writable.len() < KEYS_AT_ONCE {
+            if let Some((place, entry)) = pending.read_record(report)? {
+                match predictor.obstacle(&entry).await? {
+                    Some(outcome) => report.add(place, outcome),
+                    None => writable.push((place, entry.key)),
+                }
+            }
+        }
+        let keys: Vec<&str> = writable.iter().map(|(_, key)| key.as_str()).collect();
+        let found = if is_absent || keys.is_empty() {
+            vec![None; keys.len()]
+        } else {
+            existence::of(&destination, &keys).await
+        };
+        for ((place, _), exists) in writable.iter().zip(found) {
+            if exists.is_none() {
+                report.note_unknown_existence();
+            }
+            report.add(*place, outcome_of_write(exists == Some(true), only_missing));
         }
     }
     Ok(())
 }
 
+fn outcome_of_write(exists: bool, only_missing: bool) -> ImportOutcome {
+    if exists && only_missing {
+        return ImportOutcome::Kept;
+    }
+    ImportOutcome::Written {
+        is_new: !exists,
+        lacks_copies: false,
+    }
+}
+
 struct Predictor<'a> {
+    destination: &'a Destination,
     prober: Prober<'a>,
     grants: WriteGrants,
     key_chars: Limit,
@@ -38,8 +79,9 @@ struct Predictor<'a> {
 }
 
 impl<'a> Predictor<'a> {
-    fn new(target: &'a Target, absence: Option<AdminError>) -> Self {
+    fn new(target: &'a Target, destination: &'a Destination, absence: Option<AdminError>) -> Self {
         let mut predictor = Self {
+            destination,
             prober: Prober::new(&target.node, &target.credentials),
             grants: WriteGrants::default(),
             key_chars: Limit::unknown(Quantity::KeyChars),
@@ -58,26 +100,22 @@ impl<'a> Predictor<'a> {
         predictor
     }
 
-    async fn predict(&mut self, entry: ImportEntry) -> Result<ImportOutcome, String> {
-        let ttl_s = remaining_s(&entry);
+    /// Returns the outcome of an entry that would not be written.
+    async fn obstacle(&mut self, entry: &ImportEntry) -> Result<Option<ImportOutcome>, String> {
+        let ttl_s = remaining_s(entry);
         if ttl_s.is_some_and(|seconds| seconds <= 0.0) {
-            return Ok(ImportOutcome::Expired);
+            return Ok(Some(ImportOutcome::Expired));
         }
         let put = KeyRequest {
             value: Some(&entry.value),
             ttl_s: ttl_s.map(f64::ceil),
+            if_unchanged: self.destination.only_missing.then_some("null"),
             metadata: None,
             ..KeyRequest::new(Method::PUT, &entry.key)
         };
-        let reason = self.refusal(&entry, put.body().len()).await;
-        let Some(reason) = reason.map_err(|error| error.to_string())? else {
-            return Ok(ImportOutcome::Written {
-                is_new: true,
-                lacks_copies: false,
-            });
-        };
-        let key = Some(entry.key);
-        Ok(ImportOutcome::Refused(ImportRefusal { key, reason }))
+        let reason = self.refusal(entry, put.body().len()).await?;
+        let key = Some(entry.key.clone());
+        Ok(reason.map(|reason| ImportOutcome::Refused(ImportRefusal { key, reason })))
     }
 
     /// Returns the reason why the replica would refuse `entry`, in the order of its own checks.
@@ -85,21 +123,20 @@ impl<'a> Predictor<'a> {
         &mut self,
         entry: &ImportEntry,
         bytes: usize,
-    ) -> Result<Option<String>, ProbeError> {
+    ) -> Result<Option<String>, String> {
         let key = &entry.key;
         let prober = &self.prober;
-        Ok(if !self.grants.allows(key, prober).await? {
-            Some(NOT_GRANTED.to_owned())
-        } else if !self.body_bytes.allows(bytes, key, prober).await? {
-            Some(value_too_large(entry))
-        } else if !self
-            .key_chars
-            .allows(key.chars().count(), key, prober)
-            .await?
+        let text = |error: ProbeError| error.to_string();
+        if !self.grants.allows(key, prober).await.map_err(text)? {
+            return Ok(Some(NOT_GRANTED.to_owned()));
+        }
+        let body_bytes = &mut self.body_bytes;
+        if !body_bytes.allows(bytes, key, prober).await.map_err(text)?
+            && divide(self.destination, entry, body_bytes).await?.is_none()
         {
-            Some(key_too_long(entry))
-        } else {
-            None
-        })
+            return Ok(Some(value_too_large(entry)));
+        }
+        let fits = self.key_chars.allows(key.chars().count(), key, prober);
+        Ok((!fits.await.map_err(text)?).then(|| key_too_long(entry)))
     }
 }

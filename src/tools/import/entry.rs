@@ -1,4 +1,6 @@
-//! Interprets one record: as an entry of causet, etcd or Consul, or as a description of the export.
+//! Interprets one record: as an entry of causet or another store, or as a description of the export.
+
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -9,7 +11,7 @@ use super::records::Record;
 use crate::core::id::Key;
 use crate::core::write::Value;
 use crate::encoding::{EncodingError, check_utf8};
-use crate::tools::export_format::Marker;
+use crate::tools::export_format::{Marker, WARNINGS_MEMBER};
 
 /// The longest time to live that a replica accepts, in seconds: 100 years.
 pub(super) const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
@@ -24,7 +26,24 @@ pub(crate) enum Format {
     Etcd,
     /// The output of `consul kv export`; values are base64
     Consul,
+    /// A bulk file of Workers KV, with `expiration`, `expiration_ttl` and `base64`
+    WorkersKv,
 }
+
+impl Format {
+    /// True if an import understands a member with this name.
+    fn knows(self, name: &str) -> bool {
+        let own: &[&str] = match self {
+            Self::Causet => &["ids", WARNINGS_MEMBER],
+            Self::Etcd => &["create_revision", "mod_revision", "version", "lease"],
+            Self::Consul => &["flags", "namespace", "partition"],
+            Self::WorkersKv => &WORKERS_KV_MEMBERS,
+        };
+        ["key", "value", "ttl", "expires"].contains(&name) || own.contains(&name)
+    }
+}
+
+const WORKERS_KV_MEMBERS: [&str; 3] = ["expiration", "expiration_ttl", "base64"];
 
 #[derive(Debug)]
 pub(super) enum Item {
@@ -55,6 +74,12 @@ pub(super) struct ImportEntry {
     pub(super) is_value_omitted: bool,
     /// The members that carry information for which causet has no place, such as `flags 42`.
     pub(super) dropped: Vec<String>,
+    /// The amounts of the increments with an `id` that a counter includes.
+    pub(super) ids: BTreeMap<String, i64>,
+    /// The names of the members that the import does not know.
+    pub(super) unknown: Vec<String>,
+    /// The warnings of an export without markers, in its last entry.
+    pub(super) export_warnings: Vec<String>,
 }
 
 /// The reason why a record cannot be written.
@@ -149,31 +174,60 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
                 .to_owned(),
         );
     }
-    let ttl = members.optional("ttl", "a number of seconds")?;
-    if ttl.is_some_and(|ttl: f64| ttl <= 0.0 || ttl > TTL_MAX_S) {
-        return Err("\"ttl\" must be above 0 and at most 100 years; \
-                    remove it for a key that does not expire"
-            .to_owned());
+    let (mut ttl, mut expires) = lifetime(members, "ttl", "expires")?;
+    if format == Format::WorkersKv && ttl.is_none() && expires.is_none() {
+        (ttl, expires) = lifetime(members, "expiration_ttl", "expiration")?;
+        // Workers KV ignores the deadline of an entry that has both.
+        expires = expires.filter(|_| ttl.is_none());
     }
+    let value = decode_value(members, format)?;
+    // Other programs' files may have members with these names, which earlier releases ignored.
+    let is_counter = format == Format::Causet && value.parse::<i128>().is_ok();
+    let ids = members.optional("ids", "").ok().flatten();
+    let ids: Option<BTreeMap<String, i64>> = ids.filter(|_| is_counter);
+    let export_warnings = members.optional(WARNINGS_MEMBER, "").ok().flatten();
+    let unknown = members.others(|name| format.knows(name) && (name != "ids" || ids.is_some()));
     let is_dropped = |name: &&str| format == Format::Consul && members.is_set(name);
     let dropped = ["flags", "namespace", "partition"]
         .into_iter()
         .filter(is_dropped);
     Ok(ImportEntry {
         key: String::new(),
-        value: decode_value(members, format)?,
-        expires: members.optional("expires", "a number of seconds since 1970")?,
+        value,
+        expires,
         ttl,
         is_value_omitted: members.get("value")?.is_none(),
         dropped: dropped.map(|name| members.describe(name)).collect(),
+        ids: ids.unwrap_or_default(),
+        unknown,
+        export_warnings: export_warnings.unwrap_or_default(),
     })
 }
 
-/// Recognizes the entries of etcd and Consul by exactly their members.
+/// Returns the time to live and the deadline in the members with these names.
+fn lifetime(
+    members: &Members<'_>,
+    ttl_name: &str,
+    deadline_name: &str,
+) -> Result<(Option<f64>, Option<f64>), String> {
+    let ttl = members.optional(ttl_name, "a number of seconds")?;
+    if ttl.is_some_and(|ttl: f64| ttl <= 0.0 || ttl > TTL_MAX_S) {
+        return Err(format!(
+            "{ttl_name:?} must be above 0 and at most 100 years; \
+             remove it for a key that does not expire"
+        ));
+    }
+    let deadline = members.optional(deadline_name, "a number of seconds since 1970")?;
+    Ok((ttl, deadline))
+}
+
+/// Recognizes the entries of etcd and Consul by exactly their members, and those of Workers KV by
+/// any of its own.
 fn recognize_format(members: &Members<'_>) -> Format {
     let etcd = ["key", "create_revision", "mod_revision", "version"];
     let is_number = |json: &str| json.trim_matches('"').parse::<f64>().is_ok();
     let has_string = || members.find("value").all(|json| json.starts_with('"'));
+    let has_member = |name: &&str| members.find(name).next().is_some();
     if members.has_exactly(&etcd, &["value", "lease"]) && has_string() {
         Format::Etcd
     } else if members.has_exactly(&["key", "flags", "value"], &["namespace", "partition"])
@@ -181,6 +235,8 @@ fn recognize_format(members: &Members<'_>) -> Format {
         && has_string()
     {
         Format::Consul
+    } else if has_string() && WORKERS_KV_MEMBERS.iter().any(has_member) {
+        Format::WorkersKv
     } else {
         Format::Causet
     }
@@ -191,7 +247,7 @@ fn decode_key(members: &Members<'_>, format: Format) -> Result<Vec<u8>, String> 
     let key = key.ok_or_else(|| members.missing("key"))?;
     match format {
         Format::Etcd => decode_base64("key", &key),
-        Format::Causet | Format::Consul => Ok(key.into_bytes()),
+        Format::Causet | Format::Consul | Format::WorkersKv => Ok(key.into_bytes()),
     }
 }
 
@@ -202,7 +258,12 @@ fn decode_value(members: &Members<'_>, format: Format) -> Result<String, String>
     if json.is_none() && format != Format::Etcd {
         return Err(members.missing("value"));
     }
-    if let (Some(json), Format::Causet) = (json, format) {
+    let is_encoded = match format {
+        Format::Causet => false,
+        Format::Etcd | Format::Consul => true,
+        Format::WorkersKv => members.optional("base64", "true or false")? == Some(true),
+    };
+    if let Some(json) = json.filter(|_| !is_encoded) {
         let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
         return Value::new(json)
             .map(|_| json.to_owned())
@@ -217,7 +278,7 @@ fn decode_value(members: &Members<'_>, format: Format) -> Result<String, String>
 fn decode_base64(name: &str, text: &str) -> Result<Vec<u8>, String> {
     BASE64_STANDARD.decode(text).map_err(|_| {
         format!(
-            "the {name} is not base64, as etcd and Consul write it; \
+            "the {name} is not base64, as etcd, Consul and Workers KV write it; \
              --format causet imports it as it stands"
         )
     })

@@ -5,6 +5,7 @@
 //! most twice as large as an allowed one.
 
 use super::probe::{ProbeError, Prober, SMALL_PROBE_MAX, start_of};
+use crate::config::Limits;
 
 /// The quantity that a [`Limit`] bounds.
 #[derive(Debug, Clone, Copy)]
@@ -55,5 +56,23 @@ impl Limit {
             }
         }
         Ok(size <= self.largest_allowed)
+    }
+
+    /// Returns the limit on bodies, or `at_most` if that is less.
+    pub(super) async fn find(
+        &mut self,
+        at_most: usize,
+        key: &str,
+        prober: &Prober<'_>,
+    ) -> Result<usize, ProbeError> {
+        let usual = Limits::default().body_max_bytes;
+        for size in [usual, usual + 1, at_most] {
+            self.allows(size.min(at_most), key, prober).await?;
+        }
+        while self.largest_allowed < at_most && self.largest_allowed + 1 < self.smallest_refused {
+            let middle = self.largest_allowed.midpoint(self.smallest_refused);
+            self.allows(middle, key, prober).await?;
+        }
+        Ok(self.largest_allowed.min(at_most))
     }
 }

@@ -88,6 +88,12 @@ impl<'a> Members<'a> {
             && self.0.iter().all(|member| is_known(&member.0))
     }
 
+    /// Returns the starts of the names that are not `known`.
+    pub(super) fn others(&self, is_known: impl Fn(&str) -> bool) -> Vec<String> {
+        let others = self.0.iter().filter(|member| !is_known(&member.0));
+        others.map(|member| shorten(&member.0)).collect()
+    }
+
     pub(super) fn is_etcd_response(&self) -> bool {
         self.has_exactly(&["header"], &["kvs", "more", "count"])
             && self.find("header").all(|it| it.contains(r#""revision""#))

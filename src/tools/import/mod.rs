@@ -8,24 +8,29 @@
 //! |---|---|---|
 //! | [`input`] | a file or pipe, perhaps gzip or UTF-16 | UTF-8 text |
 //! | [`records`] | lines, arrays and etcd responses | single JSON objects |
-//! | [`entry`] | an object of causet, etcd or Consul | a key and its value, or a refusal |
+//! | [`entry`] | an object of causet or another store | a key and its value, or a refusal |
 
 mod batches;
 mod check;
 mod completeness;
 mod dry_run;
 mod entry;
+mod existence;
 mod foreign;
 mod grants;
 mod input;
 mod limit;
 mod members;
+mod origin;
+mod parts;
 mod pending;
 mod probe;
 mod put;
 mod records;
 mod repeats;
 mod report;
+mod restore;
+mod selection;
 mod ticker;
 mod write;
 
@@ -36,13 +41,21 @@ use self::input::Input;
 pub(crate) use self::input::open;
 use self::pending::Pending;
 use self::report::Report;
+use self::selection::Selection;
+use crate::core::id::ShardId;
 use crate::tools::admin::{AdminError, Target, with_hint};
 
 /// The user's choices for one import.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct ImportOptions {
     /// `None` if each entry's members tell its format.
     pub(crate) format: Option<Format>,
+    /// Only the keys of these shards are written. Empty for all.
+    pub(crate) shards: Vec<ShardId>,
+    /// Only the keys with these prefixes are written. Empty for all.
+    pub(crate) prefixes: Vec<String>,
+    /// True if no existing key is overwritten.
+    pub(crate) only_missing: bool,
     /// True if the import only reports what it would refuse.
     pub(crate) dry_run: bool,
     /// True if an export that failed, is cut off or was altered is imported anyway.
@@ -54,7 +67,7 @@ pub(crate) struct ImportOptions {
 pub(crate) async fn import(
     target: &Target,
     file: File,
-    options: ImportOptions,
+    options: &ImportOptions,
 ) -> Result<(), String> {
     let mut report = Report::default();
     let result = run_passes(target, file, options, &mut report).await;
@@ -65,7 +78,7 @@ pub(crate) async fn import(
 async fn run_passes(
     target: &Target,
     file: File,
-    options: ImportOptions,
+    options: &ImportOptions,
     report: &mut Report,
 ) -> Result<(), String> {
     // Without this check, a wrong address would only be reported after all retries.
@@ -79,11 +92,17 @@ async fn run_passes(
     if plan.is_blank {
         return Err("the input has no lines".to_owned());
     }
-    let pending = Pending::new(input.records()?, &plan, options.format);
+    let layout = match absence {
+        None => target.client().layout(&target.node).await.ok(),
+        Some(_) => None,
+    };
+    origin::print_comparison(&plan.origins, layout.as_ref());
+    let selection = Selection::new(options, layout.as_ref(), &plan.origins)?;
+    let pending = Pending::new(input.records()?, &plan, options.format, selection);
     if options.dry_run {
-        dry_run::predict_all(target, absence, pending, report).await?;
+        dry_run::predict_all(target, absence, options.only_missing, pending, report).await?;
     } else {
-        write::write_all(target, pending, report).await?;
+        write::write_all(target, options.only_missing, pending, report).await?;
     }
     input.check_unchanged()
 }

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use super::check::Plan;
 use super::entry::{self, Format, ImportEntry, ImportRefusal, Item, TTL_MAX_S};
+use super::parts;
 use super::records::{Place, Records};
 use super::report::{ImportOutcome, Report};
+use super::selection::Selection;
 use crate::time::{SystemClock, WallClock};
 
 /// A deadline may exceed the longest time to live by this many seconds, because the clock of the
@@ -16,16 +18,23 @@ pub(super) struct Pending<'a> {
     records: Records<'a>,
     plan: &'a Plan,
     format: Option<Format>,
+    selection: Selection<'a>,
     /// The number of records read so far.
     position: usize,
 }
 
 impl<'a> Pending<'a> {
-    pub(super) fn new(records: Records<'a>, plan: &'a Plan, format: Option<Format>) -> Self {
+    pub(super) fn new(
+        records: Records<'a>,
+        plan: &'a Plan,
+        format: Option<Format>,
+        selection: Selection<'a>,
+    ) -> Self {
         Self {
             records,
             plan,
             format,
+            selection,
             position: 0,
         }
     }
@@ -47,16 +56,18 @@ impl<'a> Pending<'a> {
         self.position += 1;
         let outcome = match entry::parse(&record, self.format) {
             Item::Marker(_) | Item::EtcdResponse { .. } => return Ok(None),
+            Item::Entry(ImportEntry { key, .. })
+            | Item::Refused(ImportRefusal { key: Some(key), .. })
+                if !self.selection.contains(&key) =>
+            {
+                ImportOutcome::NotSelected
+            }
             Item::Refused(refusal) => ImportOutcome::Refused(refusal),
             Item::NotUtf8(error) => ImportOutcome::Refused(ImportRefusal {
                 key: None,
                 reason: format!("the text is {error}"),
             }),
-            // The totals are those of writing the lines one after another.
-            Item::Entry(_) if is_superseded => ImportOutcome::Written {
-                is_new: false,
-                lacks_copies: false,
-            },
+            Item::Entry(_) if is_superseded => ImportOutcome::Superseded,
             Item::Entry(entry) if is_too_far_ahead(&entry) => {
                 ImportOutcome::Refused(ImportRefusal {
                     key: Some(entry.key),
@@ -66,7 +77,10 @@ impl<'a> Pending<'a> {
                             .to_owned(),
                 })
             }
-            Item::Entry(entry) => {
+            Item::Entry(mut entry) => {
+                if !entry.ids.is_empty() && parts::of_counter(&entry).is_none() {
+                    entry.dropped.push("its IDs, which overflow".to_owned());
+                }
                 if !entry.dropped.is_empty() {
                     report.add_dropped(record.place, &entry.key, &entry.dropped);
                 }

@@ -12,42 +12,72 @@ use super::pending::remaining_s;
 use super::probe::{ProbeError, Prober};
 use super::report::ImportOutcome;
 use crate::tools::admin::{
-    AdminClient, AdminError, DenialKind, Endpoint, KeyRequest, RequestError, Response,
+    AdminClient, AdminError, DenialKind, Endpoint, KeyRequest, KeyResponse, RequestError, Response,
 };
 
 /// How long the import retries a key that the cluster cannot accept yet. Then the import stops.
 /// The client's own limit for a replica without progress is longer, so such a PUT is not retried.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The reason given for an entry outside the prefixes of the token.
 pub(super) const NOT_GRANTED: &str = "the token does not grant write on this key";
 
-/// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
+/// The node that takes the entries, and the condition of their writes.
+#[derive(Clone)]
+pub(super) struct Destination {
+    pub(super) client: AdminClient,
+    pub(super) node: Endpoint,
+    /// True if no existing key is overwritten.
+    pub(super) only_missing: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum PutResult {
+    Written {
+        outcome: ImportOutcome,
+        /// The metadata of the response, as JSON text.
+        metadata: String,
+    },
+    /// The body exceeds the replica's limit. Nothing was written.
+    TooLarge,
+    /// Nothing was written, for another reason.
+    Other(ImportOutcome),
+}
+
+impl PutResult {
+    pub(super) fn into_outcome(self, entry: &ImportEntry) -> ImportOutcome {
+        match self {
+            Self::Written { outcome, .. } | Self::Other(outcome) => outcome,
+            Self::TooLarge => refused(entry, value_too_large(entry)).into_outcome(entry),
+        }
+    }
+}
+
+/// Writes `value` with the key and the deadline of `entry`, with retries. Fails if the cluster has
+/// not accepted or refused it in time.
 pub(super) async fn write(
-    client: &AdminClient,
-    node: &Endpoint,
+    to: &Destination,
     entry: &ImportEntry,
-) -> Result<ImportOutcome, String> {
+    value: &str,
+) -> Result<PutResult, String> {
+    let Destination { client, node, .. } = to;
     let start = Instant::now();
     let mut has_whole_seconds = false;
     loop {
         let ttl_s = match remaining_s(entry) {
-            Some(..=0.0) => return Ok(ImportOutcome::Expired),
+            Some(..=0.0) => return Ok(PutResult::Other(ImportOutcome::Expired)),
             Some(seconds) if has_whole_seconds => Some(seconds.ceil()),
             ttl_s => ttl_s,
         };
         let request = KeyRequest {
-            value: Some(&entry.value),
+            value: Some(value),
             ttl_s,
+            if_unchanged: to.only_missing.then_some("null"),
             metadata: None,
             ..KeyRequest::new(Method::PUT, &entry.key)
         };
-        let reason = match client
-            .send_key_request(node, &request)
-            .await
-            .map(|it| it.http)
-        {
+        let reason = match client.send_key_request(node, &request).await {
             Err(RequestError::Denied(denial)) if denial.kind == DenialKind::NotGranted => {
                 return Ok(refused(entry, NOT_GRANTED.to_owned()));
             }
@@ -57,19 +87,26 @@ pub(super) async fn write(
             Err(error) => {
                 let prober = Prober::new(node, client.credentials());
                 if start.elapsed() <= RETRY_TIMEOUT
-                    && let Some(reason) = unread_refusal(&prober, entry, &request).await?
+                    && let Some(refusal) = unread_refusal(&prober, entry, &request).await?
                 {
-                    return Ok(refused(entry, reason));
+                    return Ok(refusal);
                 }
                 format!("no response from {node}: {error}")
             }
-            Ok(response) => match response.status {
+            Ok(KeyResponse {
+                http: response,
+                metadata,
+                ..
+            }) => match response.status {
                 status @ (200 | 201) => {
-                    return Ok(ImportOutcome::Written {
+                    let outcome = ImportOutcome::Written {
                         is_new: status == 201,
                         lacks_copies: lacks_copies(&response),
-                    });
+                    };
+                    let metadata = metadata.unwrap_or("null".to_owned());
+                    return Ok(PutResult::Written { outcome, metadata });
                 }
+                409 if to.only_missing => return Ok(PutResult::Other(ImportOutcome::Kept)),
                 // The largest value leaves no room in the body for a fraction of a second.
                 413 if ttl_s.is_some() && !has_whole_seconds => {
                     has_whole_seconds = true;
@@ -93,11 +130,11 @@ async fn unread_refusal(
     prober: &Prober<'_>,
     entry: &ImportEntry,
     put: &KeyRequest<'_>,
-) -> Result<Option<String>, String> {
+) -> Result<Option<PutResult>, String> {
     let mut limit = Limit::unknown(Quantity::BodyBytes);
     match limit.allows(put.body().len(), put.key, prober).await {
-        Ok(is_allowed) => Ok((!is_allowed).then(|| value_too_large(entry))),
-        Err(error) if error.is_not_granted() => Ok(Some(NOT_GRANTED.to_owned())),
+        Ok(is_allowed) => Ok((!is_allowed).then_some(PutResult::TooLarge)),
+        Err(error) if error.is_not_granted() => Ok(Some(refused(entry, NOT_GRANTED.to_owned()))),
         Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => Err(error.to_string()),
         Err(_) => Ok(None),
     }
@@ -116,19 +153,19 @@ pub(super) fn lacks_copies(response: &Response) -> bool {
     copies.is_ok_and(|it| it.replicas < it.replicas_requested.unwrap_or(2))
 }
 
-fn refusal(entry: &ImportEntry, response: &Response) -> ImportOutcome {
+fn refusal(entry: &ImportEntry, response: &Response) -> PutResult {
     let reason = match response.error_text() {
         Some(error) if error == "Key is too long" => key_too_long(entry),
-        Some(_) if response.status == 413 => value_too_large(entry),
+        Some(_) if response.status == 413 => return PutResult::TooLarge,
         Some(error) => error,
         None => response.summary(),
     };
     refused(entry, reason)
 }
 
-fn refused(entry: &ImportEntry, reason: String) -> ImportOutcome {
+fn refused(entry: &ImportEntry, reason: String) -> PutResult {
     let key = Some(entry.key.clone());
-    ImportOutcome::Refused(ImportRefusal { key, reason })
+    PutResult::Other(ImportOutcome::Refused(ImportRefusal { key, reason }))
 }
 
 pub(super) fn key_too_long(entry: &ImportEntry) -> String {

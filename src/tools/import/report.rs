@@ -16,6 +16,14 @@ pub(super) enum ImportOutcome {
         /// True if the write has reached fewer replicas than the node requests.
         lacks_copies: bool,
     },
+    /// A later entry has the same key. Nothing was written.
+    Superseded,
+    /// `--shard` or `--prefix` leaves the key out. Nothing was written.
+    NotSelected,
+    /// The key exists, and `--missing` leaves it out. Nothing was written.
+    Kept,
+    /// Like `Kept`, but the key may be the remains of an interrupted import.
+    KeptInDoubt(String),
     /// The key has already expired. Nothing was written.
     Expired,
     /// The record is invalid, or exceeds a limit of the replica. Nothing was written.
@@ -26,6 +34,11 @@ pub(super) enum ImportOutcome {
 pub(super) struct Report {
     created: u64,
     replaced: u64,
+    superseded: u64,
+    not_selected: u64,
+    kept: u64,
+    /// True if a dry run could not find out for some key whether it exists.
+    is_existence_unknown: bool,
     /// The number of written keys that have reached too few replicas.
     lacking_copies: u64,
     expired: u64,
@@ -47,6 +60,16 @@ impl Report {
                 self.created += u64::from(is_new);
                 self.replaced += u64::from(!is_new);
                 self.lacking_copies += u64::from(lacks_copies);
+            }
+            ImportOutcome::Superseded => self.superseded += 1,
+            ImportOutcome::NotSelected => self.not_selected += 1,
+            ImportOutcome::Kept => self.kept += 1,
+            ImportOutcome::KeptInDoubt(key) => {
+                self.kept += 1;
+                KeyCounter::overwrite(&format!(
+                    "{place}: key {key:?}: kept, but it has only a part of this value; if an \
+                     earlier import was interrupted, delete the key and import again"
+                ));
             }
             ImportOutcome::Expired => self.expired += 1,
             ImportOutcome::Refused(refusal) => self.add_refusal(place, refusal),
@@ -74,9 +97,15 @@ impl Report {
         ));
     }
 
+    /// Records that a dry run has counted a key as absent without knowing it.
+    pub(super) fn note_unknown_existence(&mut self) {
+        self.is_existence_unknown = true;
+    }
+
     pub(super) fn print_totals(&self, is_dry_run: bool) {
         let created = self.created;
-        let replaced = self.replaced;
+        // The totals are those of writing the lines one after another.
+        let replaced = self.replaced + self.superseded;
         let refused = self.refused;
         if self.unrecognized > LISTED_LINES_MAX {
             let unlisted = pluralize(self.unrecognized - LISTED_LINES_MAX, "more line");
@@ -89,15 +118,31 @@ impl Report {
             ));
         }
         let written = if is_dry_run {
-            format!("dry run: {created} keys would be written")
+            self.print_overwritten();
+            format!("dry run: {} keys would be written", created + replaced)
         } else {
             format!("{created} keys created, {replaced} replaced")
         };
-        let expired = match self.expired {
-            0 => String::new(),
-            expired => format!(", {expired} had expired"),
-        };
-        KeyCounter::overwrite(&format!("{written}, {refused} lines refused{expired}"));
+        let mut totals = vec![written, format!("{refused} lines refused")];
+        let others = [
+            (self.expired, "had expired"),
+            (self.kept, "exist and are kept"),
+            (self.not_selected, "not selected"),
+        ];
+        let others = others.into_iter().filter(|(count, _)| *count > 0);
+        totals.extend(others.map(|(count, what)| format!("{count} {what}")));
+        KeyCounter::overwrite(&totals.join(", "));
+    }
+
+    fn print_overwritten(&self) {
+        let keys = pluralize(self.replaced, "existing key");
+        if self.is_existence_unknown {
+            KeyCounter::overwrite(&format!(
+                "dry run: at least {keys} would be overwritten; some keys could not be read"
+            ));
+        } else if self.created + self.replaced > 0 {
+            KeyCounter::overwrite(&format!("dry run: {keys} would be overwritten"));
+        }
     }
 
     /// Fails if any part of the input was left out.

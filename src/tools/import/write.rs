@@ -1,7 +1,7 @@
 //! The second pass over the input: several batches at a time.
 //!
-//! An entry that is large, or that its batch has not written, gets a PUT of its own. That path has
-//! the retries and the exact refusals, and works with nodes that have no batches.
+//! An entry that is large, has IDs, or that its batch has not written, gets requests of its own.
+//! That path has the retries and the exact refusals, and works with nodes that have no batches.
 
 use std::collections::VecDeque;
 
@@ -11,10 +11,11 @@ use tokio::task::coop::consume_budget;
 use super::batches::{self, Batch, Written};
 use super::entry::ImportEntry;
 use super::pending::Pending;
-use super::put;
+use super::put::Destination;
 use super::records::Place;
 use super::report::Report;
-use crate::tools::admin::{AdminClient, DEFAULT_TIMEOUT, Endpoint, Target};
+use super::restore;
+use crate::tools::admin::{AdminClient, DEFAULT_TIMEOUT, Target};
 
 /// The maximum number of PUTs in flight.
 const CONCURRENCY: usize = 32;
@@ -29,12 +30,16 @@ const BATCHED_VALUE_MAX_BYTES: usize = 32 << 10;
 /// Writes all pending entries. Fails if the cluster stops accepting them.
 pub(super) async fn write_all(
     target: &Target,
+    only_missing: bool,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
     let mut writes = Writes {
-        client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
-        node: target.node.clone(),
+        destination: Destination {
+            client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
+            node: target.node.clone(),
+            only_missing,
+        },
         tasks: JoinSet::new(),
         load: Load::default(),
     };
@@ -50,7 +55,7 @@ pub(super) async fn write_all(
                 continue;
             } else if !pending.is_done() {
                 match pending.read_record(report)? {
-                    Some(it) if it.1.value.len() > BATCHED_VALUE_MAX_BYTES => singles.push_back(it),
+                    Some(it) if !suits_batch(&it.1) => singles.push_back(it),
                     Some((place, entry)) => batch.push(place, entry),
                     None => {}
                 }
@@ -69,6 +74,10 @@ pub(super) async fn write_all(
     }
 }
 
+fn suits_batch(entry: &ImportEntry) -> bool {
+    entry.value.len() <= BATCHED_VALUE_MAX_BYTES && entry.ids.is_empty()
+}
+
 /// The share of the limits that requests use.
 #[derive(Debug, Clone, Copy, Default)]
 struct Load {
@@ -81,8 +90,7 @@ type Stop = (Place, String);
 
 /// The requests in flight.
 struct Writes {
-    client: AdminClient,
-    node: Endpoint,
+    destination: Destination,
     tasks: JoinSet<(Load, Result<Written, Stop>)>,
     load: Load,
 }
@@ -93,11 +101,10 @@ impl Writes {
     }
 
     fn start_put(&mut self, place: Place, entry: ImportEntry) {
-        let client = self.client.clone();
-        let node = self.node.clone();
+        let destination = self.destination.clone();
         let bytes = entry.value.len();
         self.start(Load { requests: 1, bytes }, async move {
-            let outcome = put::write(&client, &node, &entry).await;
+            let outcome = restore::write(&destination, &entry).await;
             Ok(Written {
                 outcomes: vec![(place, outcome.map_err(|reason| (place, reason))?)],
                 left: Vec::new(),
@@ -106,15 +113,14 @@ impl Writes {
     }
 
     fn start_batch(&mut self, batch: Batch) {
-        let client = self.client.clone();
-        let node = self.node.clone();
+        let destination = self.destination.clone();
         let load = Load {
             requests: BATCH_SHARE,
             bytes: batch.bytes(),
         };
         self.start(
             load,
-            async move { batches::write(&client, &node, batch).await },
+            async move { batches::write(&destination, batch).await },
         );
     }
 

@@ -91,7 +91,10 @@ fn export(port: u16) -> Finished {
 fn entries(export: &Finished) -> BTreeMap<String, Value> {
     assert_eq!(export.code, Some(0), "{}", export.stderr);
     let entry = |line: &str| {
-        let line: BTreeMap<String, Value> = serde_json::from_str(line).unwrap();
+        let mut line: BTreeMap<String, Value> = serde_json::from_str(line).unwrap();
+        if let Some(warnings) = line.remove("export-warnings") {
+            assert!(export.stderr.contains(warnings[0].as_str().unwrap()));
+        }
         assert!(line.keys().eq(["key", "value"]), "{line:?}");
         (
             line["key"].as_str().unwrap().to_owned(),

@@ -1,9 +1,11 @@
 //! `causet import`: the inputs that it reads, and those that it refuses.
 
 mod completeness;
+mod drill;
 mod entries;
 mod formats;
 mod other_stores;
+mod restores;
 mod stalls;
 
 use std::collections::BTreeMap;

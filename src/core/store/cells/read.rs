@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::KeyCells;
 use super::parts::Parts;
-use super::stored::StoredCell;
+use super::stored::{NameRef, StoredCell};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
@@ -124,6 +124,20 @@ impl KeyCells {
         let lead = self.lead(now)?;
         let ready = self.ready_value(lead, now, Detail::Value);
         Some((ready.unwrap_or_else(|| self.merge(now)), lead.until))
+    }
+
+    /// Returns the `id` and the amount of each increment that has one and counts at `now`, by `id`.
+    pub(in crate::core::store) fn increments_at(&self, now: Timestamp) -> Vec<(&str, i128)> {
+        let (Some(parts), Some(lead)) = (&self.parts, self.lead(now)) else {
+            return Vec::new();
+        };
+        if lead.value_type(parts) != ValueType::Counter {
+            return Vec::new();
+        }
+        let is_live = parts.is_live_at(now, &self.lives);
+        let cells = parts.cells().iter();
+        let cells = cells.filter(|it| matches!(it.name(), NameRef::Increment(_)) && is_live(it));
+        cells.map(|cell| (cell.label(), cell.amount())).collect()
     }
 
     /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.

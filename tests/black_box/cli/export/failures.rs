@@ -196,9 +196,10 @@ fn messages_that_share_the_output_keep_it_fit_for_import() {
     cluster[0].create("k", "1");
     cluster[1].kill();
     let output = run(redirected(&cluster[0], "2>&1")).expect_code(0).stdout;
-    let warning = "is down: writes that only it has are not in this export";
     let down = cluster[1].name();
-    let expected = format!("# {down} {warning}\n{{\"key\":\"k\",\"value\":1}}\n");
+    let warning = format!("{down} is down: writes that only it has are not in this export");
+    let line = format!(r#"{{"key":"k","value":1,"export-warnings":["{warning}"]}}"#);
+    let expected = format!("# {warning}\n{line}\n");
     assert_eq!(output, expected);
     import(cluster[0].address().port(), &output).expect_code(0);
 

@@ -23,9 +23,16 @@ fn with_one_key() -> (Replica, String) {
     replica.create("k", "1");
     let line = "{\"key\":\"k\",\"value\":1}\n";
     let hash = xxh3_128(line.as_bytes());
-    let begin = r#"{"causet-export":"begin","format":1}"#;
+    let begin = r#"{"causet-export":"begin","format":1,"time":"","shard-count":1}"#;
     let end = format!(r#"{{"causet-export":"end","keys":1,"xxh3":"{hash:032x}"}}"#);
     (replica, format!("{begin}\n{line}{end}\n"))
+}
+
+/// Removes the time from the begin marker.
+fn timeless(export: &str) -> String {
+    let (start, rest) = export.split_once(r#""time":""#).unwrap();
+    let rest = &rest["2000-01-01T00:00:00Z".len()..];
+    format!(r#"{start}"time":"{rest}"#)
 }
 
 #[test]
@@ -38,7 +45,9 @@ fn a_complete_export_replaces_the_file_and_a_failed_one_leaves_it() {
     assert_eq!((&*export.stdout, &*export.stderr), ("", "1 keys written\n"));
     let mode = fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let only_the_export = [("backup.jsonl".to_owned(), expected.into_bytes())].into();
+    let written = fs::read_to_string(&file).unwrap();
+    assert_eq!(timeless(&written), expected);
+    let only_the_export = [("backup.jsonl".to_owned(), written.into_bytes())].into();
     assert_eq!(read_files(dir.path()), only_the_export);
 
     replica.kill();
@@ -52,7 +61,7 @@ fn standard_output_gets_the_markers_if_it_is_named() {
     let (mut replica, expected) = with_one_key();
     for name in ["-", "/dev/stdout"] {
         let export = replica.cli(&["export", "--output", name]).expect_code(0);
-        assert_eq!(export.stdout, expected, "{name}");
+        assert_eq!(timeless(&export.stdout), expected, "{name}");
     }
     replica.kill();
     let export = replica.cli(&["export", "--output", "-"]).expect_code(1);
@@ -68,7 +77,7 @@ fn a_symbolic_link_stays_and_its_target_is_created_or_replaced() {
     for _ in 0..2 {
         replica.cli(&["export", "--output", &link]).expect_code(0);
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
-        assert_eq!(fs::read_to_string(&link).unwrap(), expected);
+        assert_eq!(timeless(&fs::read_to_string(&link).unwrap()), expected);
         fs::write(path_in(&dir, "monday"), "old").unwrap();
     }
 }
@@ -85,7 +94,7 @@ fn a_named_pipe_is_written_in_place() {
     reader.arg(&pipe);
     let reader = Process::spawn(reader);
     run(causet(&["export", "--node", &replica.url(), "-o", &pipe])).expect_code(0);
-    assert_eq!(reader.finish().stdout, expected);
+    assert_eq!(timeless(&reader.finish().stdout), expected);
     assert!(fs::metadata(&pipe).unwrap().file_type().is_fifo());
 }
 

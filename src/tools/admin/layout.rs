@@ -1,0 +1,24 @@
+//! The facts about a cluster that an export records, and that an import compares.
+
+use serde::{Deserialize, Serialize};
+
+use super::AdminClient;
+use super::endpoint::Endpoint;
+use super::error::AdminError;
+
+/// The settings of a cluster that its keys do not carry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct ClusterLayout {
+    pub(crate) shard_count: u32,
+    /// `None` if the cluster has no name, or if its release does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_name: Option<String>,
+}
+
+impl AdminClient {
+    /// Needs the grant `monitor`.
+    pub(crate) async fn layout(&self, node: &Endpoint) -> Result<ClusterLayout, AdminError> {
+        self.get_json(node, "/shard/status").await
+    }
+}
