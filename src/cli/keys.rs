@@ -292,7 +292,7 @@ impl CommonArgs {
             Ok(()) => ExitCode::SUCCESS,
             Err(KeyError::Client(error)) => self.report_error(&error, token_origin.as_deref()),
             Err(KeyError::Output(error)) => exit_after(Err(error), ExitCode::SUCCESS),
-            Err(error @ KeyError::Absent(_)) => fail(ABSENT, &error),
+            Err(error @ (KeyError::Absent(_) | KeyError::SeveralAbsent(_))) => fail(ABSENT, &error),
             Err(
                 error @ (KeyError::Declined
                 | KeyError::NotSaved(_)

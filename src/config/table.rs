@@ -234,7 +234,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("view", "VIEW", View, "Addresses of all initial members, comma-separated; this replica is added if missing"),
     text!("shard-count", "SHARD_COUNT", ShardCount, "Number of shards of a new cluster, each with at least two nodes of VIEW; leave unset on nodes that join an existing cluster"),
     text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
-    number!("level", "LEVEL", Count("levels"), 1..=3, U64 level, "Least level of the cluster; 2 allows PATCH and ends the way back to 0.1.0, and 3 allows touches and ends that to 0.2.0. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
+    number!("level", "LEVEL", Count("levels"), 1..=3, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, and 3 touches. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),

@@ -87,3 +87,21 @@ export function noteFailure(error) {
   const refusal = error instanceof Refused && [error.reason, error.detail].filter(Boolean);
   return { status, text: sentence(refusal ? refusal.join(": ") : String(error.message)) };
 }
+
+/**
+ * Returns the JSON of one of the node's routes, which must have the member `expected`.
+ * @param {string} route @param {string} expected @param {AbortSignal} signal
+ * @returns {Promise<any>}
+ */
+export async function fetchRoute(route, expected, signal) {
+  const response = await fetch(NODE_URL + route, {
+    headers: access.token ? { Authorization: `Bearer ${access.token}` } : {},
+    cache: "no-store",
+    signal,
+  }).catch(() => Promise.reject(new Error("The node does not respond")));
+  // A proxy's error page is not JSON.
+  const body = (await response.json().catch(() => null)) || {};
+  if (response.ok && body[expected]) return body;
+  const text = body.error || `The proxy or node responded with ${response.status}`;
+  throw Object.assign(new Error(text), { status: response.status });
+}

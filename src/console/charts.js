@@ -61,24 +61,60 @@ function chords(replicas, places) {
 }
 
 /**
- * Draws the nodes on a ring, shard by shard. The cards below it say the same in words.
+ * Returns the groups of nodes on the ring: the zones if there are several, and else the shards.
+ * @param {Status} status
+ */
+function groupsOf(status) {
+  const shards = shardsOf(status);
+  const zones = [...new Set(status.replicas.map((it) => it.zone))].sort();
+  if (zones.length < 2) return shards.map((it) => ({ ...it, isZone: false }));
+  const byShard = shards.flatMap((it) => it.replicas);
+  const inZone = (/** @type {unknown} */ zone) => byShard.filter((it) => it.zone === zone);
+  return zones.map((zone) => ({ id: zone ?? "no zone", replicas: inZone(zone), isZone: true }));
+}
+
+/**
+ * Draws the band behind the nodes of a zone, and its name along the outer edge.
+ * @param {string} name @param {number} index
+ * @param {number} from @param {number} to The turns of its first and its last node.
+ */
+function zoneBand(name, index, from, to) {
+  /** @param {number} start @param {number} end @param {number} radius */
+  const arc = (start, end, radius) => {
+    const flags = `${Number(Math.abs(end - start) > 0.5)} ${Number(end > start)}`;
+    return `M${point(start, radius)}A${radius} ${radius} 0 ${flags} ${point(end, radius)}`;
+  };
+  const middle = (from + to) / 2;
+  // In the lower half the text runs the other way, so that it is upright.
+  const reach = middle > 0.5 ? -0.2 : 0.2;
+  const id = `zone-edge-${index}`;
+  return h("g.zone", { key: name },
+    h("path.band", { d: arc(from, to + 0.001, RADIUS) }),
+    h("path", { id, d: arc(middle - reach, middle + reach, RADIUS + 24) }),
+    h("text", {}, h("textPath", { href: `#${id}`, startOffset: "50%" }, name)));
+}
+
+/**
+ * Draws the nodes on a ring, group by group. The cards below it say the same in words.
  * @param {Status} status
  */
 export function ring(status) {
   const { replicas } = status;
-  const shards = shardsOf(status);
-  const gap = shards.length > 1 ? 0.6 : 0;
-  const step = 1 / (replicas.length + gap * shards.length);
+  const groups = groupsOf(status);
+  const gap = groups.length > 1 ? 0.6 : 0;
+  const step = 1 / (replicas.length + gap * groups.length);
   const places = new Map();
   let next = (step * (1 + gap)) / 2;
-  const labels = shards.map(({ id, replicas: owners }) => {
-    const [x, y] = point(next + (step * (owners.length - 1)) / 2, RADIUS + 23);
-    for (const owner of owners) {
-      places.set(owner["socket-address"], point(next, replicas.length > 1 ? RADIUS : 0));
+  const labels = groups.map(({ id, replicas: members, isZone }, index) => {
+    const [from, to] = [next, next + step * (members.length - 1)];
+    for (const member of members) {
+      places.set(member["socket-address"], point(next, replicas.length > 1 ? RADIUS : 0));
       next += step;
     }
     next += step * gap;
-    return shards.length > 1 && shards.length <= 24 && h("text", { x, y }, id);
+    if (isZone) return zoneBand(String(id), index, from, to);
+    const [x, y] = point((from + to) / 2, RADIUS + 23);
+    return groups.length > 1 && groups.length <= 24 && h("text", { x, y }, id);
   });
   const nodes = replicas.map((replica) => {
     const key = replica["socket-address"];
@@ -87,7 +123,7 @@ export function ring(status) {
       h("title", {}, `${key}: ${replica.state}`));
   });
   return h("svg.ring", { viewBox: "-104 -104 208 208", "aria-hidden": "true" },
-    h("circle.orbit", { r: RADIUS }), chords(replicas, places), nodes, labels);
+    h("circle.orbit", { r: RADIUS }), labels, chords(replicas, places), nodes);
 }
 
 /**

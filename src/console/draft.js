@@ -1,18 +1,33 @@
 // The state of the editor: one key, the user's changes, and the version that they are based on.
 //
 // A value stays JSON text from the response to the request, so no digit changes. Every write is
-// conditional, so none replaces a version that the user has not seen.
+// conditional, so none replaces a version that the user has not seen. A counter, set or object is
+// changed by patches and a deadline by a touch, so that the changes at other replicas survive.
 
-import { access, noteFailure } from "./access.js";
+import { access, fetchRoute, noteFailure } from "./access.js";
 import { ABSENT, KeyChanged, RawJson } from "./causet.js";
 import { focus, redraw } from "./dom.js";
+import { patchTypeOf, patchesBetween } from "./patches.js";
 
 /**
- * @typedef {{text: string, version: string, deadlineMs: number | null}} Stored
- *   `deadlineMs` is on the clock of `Date.now()`, which also runs while the computer sleeps.
+ * @typedef {object} Stored
+ * @property {string} text
+ * @property {import("./patches.js").PatchType | null} type
+ * @property {string} version
+ * @property {number | null} deadlineMs On the clock of `Date.now()`, which also runs while the
+ *   computer sleeps.
+ */
+
+/**
  * @typedef {"save" | "delete"} Action
  * @typedef {"key" | "value" | "ttl"} Field
  */
+
+const PATCH_LEVEL = 2;
+const TOUCH_LEVEL = 3;
+const LEVEL_TIMEOUT_MS = 10_000;
+const NEEDS_TOUCH = "Below level 3, a new TTL would erase patches from other replicas. Run " +
+  "“causet level 3”, or replace the value";
 
 export const UNADDRESSABLE = "Browsers cannot address the keys “.” and “..”, because they treat " +
   "them as steps in a path. Use the causet command or a client outside the browser.";
@@ -29,7 +44,19 @@ function deadlineOf(ttl) {
 
 /** @param {import("./causet.js").Entry | null} entry @returns {Stored | null} */
 function stored(entry) {
-  return entry && { text: entry.text, version: entry.version, deadlineMs: deadlineOf(entry.ttl) };
+  return entry && storedAs(entry.text, entry.version, entry.ttl);
+}
+
+/** @param {string} text @param {string} version @param {number | null} ttl @returns {Stored} */
+function storedAs(text, version, ttl) {
+  return { text, type: patchTypeOf(text), version, deadlineMs: deadlineOf(ttl) };
+}
+
+/** A write that needs a higher level would raise it, which is the operator's decision. */
+async function readLevel() {
+  const timeout = new AbortController();
+  setTimeout(() => timeout.abort(), LEVEL_TIMEOUT_MS);
+  return Number((await fetchRoute("level", "level", timeout.signal)).level);
 }
 
 /** @param {Stored | null} state @returns {number | null} */
@@ -50,6 +77,8 @@ export class Draft {
   ttlText = "";
   /** Until the user edits the TTL, a save keeps the key's deadline. */
   isTtlEdited = false;
+  /** True if the user wants a PUT in place of patches. */
+  replacesWhole = false;
   isBusy = false;
   isConfirmingDelete = false;
   showsLargeValue = false;
@@ -84,6 +113,7 @@ export class Draft {
     const left = secondsLeft(base);
     Object.assign(this, { base, phase: "ready", conflict: null, message: null });
     this.isTtlEdited = false;
+    this.replacesWhole = false;
     this.isNew &&= base === null;
     this.text = base?.text ?? "";
     this.ttlText = left === null ? "" : String(Math.ceil(left));
@@ -135,13 +165,50 @@ export class Draft {
       focus(`edit-${mistake.field}`);
       return;
     }
+    const target = this.conflict?.version === ifUnchanged ? this.conflict.theirs : this.base;
     await this.#write("save", async () => {
-      const [text, ttl] = [this.text.trim(), this.#ttlToWrite()];
-      const value = new RawJson(text);
-      const { version } = await access.session.put(this.key, value, { ttl, ifUnchanged });
-      this.adopt({ text, version, deadlineMs: deadlineOf(ttl) });
+      const patches = target && (await this.#patchesFor(target));
+      this.adopt(await (patches ? this.#patch(patches, ifUnchanged) : this.#put(ifUnchanged)));
       this.message = { tone: "good", text: "Saved." };
     });
+  }
+
+  /**
+   * Returns the patches and the touch that make the user's changes, or null if they need a PUT.
+   * @param {Stored} target The state that the changes are applied to.
+   */
+  async #patchesFor(target) {
+    const text = this.text.trim();
+    const isSame = text === this.base?.text;
+    if (this.replacesWhole || !this.base || !(isSame || target.type)) return null;
+    const level = await readLevel();
+    if (level < PATCH_LEVEL) return null;
+    const patches = isSame ? [] : patchesBetween(target.text, text);
+    if (!patches || !this.isTtlEdited) return patches;
+    if (level < TOUCH_LEVEL) {
+      if (target.type) throw new RangeError(NEEDS_TOUCH);
+      return null;
+    }
+    const ttl = this.#ttlToWrite();
+    /** @type {import("./patches.js").Patch} */
+    const touch = (session, key, options) => session.touch(key, ttl, options);
+    return [...patches, touch];
+  }
+
+  /** @param {import("./patches.js").Patch[]} patches @param {string | null} ifUnchanged */
+  async #patch(patches, ifUnchanged) {
+    // Once the first is applied, a conflict would leave the change half made.
+    for (const [at, patch] of patches.entries()) {
+      await patch(access.session, this.key, at === 0 ? { ifUnchanged } : {});
+    }
+    return stored(await access.session.get(this.key));
+  }
+
+  /** @param {string | null} ifUnchanged */
+  async #put(ifUnchanged) {
+    const [text, ttl] = [this.text.trim(), this.#ttlToWrite()];
+    const { version } = await access.session.put(this.key, new RawJson(text), { ttl, ifUnchanged });
+    return storedAs(text, version, ttl);
   }
 
   /** @param {string | null} ifUnchanged */

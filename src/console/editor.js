@@ -10,6 +10,11 @@ import { VERBATIM, button, literal, loading, notice, onEnter, typed } from "./wi
 /** A text field with a longer value stalls the page, so the user must ask for it. */
 const EDITABLE_CHARS_MAX = 128 * 1024;
 const EXCERPT_CHARS = 2000;
+const PATCH_HINTS = {
+  counter: "A counter: saving adds the difference",
+  set: "A set: saving adds and removes members",
+  object: "An object: saving changes the edited fields",
+};
 
 /** @param {string} text @param {string} label */
 function excerpt(text, label) {
@@ -54,9 +59,24 @@ function valueField(draft) {
       button("Edit the whole value", showAll, { class: "small" }));
   }
   const attributes = fieldAttributes(draft, "value", (text) => (draft.text = text));
-  return h("label.field", {}, h("span", {}, "Value ", h("span.hint", {}, "JSON, saved as typed")),
+  const type = !draft.replacesWhole && draft.base?.type;
+  const hint = type ? PATCH_HINTS[type] : "JSON, saved as typed";
+  return h("label.field", {}, h("span", {}, "Value ", h("span.hint", { id: "value-hint" }, hint)),
     h("textarea",
       { ...attributes, rows: 8, value: draft.text, placeholder: '{"hello": "world"}' }));
+}
+
+/** @param {Draft} draft */
+function replaceChoice(draft) {
+  const onchange = () => {
+    draft.replacesWhole = !draft.replacesWhole;
+    redraw();
+  };
+  // A new `key` replaces the element, which the user's click has changed.
+  const attributes = { key: draft.base?.version, checked: draft.replacesWhole, onchange };
+  return draft.base?.type && h("label.choice", {},
+    h("input", { ...attributes, type: "checkbox", id: "replace-whole" }),
+    "Replace the value, and erase concurrent changes");
 }
 
 /** @param {Draft} draft */
@@ -133,6 +153,7 @@ function body(draft, listed) {
     isNew && h("label.field", {}, "Key",
       h("input", { ...fieldAttributes(draft, "key", (text) => (draft.key = text)), value: key })),
     valueField(draft),
+    replaceChoice(draft),
     ttlField(draft),
     conflict ? conflictChoice(draft, conflict) : actions(draft),
     said,

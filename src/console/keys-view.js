@@ -6,6 +6,7 @@ import { Draft, isAddressable } from "./draft.js";
 import { editor } from "./editor.js";
 import { count, plural } from "./format.js";
 import { Listing, POLL_MS, WATCHED_KEYS_MAX } from "./listing.js";
+import { patchTypeOf } from "./patches.js";
 import { keysLink, replaceRoute, route } from "./route.js";
 import { tabRank } from "./tabs.js";
 import {
@@ -119,11 +120,13 @@ function row({ key, text }, index) {
   const href = keysLink({ prefix: listing.prefix, key });
   const isOpen = opened === draftId(key, false);
   const preview = text?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
+  const type = text && patchTypeOf(text);
   return h("li", { key },
     h("a", { id: `row-${index}`, href, "aria-current": isOpen && "true" },
       h("span.key", {}, literal(key)),
       // A new `key` replaces the element, which replays the animation that marks a change.
-      preview ? h("span.preview", { key: preview }, literal(preview)) : null));
+      preview ? h("span.preview", { key: preview }, literal(preview)) : null,
+      type ? h("span.type", {}, type) : null));
 }
 
 function footer() {
@@ -161,7 +164,8 @@ function page() {
   }
   return [
     trouble,
-    h("div.columns", { "aria-hidden": "true" }, h("span", {}, "Key"), h("span", {}, "Value")),
+    h("div.columns", { "aria-hidden": "true" },
+      h("span", {}, "Key"), h("span", {}, "Value"), h("span", {}, "Type")),
     h("ul", { id: "keys", "aria-label": "Keys" }, items.map(row)),
     footer(),
   ];

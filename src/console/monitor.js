@@ -1,6 +1,6 @@
 // Polls `GET status`, and keeps the recent history that the views draw.
 
-import { NODE_URL, access, noteFailure, onAccess } from "./access.js";
+import { access, fetchRoute, noteFailure, onAccess } from "./access.js";
 import { Alarm } from "./alarm.js";
 import { redraw } from "./dom.js";
 import { byName } from "./format.js";
@@ -121,19 +121,10 @@ function record(status) {
 }
 
 /** @returns {Promise<Status>} */
-async function fetchStatus() {
+function fetchStatus() {
   const timeout = new AbortController();
   setTimeout(() => timeout.abort(), TIMEOUT_MS);
-  const response = await fetch(`${NODE_URL}status`, {
-    headers: access.token ? { Authorization: `Bearer ${access.token}` } : {},
-    cache: "no-store",
-    signal: timeout.signal,
-  }).catch(() => Promise.reject(new Error("The node does not respond")));
-  // A proxy's error page is not JSON.
-  const body = (await response.json().catch(() => null)) || {};
-  if (response.ok && body.replicas) return body;
-  const text = body.error || `The proxy or node responded with ${response.status}`;
-  throw Object.assign(new Error(text), { status: response.status });
+  return fetchRoute("status", "replicas", timeout.signal);
 }
 
 /** Polls once, and returns the pause before the next poll. */

@@ -27,7 +27,8 @@ impl Diagnosis {
     /// Runs all checks on the snapshot.
     pub(crate) fn of(cluster: &ClusterSnapshot) -> Self {
         let replicas = &cluster.replicas;
-        let mut problems = unserved_shards(cluster);
+        let mut problems = Vec::from_iter(outages::minority(cluster));
+        problems.extend(unserved_shards(cluster));
         // Refusals come before the members that are down, because they may be the cause.
         problems.extend(foreign_clusters(replicas));
         problems.extend(misdirected_messages(replicas));

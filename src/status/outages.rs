@@ -33,6 +33,23 @@ pub(super) fn problems(cluster: &ClusterSnapshot) -> Vec<Finding> {
     problems
 }
 
+/// Reports that most members are down. They may as well be running on the other side of a
+/// partition, and forgetting them would then do harm.
+pub(super) fn minority(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let all = cluster.replicas.len();
+    let reached = cluster.replicas.iter().filter(|it| !it.is_down()).count();
+    (reached > 0 && 2 * reached < all).then(|| {
+        Finding::new(
+            format!(
+                "{} reaches only {reached} of {all} replicas, so it may be the one that is cut off",
+                cluster.selected
+            ),
+            "first check its network, and ask a node on the other side; give up only the nodes \
+             that you know to be gone for good",
+        )
+    })
+}
+
 /// Returns the members that [`problems`] names. Their lag and their links are only symptoms.
 pub(super) fn lost_members(cluster: &ClusterSnapshot) -> Vec<Address> {
     let single = cluster
@@ -75,13 +92,24 @@ fn lost_zones(cluster: &ClusterSnapshot) -> BTreeMap<&str, Vec<&ReplicaSnapshot>
 }
 
 fn lost_zone(cluster: &ClusterSnapshot, zone: &str, members: &[&ReplicaSnapshot]) -> Finding {
-    let (state, remedy) = if members.iter().all(|it| it.state == ReplicaState::Down) {
-        ("down".to_owned(), "restore its nodes or its network")
-    } else {
+    let is_in_minority = minority(cluster).is_some();
+    let (state, remedy) = if !members.iter().all(|it| it.state == ReplicaState::Down) {
         (
             format!("cut off from {}", cluster.selected),
             "restore the network between them",
         )
+    } else if is_in_minority {
+        (
+            "out of reach".to_owned(),
+            "restore the network or its nodes",
+        )
+    } else {
+        ("down".to_owned(), "restore its nodes or its network")
+    };
+    let last_resort = if is_in_minority {
+        ""
+    } else {
+        ", or if it is gone for good, run causet forget for each of its nodes"
     };
     let (absence, note) = if members.iter().any(|it| it.is_away) {
         (" and away".to_owned(), format!("{AWAY_NOTE}; "))
@@ -94,9 +122,7 @@ fn lost_zone(cluster: &ClusterSnapshot, zone: &str, members: &[&ReplicaSnapshot]
     let names = short_list(members.iter().map(|it| it.address));
     Finding::new(
         format!("zone {zone} is {state}{absence} ({count} of {all} replicas: {names})"),
-        format!(
-            "{note}{remedy}, or if it is gone for good, run causet forget for each of its nodes"
-        ),
+        format!("{note}{remedy}{last_resort}"),
     )
 }
 

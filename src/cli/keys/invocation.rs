@@ -14,6 +14,7 @@ use futures::future::{Either, select};
 use super::notices;
 use super::session_file::SessionFile;
 use crate::cli::output::{self, OutputError};
+use crate::prose::and_list;
 use crate::terminal::eprint_line;
 
 /// After this time, a command that has printed nothing tells the user so on the terminal.
@@ -28,6 +29,8 @@ pub(super) enum KeyError {
     Output(#[from] OutputError),
     #[error("{0:?} does not exist")]
     Absent(String),
+    #[error("{} do not exist", and_list(.0.iter().map(|key| format!("{key:?}"))))]
+    SeveralAbsent(Vec<String>),
     #[error("nothing was done")]
     Declined,
     /// The session file could not be written. The output that depends on it was not printed.

@@ -15,7 +15,7 @@ pub(super) async fn get(
     as_json: bool,
 ) -> Result<(), KeyError> {
     let entries = invocation.session.get_many::<Box<RawValue>>(keys).await?;
-    let mut absent = None;
+    let mut absent = Vec::new();
     for (key, entry) in keys.iter().zip(entries) {
         match entry {
             Some(entry) if as_json => invocation.print(&JsonLine::of_entry(key, entry).text())?,
@@ -24,10 +24,15 @@ pub(super) async fn get(
                 let value = escape::json(entry.value.get());
                 invocation.print(&format!("{key}\t{value}\n"))?;
             }
-            None => absent = absent.or(Some(key)),
+            None if absent.contains(key) => {}
+            None => absent.push(key.clone()),
         }
     }
-    absent.map_or(Ok(()), |key| Err(KeyError::Absent(key.clone())))
+    match &absent[..] {
+        [] => Ok(()),
+        [key] => Err(KeyError::Absent(key.clone())),
+        _ => Err(KeyError::SeveralAbsent(absent)),
+    }
 }
 
 pub(super) async fn delete_prefix(

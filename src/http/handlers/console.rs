@@ -49,6 +49,7 @@ const FILES: &[(&str, &str)] = console_files![
     "keys.css",
     "listing.js",
     "monitor.js",
+    "patches.js",
     "route.js",
     "sign-in.js",
     "tabs.js",

@@ -46,8 +46,9 @@ fn a_lost_zone_is_one_problem() {
 #[test]
 fn a_member_that_is_down_outside_a_lost_zone_is_named_too() {
     let expected = [
+        "n0:1 reaches only 1 of 4 replicas, so it may be the one that is cut off",
         "no replica of s1",
-        "zone b is down",
+        "zone b is out of reach",
         "1 of 4 replicas is down: n1:1;",
     ];
     assert_problems(&expected, |it| (1..4).for_each(|n| it.kill(n)));

@@ -6,6 +6,7 @@
 mod access;
 mod cluster;
 mod keys;
+mod partition;
 mod proxy;
 
 use crate::support::{Cluster, secured_mode};

@@ -59,7 +59,10 @@ impl Browser {
             Connection::open(address)
         });
         // No other name or address resolves, so the browser cannot reach another machine.
-        let rules = format!("MAP {INSECURE_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1");
+        // The nodes behind the tests' proxy listen on 127.0.0.3.
+        let rules = format!(
+            "MAP {INSECURE_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 127.0.0.3"
+        );
         let hosts = format!("--host-resolver-rules={rules}");
         let capabilities = json!({"capabilities": {"alwaysMatch": {
             "goog:chromeOptions": {"args": ([FLAGS, &[&hosts]].concat())},

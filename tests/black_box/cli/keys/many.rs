@@ -3,7 +3,7 @@
 use super::Fixture;
 use crate::support::process::run_with_input;
 use crate::support::shards::{shard_of_node, sharded};
-use crate::support::{Finished, TIMEOUT, timeouts};
+use crate::support::{Finished, Replica, TIMEOUT, timeouts};
 
 fn batch(fixture: &Fixture, flags: &[&str], input: &str) -> Finished {
     run_with_input(fixture.command(&[&["batch"], flags].concat()), input)
@@ -93,4 +93,16 @@ fn a_batch_goes_on_at_another_owner_if_one_hangs() {
         assert_eq!(output.expect_code(0).stdout.lines().count(), 50);
         cluster.await_links(TIMEOUT);
     }
+}
+
+#[test]
+fn get_names_every_absent_key() {
+    let replica = Replica::start();
+    replica.create("b", "1");
+    let output = replica.cli(&["get", "a", "b", "c", "a"]).expect_code(3);
+    assert_eq!(output.stdout, "b\t1\n");
+    assert_eq!(
+        output.last_stderr_line(),
+        r#"causet: "a" and "c" do not exist"#
+    );
 }
