@@ -6,7 +6,6 @@
 #   docker compose exec -T alice cat /credentials/ca.pem > ca.pem
 #   docker compose run --rm -T admin token add shop --read shop: --write shop: > shop.token
 #   docker compose run --rm admin status
-#   docker compose run --rm admin level 2   # ends the way back to the previous release
 #
 # The credentials are in a volume, so that they belong to the image's user, 999:999. The replicas
 # mount the whole directory: a mount of a single file would never show its replacement.

@@ -2,9 +2,6 @@
 # 8084. Each stores its data in a volume, which survives `docker compose down`. `down --volumes`
 # deletes the data.
 #
-# Once all replicas are up, `docker compose exec alice causet level 2` ends the installation or
-# upgrade. Until then, or until the first PATCH, the replicas can go back to the previous release.
-#
 # With `CAUSET_EVICT=django/cache/ docker compose up`, the replicas may delete those keys for room.
 #
 # The ports are published on loopback only, because these replicas accept every client.
