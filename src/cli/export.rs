@@ -30,7 +30,7 @@ const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct ExportArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Replace FILE once the export is complete, and add its origin, a count and a checksum; - is standard output
+    /// Replace FILE once the export is complete, with its origin and checksum; - is standard output
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Fail if the export may lack writes, as when a node is down [default: record a warning]

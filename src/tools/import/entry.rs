@@ -1,4 +1,4 @@
-//! Interprets one record: as an entry of causet or another store, or as a description of the export.
+//! Interprets one record: as an entry of any known store, or as a description of the export.
 
 use std::collections::BTreeMap;
 
