@@ -9,6 +9,9 @@ use super::entry::ImportEntry;
 use crate::core::write::cell::CellName;
 use crate::core::write::patch::{KEY_BYTES_MAX, array_strings, object_fields};
 
+/// A replica admits an increment only if its key has this much room beyond the new cell.
+const INCREMENT_MARGIN_BYTES: usize = 48;
+
 /// The writes that restore one value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Steps {
@@ -43,11 +46,15 @@ fn running_totals(entry: &ImportEntry) -> Option<Vec<i64>> {
 }
 
 /// Each ID gets its own amount back. With any other, a repeat at a replica that lacks the import
-/// would change the sum.
+/// would change the sum. `None` if the entry has no IDs, or if the key could not take them all.
 pub(super) fn of_counter(entry: &ImportEntry) -> Option<Steps> {
+    let first = running_totals(entry)?.first()?.to_string();
+    let cell_bytes = |id: &String| CellName::Increment(id.as_str().into()).bytes();
+    let bytes =
+        INCREMENT_MARGIN_BYTES + first.len() + entry.ids.keys().map(cell_bytes).sum::<usize>();
     let patch = |(id, amount): (&String, _)| format!(r#""increment":{amount},"id":{}"#, quoted(id));
-    Some(Steps {
-        first: running_totals(entry)?.first()?.to_string(),
+    (bytes <= KEY_BYTES_MAX).then(|| Steps {
+        first,
         patches: entry.ids.iter().map(patch).collect(),
     })
 }
@@ -138,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_starts_without_its_ids_unless_it_would_overflow() {
+    fn a_counter_starts_without_its_ids_unless_it_could_not_take_them() {
         let counter = entry("700", &[("a", 200), ("b\"", -5)]);
         let steps = of_counter(&counter).unwrap();
         assert_eq!(steps.first, "505");
@@ -147,6 +154,9 @@ mod tests {
         assert_eq!(unfinished, [true, true, false, false]);
         assert_eq!(of_counter(&entry("1", &[])), None);
         assert_eq!(of_counter(&entry("1", &[("a", i64::MIN)])), None);
+        let mut merged = entry("0", &[]);
+        merged.ids = (0..100_000).map(|it| (it.to_string(), 0)).collect();
+        assert_eq!(of_counter(&merged), None);
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl<'a> Pending<'a> {
             }
             Item::Entry(mut entry) => {
                 if !entry.ids.is_empty() && parts::of_counter(&entry).is_none() {
-                    entry.dropped.push("its IDs, which overflow".to_owned());
+                    entry.dropped.push("its IDs, which do not fit".to_owned());
                 }
                 if !entry.dropped.is_empty() {
                     report.add_dropped(record.place, &entry.key, &entry.dropped);
