@@ -85,8 +85,7 @@ All keys start with a prefix that is unique to the run (verify-…) and are dele
 you can test a cluster that is in use. A run of more than 20,000 requests is split into several \
 concurrent histories with separate keys and sessions. Each history is checked on its own.
 
-A token needs the grants read and write on the prefix verify-. To find out whether counters and \
-sets can be checked, it also needs monitor.
+A token needs the grants read and write on the prefix verify-.
 
 Exit codes: 0 all checks passed, 1 a check failed or the run was inconclusive, 2 bad arguments.";
 
