@@ -14,6 +14,7 @@ mod frames;
 mod gate;
 mod harness;
 mod histories;
+mod hot_keys;
 mod link;
 mod lives;
 mod merging;

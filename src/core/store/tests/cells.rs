@@ -120,20 +120,6 @@ fn increments_with_one_id_count_once_at_any_replicas() {
 }
 
 #[test]
-fn a_million_increments_leave_the_size_of_a_key_flat() {
-    let mut store = Store::default();
-    store.patch(&increment(1), 1, 1);
-    let first = store.summary().bytes;
-    for ms in 2..=1_000_000 {
-        store.patch(&increment(1), 1, ms);
-    }
-    assert_eq!(
-        (store.text(), store.summary().bytes),
-        ("1000000".to_owned(), first)
-    );
-}
-
-#[test]
 fn a_version_after_the_first_increment_of_a_total_erases_all_of_it() {
     let mut writer = Store::default();
     let [first, last] = [2, 9].map(|ms| writer.patch(&increment(1), 1, ms));

@@ -70,17 +70,6 @@ fn a_touch_and_an_if_exists_patch_create_nothing() {
 }
 
 #[test]
-fn a_million_touches_leave_the_size_of_a_session_flat() {
-    let mut store = session(r#"{"user":7}"#);
-    make(&mut store, &touch(100), 2);
-    let first = store.summary();
-    for ms in 3..=1_000_001 {
-        make(&mut store, &touch(100), ms);
-    }
-    assert_eq!(store.summary(), first);
-}
-
-#[test]
 fn a_touch_of_a_large_set_takes_as_little_work_as_that_of_a_small_one() {
     let work = |count: usize| {
         let mut store = session("[]");
