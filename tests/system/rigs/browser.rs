@@ -147,7 +147,7 @@ impl Browser {
     #[track_caller]
     pub(crate) fn texts(&self, selector: &str) -> Vec<String> {
         let elements = format!("[...document.querySelectorAll({})]", json!(selector));
-        let texts = self.evaluate(&format!("{elements}.map(it => it.value ?? it.textContent)"));
+        let texts = self.evaluate(&format!("{elements}.map(it => it.value || it.textContent)"));
         serde_json::from_value(texts).unwrap()
     }
 
