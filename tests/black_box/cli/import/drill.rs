@@ -45,11 +45,11 @@ fn order(node: &Replica, copy: u32, id: u32) {
 /// Changes every kind of value, and makes a key of the round's own.
 fn write_round(node: &Replica, round: u32) {
     for copy in 0..COPIES {
-        let none = Metadata::none();
+        let fresh = Metadata::none();
         let value = json!({"round": round, "text": "two\nlines", "none": null}).to_string();
-        node.put(&format!("plain-{copy}"), &value, &none);
-        node.put(&format!("round-{round}-{copy}"), "1.50", &none);
-        node.put(&format!("login-{copy}"), &round.to_string(), &none);
+        node.put(&format!("plain-{copy}"), &value, &fresh);
+        node.put(&format!("round-{round}-{copy}"), "1.50", &fresh);
+        node.put(&format!("login-{copy}"), &round.to_string(), &fresh);
         patch(node, &format!("login-{copy}"), r#""expire":100000"#);
         patch(node, &format!("views-{copy}"), r#""increment":7"#);
         patch(
