@@ -80,19 +80,21 @@ async fn a_refused_batch_loses_only_the_force_that_the_session_has_added() {
 #[tokio::test(start_paused = true)]
 async fn the_deletes_of_a_prefix_are_forced_like_others() {
     let page = Respond(200, r#"{"keys":["a"],"causal-metadata":{"a":1}}"#);
+    let deletes = r#"{"complete":true,"causal-metadata":{"a":1},
+        "results":[{"key":"a","status":200,"result":"deleted"}]}"#;
     for (prefers, force, is_forced) in [
         (false, None, false),
         (false, Some(true), true),
         (true, None, true),
         (true, Some(false), false),
     ] {
-        let node = MockNode::new(&[page, COMPLETE]);
+        let node = MockNode::new(&[page, Respond(200, deletes)]);
         let session = session(&[&node]).prefer_available(prefers);
         let deleted = match force {
             Some(force) => session.delete_prefix_with_force("a", force, |_| {}).await,
             None => session.delete_prefix("a", |_| {}).await,
         };
-        deleted.unwrap();
+        assert_eq!(deleted.unwrap(), 1);
         assert_eq!(
             node.bodies()[1]["writes"][0].get("force").is_some(),
             is_forced
