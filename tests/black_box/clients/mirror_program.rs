@@ -27,15 +27,15 @@ pub(super) struct Mirror(Process);
 impl Mirror {
     pub(super) fn in_python(mut python: Command, cluster: &Cluster) -> Self {
         python.arg("tests/mirroring.py");
-        Self::start(python, cluster)
+        Self::start(python, &addresses(cluster))
     }
 
     /// Starts one mirror for each of the two languages that this machine has.
-    pub(super) fn in_each_language(cluster: &Cluster, token: Option<&str>) -> Vec<Self> {
+    pub(super) fn in_each_language(nodes: &[String], token: Option<&str>) -> Vec<Self> {
         let start = |(interpreter, file): (Option<Command>, &str)| {
             let mut program = interpreter?;
             program.arg(file).envs(token.map(|it| ("TOKEN", it)));
-            Some(Self::start(program, cluster))
+            Some(Self::start(program, nodes))
         };
         let programs = [
             (python(), "tests/mirroring.py"),
@@ -44,9 +44,9 @@ impl Mirror {
         programs.into_iter().filter_map(start).collect()
     }
 
-    /// Returns once the mirror is current. Its watch is at node 0.
-    fn start(mut program: Command, cluster: &Cluster) -> Self {
-        program.args(addresses(cluster)).stdin(Stdio::piped());
+    /// Returns once the mirror is current.
+    fn start(mut program: Command, nodes: &[String]) -> Self {
+        program.args(nodes).stdin(Stdio::piped());
         let mut mirror = Self(Process::spawn(program));
         mirror.await_state("the mirror is current", |state| state.current);
         mirror

@@ -23,9 +23,11 @@ pub(super) fn block_on(test: impl Future<Output = Result<(), Error>>) {
 }
 
 pub(super) fn session<'a>(replicas: impl IntoIterator<Item = &'a Replica>) -> Session {
-    let nodes = replicas
-        .into_iter()
-        .map(|it| it.client_address().to_string());
+    let addresses = replicas.into_iter().map(Replica::client_address);
+    session_at(addresses.map(|it| it.to_string()))
+}
+
+pub(super) fn session_at(nodes: impl IntoIterator<Item = String>) -> Session {
     let session = patient(Session::builder(nodes)).build();
     session.expect("valid addresses").with_deadline(DEADLINE)
 }

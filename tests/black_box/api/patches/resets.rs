@@ -8,7 +8,7 @@ use crate::support::proxy::Proxy;
 use crate::support::requests::{self, batch_write, forced_delete, raise_level};
 use crate::support::shards::sharded;
 use crate::support::timeouts::{QUICK_RECOVERY, detect_silence};
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, until};
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, slots, until};
 
 /// Starts two connected replicas that take patches in a partition.
 pub(super) fn pair() -> (Cluster, Proxy) {
@@ -86,6 +86,7 @@ fn removals_free_room_in_a_set_that_a_put_has_written() {
 
 #[test]
 fn members_pass_through_a_set_while_a_node_is_down_and_the_node_catches_up() {
+    slots::HEAVY.take_slot();
     let (cluster, proxy) = pair();
     patch(&cluster[0], "s", r#""add":["kept"]"#).expect_status(201);
     cut(&cluster, &proxy);
@@ -94,7 +95,8 @@ fn members_pass_through_a_set_while_a_node_is_down_and_the_node_catches_up() {
         change_members(&cluster[0], "remove", first..first + 9_000);
     }
     patch(&cluster[0], "s", r#""add":["last"]"#).expect_status(200);
-    heal(&cluster, &proxy);
+    proxy.heal();
+    cluster.await_convergence(8 * TIMEOUT);
     assert_value(&cluster[1], "s", r#"["kept","last"]"#);
 }
 

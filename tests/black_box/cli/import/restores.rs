@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{assert_says, contents, import, pairs};
 use crate::support::timeouts::detect_silence;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, requests};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, requests, slots};
 
 const FIXTURE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -107,6 +107,7 @@ fn orders_that_are_replayed_after_a_restore_count_once() {
 
 #[test]
 fn a_set_or_object_beyond_the_limit_on_bodies_is_imported_with_the_same_settings() {
+    slots::HEAVY.take_slot();
     let [source, target] = [(); 2].map(|()| Replica::start());
     // Each quote doubles in the export.
     let text = |number: u32| format!("{number:05}{}", r#"{"a":"b"},"#.repeat(38));
