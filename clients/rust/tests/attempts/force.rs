@@ -80,7 +80,7 @@ async fn a_refused_batch_loses_only_the_force_that_the_session_has_added() {
 #[tokio::test(start_paused = true)]
 async fn the_deletes_of_a_prefix_are_forced_like_others() {
     let page = Respond(200, r#"{"keys":["a"],"causal-metadata":{"a":1}}"#);
-    let deletes = r#"{"complete":true,"causal-metadata":{"a":1},
+    let results = r#"{"complete":true,"causal-metadata":{"a":1},
         "results":[{"key":"a","status":200,"result":"deleted"}]}"#;
     for (prefers, force, is_forced) in [
         (false, None, false),
@@ -88,7 +88,7 @@ async fn the_deletes_of_a_prefix_are_forced_like_others() {
         (true, None, true),
         (true, Some(false), false),
     ] {
-        let node = MockNode::new(&[page, Respond(200, deletes)]);
+        let node = MockNode::new(&[page, Respond(200, results)]);
         let session = session(&[&node]).prefer_available(prefers);
         let deleted = match force {
             Some(force) => session.delete_prefix_with_force("a", force, |_| {}).await,
