@@ -4,7 +4,7 @@
 //! nodes.
 
 use crate::support::metrics::series;
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually, secured_mode};
 
 #[test]
 fn the_limits_are_metrics_with_the_values_in_force() {
@@ -33,6 +33,7 @@ fn the_limits_are_metrics_with_the_values_in_force() {
 
 #[test]
 fn no_counter_first_appears_with_its_event() {
+    secured_mode::without_security();
     let limits = [("body-max-bytes", "1000"), ("store-max-bytes", "1000")];
     let mut cluster = Cluster::with_settings(2, &limits);
     let before = series(&cluster[0]);

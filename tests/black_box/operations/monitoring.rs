@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::metrics::Metrics;
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, until};
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, secured_mode, until};
 
 #[test]
 fn a_serving_replica_is_healthy_and_ready() {
@@ -129,6 +129,7 @@ fn different_data_has_different_digests() {
 
 #[test]
 fn malformed_peer_messages_change_nothing() {
+    secured_mode::without_security();
     let replica = Replica::start();
     replica.create("k", "1");
     let state = || (replica.digest()["hash"].take(), replica.view());
