@@ -129,6 +129,10 @@ impl Run {
             self.restart(restart).await;
             if self.plan.measure_after.contains(&restart) {
                 self.workload.pause(true);
+                // A node gets its clock entry with its first write. Without this, chance would
+                // decide whether a measurement counts the node that has just restarted.
+                let writer = Worker::new(self.plan.clients, &self.plan, self.workload.clone());
+                writer.write_at_each_node().await;
                 tokio::time::sleep(self.pause()).await;
                 self.measure(restart, on_measurement).await;
                 self.workload.pause(restart == last);

@@ -41,6 +41,10 @@ fn run_checked(plan: &SteadyPlan) -> SteadyReport {
 fn assert_nothing_grows(report: &SteadyReport) {
     let first = &report.measurements[0];
     assert!(first.sizes["bytes of a heartbeat"] > 0);
+    for measurement in &report.measurements {
+        let writers = u64::from(BASE_PLAN.nodes) + u64::from(measurement.restarts);
+        assert_eq!(measurement.sizes["causet_clock_entries"], writers);
+    }
     for later in &report.measurements[1..] {
         let names = grown(first, later);
         assert_eq!(names, [""; 0], "{first:#?} {later:#?}");

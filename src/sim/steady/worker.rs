@@ -140,6 +140,18 @@ impl Worker {
         }
     }
 
+    /// Overwrites a shared key once at each node.
+    pub(super) async fn write_at_each_node(mut self) {
+        let key = Key::new("shared 0").expect("the name is short enough for a key");
+        let value = Value::new(&format!("\"{:0>98}\"", 0)).expect("a string is not nested");
+        let put = || Operation::Write(ClientWrite::put(key.clone(), value.clone()));
+        for address in self.workload.addresses.clone() {
+            while self.try_node(address, put()).await.is_none() {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
     async fn wait_interval(&self) {
         tokio::time::sleep(self.interval).await;
     }
