@@ -15,6 +15,7 @@ use actix_web::http::{Method, StatusCode, Uri};
 use actix_web::test::{TestRequest, call_service, init_service, read_body};
 use actix_web::{App, dev::Service, dev::ServiceResponse};
 use bytes::Bytes;
+use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::Metadata;
 use causet::http::{self, SharedState};
 use causet_fuzz::harness::{ScriptedPeers, end, run, settings, start};
@@ -24,37 +25,9 @@ use serde_json::value::RawValue;
 /// The size limit for the body of a peer call, far above the length of any input.
 const PEER_BODY_MAX: usize = 1 << 20;
 
-const ERRORS: &[&str] = &[
-    "Another reshard has taken the place of this one",
-    "Cannot forward request",
-    "Causal dependencies not satisfied; try again later",
-    "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
-    "Key does not exist",
-    "Key has changed",
-    "Key is not valid UTF-8",
-    "Key is too long",
-    "Method not allowed",
-    "No such route",
-    "No such shard",
-    "Node is in another shard",
-    "Not enough nodes to provide fault tolerance with requested shard count",
-    "PUT request does not specify a value",
-    "Peer message is not understood",
-    "Query is malformed",
-    "Replica was itself forgotten; try again later",
-    "Replica was removed from the view",
-    "Request body is not a JSON object",
-    "Store is full",
-    "Value is too large",
-    "View has as many replicas as it may have",
-    "View has no such replica",
-    "causal-metadata is malformed",
-    "forget is malformed",
-    "if-unchanged is malformed",
-    "shard-count is missing or malformed",
-    "socket-address is missing or malformed",
-    "ttl is malformed",
-];
+/// Describes every error of the public routes.
+const OPENAPI: &str = include_str!("../../../src/http/openapi.json");
+const ERRORS_OF_PEER_ROUTES: &[&str] = &["Peer message is not understood"];
 
 type Members = BTreeMap<String, Box<RawValue>>;
 
@@ -140,7 +113,9 @@ fn check_response(path: &str, status: StatusCode, body: &Bytes) -> Members {
         200 | 201 => assert!(!members.contains_key("error")),
         400 | 404 | 405 | 409 | 413 | 501 | 503 | 507 => {
             let error: String = serde_json::from_str(members["error"].get()).expect("a text");
-            assert!(ERRORS.contains(&error.as_str()), "{error}");
+            let is_described = OPENAPI.contains(members["error"].get());
+            let is_for_peers = ERRORS_OF_PEER_ROUTES.contains(&error.as_str());
+            assert!(is_described || is_for_peers, "{error}");
         }
         _ => panic!("{status}: {body:?}"),
     }
@@ -161,14 +136,19 @@ fn sent_metadata(request: &Request) -> Option<Metadata> {
 
 /// Checks that the response's metadata covers every dependency that the request carried. A
 /// dependency is covered if its timestamp is at most its writer's clock entry, or at most the base
-/// timestamp, which applies to all writers.
-fn check_metadata(request: &Request, returned: &str) {
+/// timestamp, which applies to all writers. A write that the response reports as lost is left out.
+fn check_metadata(request: &Request, returned: &str, lost: Option<&RawValue>) {
+    let lost: BTreeMap<String, [Timestamp; 2]> = lost.map_or_else(BTreeMap::new, |raw| {
+        serde_json::from_str(raw.get()).expect("a range for each writer")
+    });
     let returned = Metadata::from_json(returned).expect("returned metadata parses");
     if let Some(sent) = sent_metadata(request) {
         let deps = &returned.deps;
         assert!(returned.timestamp >= sent.timestamp && deps.base >= sent.deps.base);
         for (writer, timestamp) in sent.deps.clock.iter() {
-            assert!(deps.clock.get(&writer).max(deps.base) >= timestamp);
+            let range = lost.get(&writer.label().to_string());
+            let is_lost = range.is_some_and(|[_, last]| timestamp <= *last);
+            assert!(is_lost || deps.clock.get(&writer).max(deps.base) >= timestamp);
         }
     }
 }
@@ -190,7 +170,8 @@ where
         let uri: Uri = request.path.parse().expect("parsed before");
         let members = check_response(uri.path(), status, &read_body(response).await);
         if let Some(metadata) = members.get("causal-metadata") {
-            check_metadata(request, metadata.get());
+            let lost = members.get("lost").map(AsRef::as_ref);
+            check_metadata(request, metadata.get(), lost);
             metadata.get().clone_into(&mut self.newest);
         }
         (status, members)
@@ -205,6 +186,7 @@ where
         match request.method {
             Method::PUT => self.expect(request, StatusCode::OK).await,
             Method::DELETE => self.expect(request, StatusCode::NOT_FOUND).await,
+            Method::PATCH => assert!(response.contains_key("result")),
             _ => assert!(response.contains_key("value")),
         }
     }
