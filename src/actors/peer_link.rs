@@ -26,8 +26,9 @@ use std::rc::Rc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
-use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, SpawnHandle};
+use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler};
 
+use self::calls::PendingRepair;
 use self::carrier::Carrier;
 use self::connection::{Ending, LinkConnection};
 use self::connector::{ConnectFailure, Connector};
@@ -37,6 +38,7 @@ use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::link::outbox::OutboxLimits;
+use crate::core::link::patience::RepairPatience;
 use crate::core::link::session::{Announcement, LinkSession};
 use crate::core::link::{Link, LinkRules};
 use crate::core::membership::liveness::Contact;
@@ -124,8 +126,9 @@ pub struct PeerLink {
     /// The latest heartbeat. A new connection sends it at once.
     announcement: Announcement,
     call_timeout: tokio::sync::watch::Sender<Duration>,
-    /// The start and the call of each repair in progress, by the request's generation and number.
-    pending_repairs: BTreeMap<(Generation, u64), (Millis, SpawnHandle)>,
+    /// The repairs in progress, by the request's generation and number.
+    pending_repairs: BTreeMap<(Generation, u64), PendingRepair>,
+    patience: RepairPatience,
     /// True once this node has said goodbye. The link then opens and accepts no connection.
     has_left: bool,
     /// The request to say goodbye. It is dropped once the goodbye has been written.
@@ -150,6 +153,7 @@ impl PeerLink {
             announcement,
             call_timeout: tokio::sync::watch::Sender::default(),
             pending_repairs: BTreeMap::new(),
+            patience: RepairPatience::default(),
             has_left: false,
             goodbye: None,
             reporter: Reporter::new(peer, &parts),
@@ -364,7 +368,7 @@ impl Handler<Mail<HeartbeatTick>> for PeerLink {
         self.announcement = mail.open().announcement;
         self.follow_level();
         self.tick();
-        self.cancel_outdated_repairs(ctx);
+        self.review_repairs(ctx);
     }
 }
 

@@ -8,7 +8,7 @@
 //! Each end applies the rule independently. The state is computed from the time of the last byte,
 //! and no timer changes it, so a paused process finds its links broken when it resumes.
 //!
-//! [`Link::had_long_outage_since`] decides whether the slow response to a call is still usable.
+//! [`patience`] decides whether the slow response to a repair request is still usable.
 //!
 //! The deadlines follow the [`round_trip`]. A [`session`] is the protocol on one connection, with
 //! an [`outbox`] and an [`inbox`] of pushes, and the [`forwards`] in progress. [`cadence`] spaces
@@ -18,6 +18,7 @@ pub mod cadence;
 pub mod forwards;
 pub mod inbox;
 pub mod outbox;
+pub mod patience;
 pub mod round_trip;
 pub mod session;
 
@@ -267,9 +268,9 @@ impl Link {
         }
     }
 
-    /// True if a long outage has ended since `sent_at`, or is in progress. The caller must then
-    /// discard the response to a call that it made at `sent_at`. The kernel may have held that
-    /// response during a partition, and the link must not carry data so soon after one.
+    /// True if a long outage has ended since `sent_at`, or is in progress. The response to a call
+    /// that was made at `sent_at` is then unusable until the link has settled. The kernel may have
+    /// held it during a partition, and the link must not carry data so soon after one.
     ///
     /// A shorter outage breaks the link but leaves the response usable. The peer may only have been
     /// too busy with the request to send heartbeats.

@@ -1,16 +1,16 @@
 //! The calls that a link makes beside its connection: for repair pages, and for large writes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::fut::ActorFutureExt;
-use actix::{AsyncContext, Context, Handler, WrapFuture};
+use actix::{AsyncContext, Context, Handler, SpawnHandle, WrapFuture};
 use bytes::Bytes;
 use serde::Serialize;
 
 use super::PeerLink;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, WriteId};
+use crate::core::link::patience::{RepairAttempt, RepairVerdict};
 use crate::core::wire::{self, RepairResponse, WireError, WriteRequest, large_write};
 use crate::core::write::Write;
 use crate::messages::causality::RepairFetched;
@@ -19,6 +19,20 @@ use crate::messages::peers::{FetchRepair, ReadLargeWrite};
 use crate::transport::{Call, CallTimeout};
 
 const LONG_OUTAGE: &str = "the link had a long outage during the request";
+
+/// A repair whose result `Causality` has not received yet.
+#[derive(Debug)]
+pub(super) struct PendingRepair {
+    attempt: RepairAttempt,
+    state: CallState,
+}
+
+#[derive(Debug)]
+enum CallState {
+    Running(SpawnHandle),
+    Answered(RepairResponse),
+    Failed(String),
+}
 
 impl PeerLink {
     /// Calls the peer, and returns the decoded response or a description of the failure.
@@ -44,10 +58,14 @@ impl PeerLink {
         }
     }
 
-    /// Adapts the timeout of all calls, including those in progress, to the round trip.
+    /// Adapts the timeout of all calls, including those in progress, to the round trip and to the
+    /// repairs that wait for the link.
     pub(super) fn update_call_timeout(&self) {
         let allowance = Duration::from_millis(self.link.round_trip().allowance_ms());
-        let timeout = self.parts.config.call_timeout + allowance;
+        let repairs = self.pending_repairs.values();
+        let extensions = repairs.map(|it| it.attempt.extension_ms(&self.link, self.now()));
+        let extension = Duration::from_millis(extensions.max().unwrap_or(0));
+        let timeout = self.parts.config.call_timeout + allowance + extension;
         (self.call_timeout).send_if_modified(|old| std::mem::replace(old, timeout) != timeout);
     }
 
@@ -78,32 +96,47 @@ impl PeerLink {
         }
         let call = self.call(Call::Join, &fetch.request, |bytes| wire::decode(bytes));
         let call = call.into_actor(self);
-        let call = ctx.spawn(call.map(move |response, actor, _| {
+        let call = ctx.spawn(call.map(move |response, actor, ctx| {
             actor.count_call_progress();
-            let result = match response {
-                _ if actor.link.had_long_outage_since(sent_at, actor.now()) => {
-                    Err(LONG_OUTAGE.to_owned())
-                }
-                Ok(RepairResponse::Refused(refusal)) => Err(format!("{refusal:?}")),
-                other => other.map(Some),
-            };
-            actor.pending_repairs.remove(&request_id);
-            actor.report_repair(request_id, result);
+            if let Some(repair) = actor.pending_repairs.get_mut(&request_id) {
+                repair.state = match response {
+                    Ok(RepairResponse::Refused(reason)) => CallState::Failed(format!("{reason:?}")),
+                    Ok(response) => CallState::Answered(response),
+                    Err(error) => CallState::Failed(error),
+                };
+            }
+            actor.review_repairs(ctx);
         }));
-        self.pending_repairs.insert(request_id, (sent_at, call));
+        let repair = PendingRepair {
+            attempt: self.patience.begin(sent_at),
+            state: CallState::Running(call),
+        };
+        self.pending_repairs.insert(request_id, repair);
     }
 
-    /// Ends the repairs whose responses a long outage has made unusable, so that `Causality` can
-    /// ask another peer without waiting for their timeouts.
-    pub(super) fn cancel_outdated_repairs(&mut self, ctx: &mut Context<Self>) {
+    /// Reports the repairs that have ended. That includes those which an outage has made unusable,
+    /// so that `Causality` can ask another peer without waiting for their timeouts.
+    pub(super) fn review_repairs(&mut self, ctx: &mut Context<Self>) {
         let now = self.now();
-        let pending = std::mem::take(&mut self.pending_repairs);
-        let (outdated, usable): (BTreeMap<_, _>, _) = (pending.into_iter())
-            .partition(|(_, (sent_at, _))| self.link.had_long_outage_since(*sent_at, now));
-        self.pending_repairs = usable;
-        for (request_id, (_, call)) in outdated {
-            ctx.cancel_future(call);
-            self.report_repair(request_id, Err(LONG_OUTAGE.to_owned()));
+        for (request_id, repair) in std::mem::take(&mut self.pending_repairs) {
+            let PendingRepair { attempt, state } = repair;
+            match (attempt.verdict(&self.link, now), state) {
+                (RepairVerdict::Abandon, state) => {
+                    if let CallState::Running(call) = state {
+                        ctx.cancel_future(call);
+                    }
+                    self.patience.record_failure(attempt, now);
+                    self.report_repair(request_id, Err(LONG_OUTAGE.to_owned()));
+                }
+                (_, CallState::Failed(error)) => self.report_repair(request_id, Err(error)),
+                (RepairVerdict::Proceed, CallState::Answered(response)) => {
+                    self.report_repair(request_id, Ok(Some(response)));
+                }
+                (RepairVerdict::Proceed | RepairVerdict::Hold, state) => {
+                    let repair = PendingRepair { attempt, state };
+                    self.pending_repairs.insert(request_id, repair);
+                }
+            }
         }
     }
 

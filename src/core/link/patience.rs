@@ -1,0 +1,114 @@
+//! Decides what a long outage does to the repairs in progress on a link (protocol §4, ADR 34).
+//!
+//! A long outage normally ends a repair, so that the replica can ask another peer. But the repair
+//! may itself be the cause: a page holds whole keys, and a node sends no heartbeat while it reads
+//! or decodes a huge one. Every attempt would then end in the same way.
+//!
+//! After such a failure, the link's next repairs therefore wait for it to recover, and each further
+//! failure doubles that wait. A page is never used before the link has settled.
+//!
+//! Only time resets the wait. A successful repair must not, because small pages may precede the
+//! large one in every round.
+
+use super::Link;
+use crate::core::Millis;
+
+/// The wait after the first failure, in addition to the time that the link needs to settle.
+const FIRST_WAIT_MS: Millis = 4_000;
+
+/// The longest wait. The replica asks no other peer meanwhile.
+const WAIT_MAX_MS: Millis = 32_000;
+
+/// A failure affects the repairs that start within this time.
+const MEMORY_MS: Millis = 120_000;
+
+/// The record of the repairs that long outages have ended on one link.
+#[derive(Debug, Default)]
+pub struct RepairPatience {
+    /// Zero before the first failure.
+    wait_ms: Millis,
+    failed_at: Millis,
+}
+
+impl RepairPatience {
+    /// Returns the terms for a repair that starts at `now`.
+    pub fn begin(&self, now: Millis) -> RepairAttempt {
+        let is_recent = now - self.failed_at < MEMORY_MS;
+        RepairAttempt {
+            sent_at: now,
+            wait_ms: if is_recent { self.wait_ms } else { 0 },
+        }
+    }
+
+    /// Records that an outage has ended `attempt`. Parallel attempts count as one.
+    pub fn record_failure(&mut self, attempt: RepairAttempt, now: Millis) {
+        self.wait_ms = (2 * attempt.wait_ms).clamp(FIRST_WAIT_MS, WAIT_MAX_MS);
+        self.failed_at = now;
+    }
+}
+
+/// The start of one repair request, and how long it waits for its link.
+#[derive(Debug, Clone, Copy)]
+pub struct RepairAttempt {
+    sent_at: Millis,
+    /// Zero if any long outage ends the repair.
+    wait_ms: Millis,
+}
+
+/// The effect of a link's outages on a repair in progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RepairVerdict {
+    /// The response may be used as soon as it arrives.
+    Proceed,
+    /// The repair continues, but its response must be held back.
+    Hold,
+    /// The repair has failed, and its response must be discarded.
+    Abandon,
+}
+
+impl RepairAttempt {
+    /// Judges the repair by the outages that `link` has had since its request.
+    pub fn verdict(self, link: &Link, now: Millis) -> RepairVerdict {
+        let has_recovered = self.wait_ms > 0 && link.may_repair(now);
+        if has_recovered || !link.had_long_outage_since(self.sent_at, now) {
+            RepairVerdict::Proceed
+        } else if now - self.sent_at < self.extension_ms(link, now) {
+            RepairVerdict::Hold
+        } else {
+            RepairVerdict::Abandon
+        }
+    }
+
+    /// Returns the time to add to the call's timeout. It is zero once the link has recovered, so a
+    /// call that a partition has swallowed does not delay the next repair.
+    pub fn extension_ms(self, link: &Link, now: Millis) -> Millis {
+        if self.wait_ms == 0 || link.may_repair(now) {
+            return 0;
+        }
+        self.wait_ms + link.rules.settle_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_failure_doubles_the_wait_up_to_a_limit_and_parallel_failures_count_once() {
+        let mut patience = RepairPatience::default();
+        for expected in [0, 4_000, 8_000, 16_000, 32_000, 32_000] {
+            let attempt = patience.begin(0);
+            assert_eq!(attempt.wait_ms, expected);
+            patience.record_failure(attempt, 0);
+            patience.record_failure(attempt, 0);
+        }
+    }
+
+    #[test]
+    fn the_wait_ends_two_minutes_after_the_last_failure() {
+        let mut patience = RepairPatience::default();
+        patience.record_failure(patience.begin(0), 1_000);
+        assert_eq!(patience.begin(120_999).wait_ms, 4_000);
+        assert_eq!(patience.begin(121_000).wait_ms, 0);
+    }
+}
