@@ -100,12 +100,15 @@ fn substitute(text: &[u8], newest: &str) -> Vec<u8> {
     result
 }
 
+/// True if a successful response of this route is a JSON object.
+fn responds_in_json(route: &str) -> bool {
+    !matches!(route, "/" | "/metrics" | "/watch")
+        && !route.starts_with("/console/")
+        && !route.starts_with("/internal/v1/")
+}
+
 /// Checks a response's status and error text, and returns the JSON fields of its body.
-fn check_response(path: &str, status: StatusCode, body: &Bytes) -> Members {
-    let text = matches!(path, "/metrics") || path.starts_with("/internal/v1/");
-    if status.is_success() && text {
-        return Members::new();
-    }
+fn check_response(status: StatusCode, body: &Bytes) -> Members {
     let Ok(members) = serde_json::from_slice::<Members>(body) else {
         panic!("{status}: no JSON object: {body:?}");
     };
@@ -167,8 +170,11 @@ where
     async fn send(&mut self, request: &Request) -> (StatusCode, Members) {
         let response = call_service(&self.service, request.to_test().to_request()).await;
         let status = response.status();
-        let uri: Uri = request.path.parse().expect("parsed before");
-        let members = check_response(uri.path(), status, &read_body(response).await);
+        if status.is_success() && !responds_in_json(response.request().match_info().as_str()) {
+            // The body stays unread, because that of a watch never ends.
+            return (status, Members::new());
+        }
+        let members = check_response(status, &read_body(response).await);
         if let Some(metadata) = members.get("causal-metadata") {
             let lost = members.get("lost").map(AsRef::as_ref);
             check_metadata(request, metadata.get(), lost);

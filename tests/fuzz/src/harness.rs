@@ -122,7 +122,7 @@ pub fn settings(view: &[Address]) -> Settings {
 /// Starts a node that keeps its data in memory only. Its wall clock never advances.
 pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
     let environment = Environment {
-            may_found: true,
+        may_found: true,
         transport: peers,
         wall_clock: Arc::new(FrozenClock),
         seed: 7,
