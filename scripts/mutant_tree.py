@@ -21,6 +21,12 @@ PROFILE = {
     "CARGO_PROFILE_RELEASE_INCREMENTAL": "true",
     "CARGO_PROFILE_RELEASE_PANIC": "unwind",
 }
+# Arguments of cargo. Optimizing the server takes minutes for each mutant, which only the simulator
+# and the property tests earn back. Small codegen units shorten an incremental build.
+UNOPTIMIZED = (
+    "--config=profile.release.package.causet.opt-level=0",
+    "--config=profile.release.package.causet.codegen-units=256",
+)
 
 
 class Failed(Exception):
