@@ -35,6 +35,7 @@ fn run(faults: faults::Faults, required: &[&str]) {
             *counts.entry(event).or_insert(0) += count;
         }
         for (name, text) in world.failures {
+            println!("seed {seed}: {name}");
             let (times, _) = failures
                 .entry(name)
                 .or_insert((0, format!("first with seed {seed}: {text}")));
@@ -69,4 +70,14 @@ fn a_sharded_cluster_stays_consistent_under_faults_and_reshards() {
 #[test]
 fn clusters_that_ran_separately_converge_after_they_meet() {
     run(faults::Faults::SEPARATE_CLUSTERS, &["clusters introduced"]);
+}
+
+/// In these runs, one cluster writes while the only node of the other is down.
+#[test]
+fn a_node_that_restarts_in_a_separate_cluster_does_not_answer_for_the_others_writes() {
+    for seed in [10_237, 10_833] {
+        let mut world = World::new(seed, faults::Faults::SEPARATE_CLUSTERS, false);
+        world.run();
+        assert_eq!(world.failures, BTreeMap::new(), "seed {seed}");
+    }
 }

@@ -238,6 +238,10 @@ impl World {
             self.page_bytes,
             self.now,
         ));
+        if view != self.members {
+            // The node cannot reach the writes that the other cluster made while it was down.
+            self.find_lost(0);
+        }
         self.schedule(1, Event::Tick(at, generation));
     }
 
