@@ -1,32 +1,21 @@
-"""What the scripts that break the protocol on purpose share: a scratch copy of this tree with one patch of tests/mutants/.
+"""What the scripts that break the protocol on purpose share: a scratch copy of this tree with the patches of tests/mutants/.
 
 Not a command of its own. Only Python's standard library.
 """
 
+import json
 import os
 import re
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
+
+from mutant_switch import SELECTOR, VARIABLE, UnswitchableError, combine
 
 ROOT = Path(__file__).resolve().parent.parent
 PATCHES = ROOT / "tests" / "mutants"
 SCRATCH = ROOT / "target" / "mutants"
-# What is built runs for seconds: what counts is how soon it is built.
-PROFILE = {
-    "CARGO_PROFILE_RELEASE_DEBUG": "0",
-    "CARGO_PROFILE_RELEASE_OPT_LEVEL": "1",
-    "CARGO_PROFILE_RELEASE_CODEGEN_UNITS": "16",
-    "CARGO_PROFILE_RELEASE_LTO": "off",
-    "CARGO_PROFILE_RELEASE_INCREMENTAL": "true",
-    "CARGO_PROFILE_RELEASE_PANIC": "unwind",
-}
-# Arguments of cargo. Optimizing the server takes minutes for each mutant, which only the simulator
-# and the property tests earn back. Small codegen units shorten an incremental build.
-UNOPTIMIZED = (
-    "--config=profile.release.package.causet.opt-level=0",
-    "--config=profile.release.package.causet.codegen-units=256",
-)
 
 
 class Failed(Exception):
@@ -50,7 +39,45 @@ def broken_rule(patch):
     return rule.group(1).rstrip(".")
 
 
-def copy_tree(tree):
+def number(patch: Path) -> int:
+    return int(patch.stem.partition("-")[0])
+
+
+def selecting(patch: Path | None) -> dict[str, str]:
+    """Returns the variable that activates this mutant, or no mutant."""
+    return {VARIABLE: str(number(patch) if patch else 0)}
+
+
+def changed_paths(patch: Path) -> list[str]:
+    return re.findall(r"^\+\+\+ b/(\S+)", patch.read_text(), re.M)
+
+
+def patched_files(patch: Path) -> dict[str, str]:
+    """Returns the new text of each file that the patch changes."""
+    names = changed_paths(patch)
+    with tempfile.TemporaryDirectory(prefix="causet-mutant-") as folder:
+        tree = Path(folder)
+        for name in names:
+            (tree / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, tree / name)
+        apply(patch, tree)
+        return {name: (tree / name).read_text() for name in names}
+
+
+def switched_files() -> dict[str, str]:
+    """Returns the text of each file that differs in a tree with all mutants."""
+    mutants: dict[str, dict[int, str]] = {}
+    for patch in patches():
+        for name, text in patched_files(patch).items():
+            mutants.setdefault(name, {})[number(patch)] = text
+    try:
+        files = {name: combine((ROOT / name).read_text(), mutants[name]) for name in mutants}
+    except UnswitchableError as error:
+        raise Failed(error) from error
+    return {**files, "src/lib.rs": (ROOT / "src/lib.rs").read_text() + SELECTOR}
+
+
+def copy_tree(tree, replaced: dict[str, str]):
     """Makes `tree` a copy of what is in git's care here. Files that have not changed keep their times, so that cargo
     builds again only what a patch has touched."""
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, check=True, capture_output=True, text=True).stdout
@@ -62,8 +89,10 @@ def copy_tree(tree):
     for name in wanted:
         source, target = ROOT / name, tree / name
         target.parent.mkdir(parents=True, exist_ok=True)
-        if not target.exists() or target.read_bytes() != source.read_bytes():
-            shutil.copy(source, target)
+        content = replaced[name].encode() if name in replaced else source.read_bytes()
+        if not target.exists() or target.read_bytes() != content:
+            target.write_bytes(content)
+            shutil.copymode(source, target)
 
 
 def apply(patch, tree):
@@ -74,14 +103,14 @@ def apply(patch, tree):
         raise Failed(f"{patch.name} does not apply any more: {done.stderr.strip()}")
 
 
-def build(patch, scratch, *what, how=("build",)):
-    """Builds `what` (arguments of `cargo build`, or of the command `how`) from this tree with `patch`, or without one; the folder it is in."""
-    copy_tree(scratch / "tree")
-    if patch:
-        apply(patch, scratch / "tree")
-    target = scratch / "target"
-    command = ["cargo", *how, "--quiet", "--release", *what, "--target-dir", str(target)]
-    done = subprocess.run(command, cwd=scratch / "tree", env={**os.environ, **PROFILE}, capture_output=True, text=True)
+def build(scratch: Path, *arguments: str) -> dict[str, Path]:
+    """Runs cargo in a tree with all mutants, and returns the programs by keys like `bin/causet`."""
+    copy_tree(scratch / "tree", switched_files())
+    command = ["cargo", *arguments, "--quiet", "--message-format=json-render-diagnostics"]
+    command += ["--target-dir", str(scratch / "target")]
+    done = subprocess.run(command, cwd=scratch / "tree", capture_output=True, text=True)
     if done.returncode:
-        raise Failed(f"it does not build:\n{done.stderr}")
-    return target / "release"
+        raise Failed(f"the mutants do not build:\n{done.stderr}")
+    messages = map(json.loads, done.stdout.splitlines())
+    built = [(it["target"], Path(it["executable"])) for it in messages if it.get("executable")]
+    return {f"{target['kind'][0]}/{target['name']}": path for target, path in built}
