@@ -7,10 +7,13 @@ ARG CARGO_PROFILE_RELEASE_OPT_LEVEL
 # Cargo.lock changes.
 COPY Cargo.toml Cargo.lock ./
 COPY clients/rust/Cargo.toml clients/rust/
+# Cargo reads the manifests of all members of the workspace, also of those that it does not build.
+COPY tests/fuzz/.package/Cargo.toml tests/fuzz/.package/
+COPY tests/simulator/Cargo.toml tests/simulator/
 RUN mkdir src clients/rust/src \
  && echo 'fn main() {}' > src/main.rs \
  && touch src/lib.rs clients/rust/src/lib.rs \
- && cargo build --release --locked \
+ && cargo build --release --locked --bin causet \
  && rm -r src clients/rust/src
 # Copied files keep their modification times, which are older than the build of the empty crates.
 # Without `touch`, cargo would consider that build up to date.
@@ -18,7 +21,7 @@ COPY clients/rust/src clients/rust/src
 COPY clients/js/causet.js clients/js/
 COPY src src
 RUN touch src/main.rs src/lib.rs clients/rust/src/lib.rs \
- && cargo build --release --locked
+ && cargo build --release --locked --bin causet
 
 FROM debian:bookworm-slim
 # Existing volumes belong to 999:999, so these IDs must never change. A new volume that is mounted at

@@ -20,8 +20,7 @@
 //! | [`tools`] | programs that drive a cluster from outside: admin, bench, verify, import, export |
 //! | [`cli`] | the `causet` command: arguments in, text out |
 //!
-//! Two modules test the system: [`checker`] checks recorded histories for causal consistency, and
-//! `sim` runs whole clusters in virtual time (only with the `sim` feature).
+//! Apart from these, [`checker`] checks recorded histories for causal consistency.
 //!
 //! Comments cite the manual. "Contract §2" is section 2 of `docs/reference/http.md`, "protocol §6"
 //! is section 6 of `docs/internals/protocol.md`, and "ADR 14" is in `docs/internals/adr/`.
@@ -41,8 +40,6 @@ mod prose;
 pub mod security;
 pub mod server;
 pub mod service;
-#[cfg(feature = "sim")]
-pub mod sim;
 mod status;
 mod terminal;
 pub mod time;

@@ -25,8 +25,7 @@ mod repair;
 mod waiting;
 mod wall_time;
 
-#[cfg(feature = "sim")]
-pub(crate) mod write_tap;
+pub mod write_tap;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -141,7 +141,7 @@ impl NodeHandle {
     }
 
     /// Waits, without a time limit, until the topology satisfies `condition`.
-    pub(crate) async fn await_topology(&self, condition: impl Fn(&Topology) -> bool) {
+    pub async fn await_topology(&self, condition: impl Fn(&Topology) -> bool) {
         self.parts.topology.wait_for(condition).await;
     }
 
@@ -254,7 +254,8 @@ impl NodeHandle {
         malformed.with_label_values(&[call.name()]).inc();
     }
 
-    pub(crate) fn metrics(&self) -> &Metrics {
+    /// Returns the node's counters and gauges.
+    pub fn metrics(&self) -> &Metrics {
         &self.parts.metrics
     }
 

@@ -62,7 +62,7 @@ pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;
 pub use self::snapshot::{KeyCount, RequestContext};
-pub(crate) use self::status::SharedPoll;
+pub use self::status::SharedPoll;
 pub use self::watch::{Watch, WatchRequest};
 pub use crate::status::capacity::Shortfall;
 

@@ -23,7 +23,11 @@ use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, SHORT_WAIT_MAX_MS, Wait,
     WriteConcern,
 };
+use crate::status::diagnosis::Diagnosis;
+use crate::status::json::as_json;
 use crate::status::poll::ClusterResponses;
+use crate::status::snapshot::ClusterSnapshot;
+use crate::time::WallClock;
 use crate::transport::PeerTransport;
 
 /// The least wait of a forwarded conditional write on a fast network, if `wait-default-ms` has
@@ -77,6 +81,21 @@ impl Router {
         poll: &SharedPoll,
     ) -> Result<Arc<ClusterResponses>, ServiceError> {
         poll.join(&self.report_source()).await
+    }
+
+    /// Returns the state of all members and the verdict on it, as the body of `GET /status`.
+    /// Concurrent callers share `poll`.
+    ///
+    /// # Errors
+    /// If this node's actors are overloaded or have stopped.
+    pub async fn status(
+        &self,
+        poll: &SharedPoll,
+        clock: &dyn WallClock,
+    ) -> Result<serde_json::Value, ServiceError> {
+        let responses = self.reports(poll).await?;
+        let cluster = ClusterSnapshot::new(&responses, clock.now_ms());
+        Ok(as_json(&cluster, &Diagnosis::of(&cluster)))
     }
 
     fn report_source(&self) -> PeerSource<'_> {

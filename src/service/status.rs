@@ -29,7 +29,7 @@ const UNREACHABLE_TIMEOUT_MS: u64 = 500;
 /// arrived before it began. The load on the members therefore does not grow with the number of
 /// open consoles, and no response describes a time before its request.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedPoll(Arc<Mutex<Option<FinishedPoll>>>);
+pub struct SharedPoll(Arc<Mutex<Option<FinishedPoll>>>);
 
 #[derive(Debug)]
 struct FinishedPoll {

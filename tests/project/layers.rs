@@ -41,8 +41,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("checker", ""),
     (
-        "sim",
-        "actors checker config core disk messages node service status time transport",
+        "simulator",
+        "actors checker config core disk messages node service time transport",
     ),
     ("terminal", ""),
     (
@@ -132,7 +132,7 @@ fn every_module_belongs_to_a_layer() {
 
 #[test]
 fn the_service_and_the_simulator_do_not_depend_on_http() {
-    for layer in ["service", "sim"] {
+    for layer in ["service", "simulator"] {
         assert_none(&uses_of_crates(layer, HTTP_CRATES));
         assert_none(&forbidden_imports(layer, |module| module == "http"));
     }

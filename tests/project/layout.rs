@@ -19,7 +19,10 @@ fn every_entry_of_tests_is_the_folder_of_one_program_or_has_shared_files() {
     // Finder leaves `.DS_Store` in the folders that it shows.
     names.retain(|name| name != ".DS_Store");
     names.sort();
-    assert_eq!(names, ["fixtures", "fuzz", "mutants", "support"]);
+    assert_eq!(
+        names,
+        ["fixtures", "fuzz", "mutants", "simulator", "support"]
+    );
 }
 
 /// True if `text` has no test outside an inline module `tests`, and nothing follows that module.
@@ -48,12 +51,12 @@ fn holds_tests(item: &Item) -> bool {
 #[test]
 fn unit_tests_are_in_a_module_tests_at_the_end_of_their_file() {
     let mut misplaced = Vec::new();
-    for folder in ["src", "clients/rust/src"] {
+    for folder in ["src", "clients/rust/src", "tests/simulator/src"] {
         for source in sources_in(folder) {
             let path = format!("{folder}/{}", source.path);
             let text = fs::read_to_string(format!("{ROOT}/{path}")).unwrap();
             // The files of a folder `tests` are the topics of such a module.
-            if !path.contains("/tests/") && !has_its_tests_at_the_end(&text) {
+            if !source.path.contains("/tests/") && !has_its_tests_at_the_end(&text) {
                 misplaced.push(path);
             }
         }

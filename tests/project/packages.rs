@@ -27,7 +27,7 @@ fn package(arguments: &[&str]) -> String {
 
 #[test]
 fn the_workspace_can_be_packaged() {
-    package(&["--workspace", "--offline"]);
+    package(&["--package=causet", "--package=causet-client", "--offline"]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use causet::core::id::Address;
 use causet::core::metadata::Metadata;
 use causet::core::request::ClientRefusal;
 use causet::service::admin;
-use causet::sim::network::{NetworkConditions, Route};
+use causet_simulator::network::{NetworkConditions, Route};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 

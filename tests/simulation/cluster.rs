@@ -2,7 +2,6 @@
 //! faults.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,25 +20,15 @@ use causet::core::write::Value;
 use causet::http::{self, SharedState};
 use causet::messages::causality::DigestReport;
 use causet::node::{Environment, Node};
-use causet::sim::clock::SkewedClock;
-use causet::sim::network::{Network, Route};
+use causet_simulator::clock::{SkewedClock, in_virtual_time};
+use causet_simulator::network::{Network, Route};
 use futures::future::join_all;
 use tokio::time::Instant;
-
-/// Builds a single-threaded runtime whose clock advances only when all tasks are idle.
-pub(crate) fn paused() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap()
-}
 
 /// Runs `scenario` to completion in virtual time.
 pub(crate) fn run<T: 'static>(scenario: impl Future<Output = T> + 'static) -> T {
     // Boxing erases the future's type, so the runtime is compiled once instead of once per test.
-    let scenario: Pin<Box<dyn Future<Output = T>>> = Box::pin(scenario);
-    actix_rt::System::with_tokio_rt(paused).block_on(scenario)
+    in_virtual_time(Box::pin(scenario))
 }
 
 /// A cluster on its own simulated network. Nodes are identified by their index.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use causet::core::metadata::Metadata;
-use causet::sim::network::Route;
+use causet_simulator::network::Route;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, run, until};

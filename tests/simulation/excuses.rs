@@ -1,12 +1,14 @@
 //! Tests of the simulator's judge. Each anomaly passes where a fault has earned its excuse, and
 //! fails elsewhere. A fault that the judge is not told about stands in for a bug.
 
-use causet::sim::plan::Edit::Increment;
-use causet::sim::plan::Fault::{
+use causet_simulator::plan::Edit::Increment;
+use causet_simulator::plan::Fault::{
     ClockJump, Crash, CutOff, Disk, Forget, PowerCut, Reconnect, ReplaceDisk, Reshard, Restore,
     SlowCopies, Snapshot, Start, Unmount,
 };
-use causet::sim::plan::{Action, DiskState, Durability, Edit, Fault, MetadataSource, PatchAction};
+use causet_simulator::plan::{
+    Action, DiskState, Durability, Edit, Fault, MetadataSource, PatchAction,
+};
 
 use crate::script::{Script, keys_of};
 

@@ -1,6 +1,6 @@
 //! Runs the simulator with patch clients, on a few fixed seeds of each mode.
 
-use causet::sim::plan::Plan;
+use causet_simulator::plan::Plan;
 
 use crate::seeds::{assert_occur, run_all};
 

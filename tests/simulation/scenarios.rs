@@ -1,7 +1,9 @@
 //! Rare histories that random seeds have found, as scripted plans under the simulator's checks.
 
-use causet::sim::plan::Fault::{Add, ClockJump, Crash, CutOff, Forget, Reconnect, Reshard, Start};
-use causet::sim::plan::{Action, MetadataSource};
+use causet_simulator::plan::Fault::{
+    Add, ClockJump, Crash, CutOff, Forget, Reconnect, Reshard, Start,
+};
+use causet_simulator::plan::{Action, MetadataSource};
 
 use crate::script::Script;
 

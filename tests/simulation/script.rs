@@ -2,15 +2,13 @@
 //! timing of the nodes changes.
 
 use causet::core::sharding::placement::{shard_of, slot_of_str};
-use causet::sim::clients::key_name;
-use causet::sim::network::NetworkConditions;
-use causet::sim::plan::{
+use causet_simulator::clients::key_name;
+use causet_simulator::network::NetworkConditions;
+use causet_simulator::plan::{
     Action, Durability, Edit, Fault, MetadataSource, PatchAction, Plan, PlannedPatchRequest,
     PlannedRequest, PlannedWrite, ShardLayout, Timed, WriteOptions,
 };
-use causet::sim::run::{RunReport, run};
-
-use crate::cluster::paused;
+use causet_simulator::run::{RunReport, run};
 
 /// A plan under construction. Its faults end a second after its last event.
 #[derive(Clone)]
@@ -142,7 +140,7 @@ impl Script {
 
     fn run(mut self) -> RunReport {
         self.plan.faults_end_ms = self.now_ms + 1_000;
-        run(&self.plan, paused)
+        run(&self.plan)
     }
 
     /// Asserts that the run has no violation, and that `event` occurs in it.

@@ -1,10 +1,8 @@
-//! Runs the simulator with fixed seeds. `examples/simulate.rs` runs fresh ones.
+//! Runs the simulator with fixed seeds. The example `simulate` runs fresh ones.
 
-use causet::sim::batch::BatchSummary;
-use causet::sim::plan::Plan;
-use causet::sim::run::run;
-
-use crate::cluster::paused;
+use causet_simulator::batch::BatchSummary;
+use causet_simulator::plan::Plan;
+use causet_simulator::run::run;
 
 const MERGE_RESET: &str = "watch_resets reason=\"merge\"";
 
@@ -41,7 +39,7 @@ pub(crate) fn run_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -
     let mut batch = BatchSummary::default();
     for seed in seeds {
         let plan = plan(seed);
-        batch.add(&plan, run(&plan, paused));
+        batch.add(&plan, run(&plan));
     }
     assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
     batch
@@ -312,8 +310,8 @@ fn the_same_plan_gives_the_same_events_twice() {
         distant,
     ] {
         let plan = plan.with_watchers();
-        let first = run(&plan, paused);
-        let again = run(&plan, paused);
+        let first = run(&plan);
+        let again = run(&plan);
         assert_eq!(again.events, first.events);
         assert_eq!(again.counts, first.counts);
     }

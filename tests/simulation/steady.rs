@@ -1,9 +1,7 @@
-//! Under a long, steady load with restarts, a node's state does not grow. `examples/steady.rs` runs
+//! Under a long, steady load with restarts, a node's state does not grow. The example `steady` runs
 //! the same check for a simulated month.
 
-use causet::sim::steady::{SteadyPlan, SteadyReport, grown, run};
-
-use crate::cluster::paused;
+use causet_simulator::steady::{SteadyPlan, SteadyReport, grown, run};
 
 const BASE_PLAN: SteadyPlan = SteadyPlan {
     nodes: 3,
@@ -20,7 +18,7 @@ const BASE_PLAN: SteadyPlan = SteadyPlan {
 /// Runs the steady load that `plan` describes. Asserts that the run deleted keys, made repairs and
 /// collected tombstones often enough to be a meaningful test.
 fn run_checked(plan: &SteadyPlan) -> SteadyReport {
-    let report = run(plan, paused, || None, |_| {});
+    let report = run(plan, || None, |_| {});
     assert!(
         report.violations.is_empty(),
         "{plan:?}: {:#?}",

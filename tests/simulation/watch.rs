@@ -12,7 +12,7 @@ use causet::core::watch::{Cursor, KeyChange, KeyState, WatchEvent, WatchQuery};
 use causet::core::wire::forward::KvsMethod;
 use causet::core::write::Value;
 use causet::service::WatchRequest;
-use causet::sim::network::NetworkConditions;
+use causet_simulator::network::NetworkConditions;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, run, until};

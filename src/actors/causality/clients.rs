@@ -80,7 +80,6 @@ impl Causality {
     }
 
     fn perform(&mut self, effect: GateEffect<ClientChannel>) {
-        #[cfg(feature = "sim")]
         super::write_tap::report(&effect, || self.wall_time());
         let edges = &self.parts.edges;
         let metrics = &self.parts.metrics;

@@ -1,8 +1,7 @@
 //! Tells the simulator about each write at the moment when it gets its ID, and about the wall time
 //! at which each request reads the store.
 //!
-//! A response cannot do that: a node may push a write, and crash before it answers. This module
-//! exists only with the `sim` feature.
+//! A response cannot do that: a node may push a write, and crash before it answers.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use crate::core::write::patch::Patch;
 
 /// An event at some node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum TapEvent<'a> {
+pub enum TapEvent<'a> {
     /// A new write, with the metadata and the patch of its request.
     Write(&'a Write, &'a Metadata, Option<&'a Arc<Patch>>),
     /// A request reads this key, or a part of a snapshot, at this wall time.
@@ -31,10 +30,11 @@ thread_local! {
 
 /// Passes the events of all nodes on this thread to an observer, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct WriteTap(());
+pub struct WriteTap(());
 
 impl WriteTap {
-    pub(crate) fn open(observer: impl Fn(TapEvent<'_>) + 'static) -> Self {
+    /// Replaces the observer of this thread.
+    pub fn open(observer: impl Fn(TapEvent<'_>) + 'static) -> Self {
         OBSERVER.set(Some(Box::new(observer)));
         Self(())
     }

@@ -17,11 +17,8 @@ use crate::http::response::{self, CHUNK_BYTES};
 use crate::metrics::as_gauge;
 use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, export};
-use crate::status::diagnosis::Diagnosis;
-use crate::status::json::as_json;
 use crate::status::slot_clocks::SlotClocks;
-use crate::status::snapshot::ClusterSnapshot;
-use crate::time::{SystemClock, WallClock};
+use crate::time::SystemClock;
 use crate::transport::http::DIRECTORY_HEADER;
 
 /// `GET /health`: succeeds whenever the process is running.
@@ -85,15 +82,12 @@ pub(super) async fn measure(request: &Request<'_>) {
 /// members' own reports instead, for `causet status`.
 pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     measure(request).await;
-    let responses = request
-        .router()
-        .reports(&request.shared().status_poll)
-        .await?;
+    let poll = &request.shared().status_poll;
     if request.http.query_string() == "reports" {
+        let responses = request.router().reports(poll).await?;
         return Ok(response::json(StatusCode::OK, &*responses));
     }
-    let cluster = ClusterSnapshot::new(&responses, SystemClock.now_ms());
-    let body = as_json(&cluster, &Diagnosis::of(&cluster));
+    let body = request.router().status(poll, &SystemClock).await?;
     Ok(response::json(StatusCode::OK, &body))
 }
 

@@ -8,9 +8,9 @@ use causet::core::metadata::Metadata;
 use causet::core::request::ClientWrite;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::service::peer::handle_call;
-use causet::sim::cluster::Cluster;
-use causet::sim::plan::{ClusterConfig, OutageConfig};
 use causet::transport::Call;
+use causet_simulator::cluster::Cluster;
+use causet_simulator::plan::{ClusterConfig, OutageConfig};
 use serde_json::Value;
 use tokio::time::sleep;
 

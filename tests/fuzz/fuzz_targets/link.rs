@@ -8,10 +8,10 @@
 use std::sync::Arc;
 
 use causet::core::id::writer::{Generation, Member};
-use causet::core::membership::cluster::ClusterState;
-use causet::core::link::{Link, LinkRules};
 use causet::core::link::outbox::OutboxLimits;
 use causet::core::link::session::{LinkEffect, LinkSession, Reception};
+use causet::core::link::{Link, LinkRules};
+use causet::core::membership::cluster::ClusterState;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::link::{ClusterTable, Frame, FrameDecoder, Hello, VersionRange};

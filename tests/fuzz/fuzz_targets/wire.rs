@@ -7,14 +7,14 @@
 
 use std::fmt::Debug;
 
-use causet::core::metadata::Metadata;
-use causet::core::write::Write;
 use causet::core::id::writer::Generation;
+use causet::core::metadata::Metadata;
 use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket, Rejection};
 use causet::core::wire::{
     self, ForwardRequest, ForwardResponse, Heartbeat, PushResponse, RepairRequest, RepairResponse,
     WriteBatch, WriteRequest,
 };
+use causet::core::write::Write;
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

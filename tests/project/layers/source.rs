@@ -37,6 +37,17 @@ impl Source {
         }
     }
 
+    /// Moves a file of the simulator's crate into the module `simulator`.
+    fn into_simulator(mut self) -> Self {
+        self.path = format!("simulator/{}", self.path.replace("lib.rs", "mod.rs"));
+        for path in &mut self.paths.written {
+            if matches!(&path.segments[..], [first, _, ..] if first == "crate") {
+                path.segments.insert(1, "simulator".to_owned());
+            }
+        }
+        self
+    }
+
     /// Returns the path of the module that this file defines.
     pub(crate) fn module(&self) -> ItemPath {
         let stem = self.path.trim_end_matches(".rs").trim_end_matches("/mod");
@@ -100,12 +111,17 @@ impl Source {
 /// `crate`.
 const ROOTS: [&str; 4] = ["crate", "causet", "super", "self"];
 
-/// All Rust files below `src/`.
+/// All Rust files below `src/`, and those of the simulator as if it were the module `simulator`.
 pub(crate) static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
 
 fn read_sources() -> Vec<Source> {
-    let sources = sources_in("src");
+    let mut sources = sources_in("src");
     assert!(sources.len() > 30, "the source tree was not found");
+    sources.extend(
+        sources_in("tests/simulator/src")
+            .into_iter()
+            .map(Source::into_simulator),
+    );
     sources
 }
 

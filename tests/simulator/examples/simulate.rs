@@ -1,0 +1,399 @@
+//! Runs the deterministic simulator on many seeds, or replays one:
+//!
+//! ```sh
+//! cargo run --profile seeds --example simulate -- --seeds 100000
+//! cargo run --profile seeds --example simulate -- --seed 4711
+//! ```
+//!
+//! The first command runs seeds 1 to 100,000 on all cores. It prints a summary and writes it to
+//! `target/simulation-summary.json`. The second command replays one seed. If the run fails, the
+//! program shrinks the seed's plan (its scenario of requests and faults) and prints the plan with
+//! the violations.
+//!
+//! The exit code is 1 after any violation. It is also 1 if an event that the seeds are required to
+//! exercise never occurred.
+
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use causet_simulator::batch::BatchSummary;
+use causet_simulator::plan::Plan;
+use causet_simulator::run::{RunReport, run};
+use causet_simulator::shrink::shrink;
+use clap::Parser;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Simulates whole clusters under faults, and checks the histories that their clients observe.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// Number of seeds to run
+    #[arg(long, default_value_t = 1_000)]
+    seeds: u64,
+    /// First seed to run
+    #[arg(long, default_value_t = 1)]
+    from: u64,
+    /// Replay only this seed, and minimize its plan if it fails
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Number of threads [default: one per core]
+    #[arg(long)]
+    threads: Option<usize>,
+    /// Stop after this many seconds, even if seeds remain
+    #[arg(long)]
+    seconds: Option<u64>,
+    #[command(flatten)]
+    kind: PlanKind,
+    /// Stop at the first seed that fails
+    #[arg(long)]
+    first: bool,
+    /// Maximum number of runs spent on minimizing a failing plan
+    #[arg(long, default_value_t = 400)]
+    tries: usize,
+}
+
+/// Selects the plans. The default is an unsharded cluster without disks.
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+struct PlanKind {
+    /// Add lifecycle faults: forgetting, long absences, isolated restarts, many restarts, many
+    /// deletes, and tombstone overflow
+    #[arg(long)]
+    ends: bool,
+    /// Use sharded clusters, and add faults that involve shards
+    #[arg(long, conflicts_with = "ends")]
+    shards: bool,
+    /// Use sharded clusters, and reshard them during the run
+    #[arg(long)]
+    reshard: bool,
+    /// Give the nodes disks, and add power cuts and disk faults; combines with the flags above
+    #[arg(long)]
+    disks: bool,
+    /// Like --disks, plus accidents: empty starts, old snapshots, a forgotten shard, mutual
+    /// forgetting, crashes during a merge, and wrong clocks
+    #[arg(long, conflicts_with = "disks")]
+    accidents: bool,
+    /// Spread the nodes over regions with round trips up to 600 ms, jitter, loss and limited
+    /// bandwidth, and make some values large; combines with the flags above
+    #[arg(long)]
+    distance: bool,
+    /// Add outages: long faults, faults during slow copies, store limits, hung disks, and an
+    /// operator who trusts the cluster's checks; combines with the flags above
+    #[arg(long)]
+    outages: bool,
+    /// Limit the stores, and write more evictable keys than fit; combines with the flags above
+    #[arg(long)]
+    evict: bool,
+    /// Add snapshots, lists and batch writes; combines with the flags above
+    #[arg(long)]
+    batches: bool,
+    /// Add clients that patch counters, objects and sets; combines with the flags above
+    #[arg(long)]
+    patches: bool,
+    /// Like --patches, with touches, if-exists and forced deletes
+    #[arg(long, conflicts_with = "patches")]
+    touches: bool,
+    /// Make a third of the clients send `Prefer: available`; combines with the flags above
+    #[arg(long)]
+    available: bool,
+    /// Leave out the watching clients
+    #[arg(long)]
+    no_watchers: bool,
+    /// Give background jobs their usual budgets, in which a run's jobs take one step each
+    #[arg(long)]
+    usual_budgets: bool,
+}
+
+impl PlanKind {
+    fn plan(&self, seed: u64) -> Plan {
+        let plan = match self.flag() {
+            " --ends" => Plan::with_lifecycle_faults(seed),
+            " --reshard --ends" => Plan::with_reshards_and_lifecycle_faults(seed),
+            " --shards" => Plan::with_shards(seed),
+            " --reshard" => Plan::with_reshards(seed),
+            _ => Plan::from_seed(seed),
+        };
+        let plan = match self.disk_flag() {
+            " --accidents" => plan.with_accidents(),
+            " --disks" => plan.on_disks(),
+            _ => plan,
+        };
+        let plan = if self.distance {
+            plan.at_distance()
+        } else {
+            plan
+        };
+        let plan = if self.outages {
+            plan.with_outages()
+        } else {
+            plan
+        };
+        let plan = if self.evict {
+            plan.with_eviction()
+        } else {
+            plan
+        };
+        let plan = if self.batches {
+            plan.with_batches()
+        } else {
+            plan
+        };
+        let plan = if self.available {
+            plan.with_available_clients()
+        } else {
+            plan
+        };
+        let plan = if self.no_watchers {
+            plan
+        } else {
+            plan.with_watchers()
+        };
+        let plan = if self.usual_budgets {
+            plan
+        } else {
+            plan.with_tiny_budgets()
+        };
+        if self.touches {
+            return plan.with_patches().with_touches().with_increment_bursts();
+        }
+        if self.patches {
+            return plan.with_patches().with_increment_bursts();
+        }
+        plan
+    }
+
+    /// Returns all command-line flags that select these plans, with a leading space.
+    fn flags(&self) -> String {
+        let distance = if self.distance { " --distance" } else { "" };
+        let outages = if self.outages { " --outages" } else { "" };
+        let evict = if self.evict { " --evict" } else { "" };
+        let batches = if self.batches { " --batches" } else { "" };
+        let patches = if self.patches { " --patches" } else { "" };
+        let touches = if self.touches { " --touches" } else { "" };
+        let available = if self.available { " --available" } else { "" };
+        let watchers = if self.no_watchers {
+            " --no-watchers"
+        } else {
+            ""
+        };
+        let budgets = if self.usual_budgets {
+            " --usual-budgets"
+        } else {
+            ""
+        };
+        format!(
+            "{}{}{distance}{outages}{evict}{batches}{patches}{touches}{available}{watchers}{budgets}",
+            self.flag(),
+            self.disk_flag()
+        )
+    }
+
+    fn disk_flag(&self) -> &'static str {
+        match (self.accidents, self.disks) {
+            (true, _) => " --accidents",
+            (_, true) => " --disks",
+            _ => "",
+        }
+    }
+
+    /// Returns the command-line flags that select this kind of cluster, with a leading space.
+    fn flag(&self) -> &'static str {
+        match self {
+            Self {
+                ends: true,
+                reshard: true,
+                ..
+            } => " --reshard --ends",
+            Self { ends: true, .. } => " --ends",
+            Self { reshard: true, .. } => " --reshard",
+            Self { shards: true, .. } => " --shards",
+            Self { .. } => "",
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    // Set RUST_LOG to see the nodes' logs.
+    env_logger::Builder::from_default_env()
+        .format_timestamp(None)
+        .init();
+    match arguments.seed {
+        Some(seed) => replay(&arguments, seed),
+        None => run_all(&arguments),
+    }
+}
+
+fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
+    let plan = arguments.kind.plan(seed);
+    let tries = arguments.tries;
+    let report = run(&plan);
+    println!("{:#?}", report.counts);
+    println!("events {:?}, {:?}", report.events, report.network);
+    let Some(first) = report.violations.first() else {
+        println!("seed {seed}: no violations");
+        return ExitCode::SUCCESS;
+    };
+    println!(
+        "seed {seed}: {} violations; minimizing the plan …",
+        report.violations.len()
+    );
+    let fails = |plan: &Plan| {
+        let report = run(plan);
+        report.violations.iter().any(|v| v.name == first.name)
+    };
+    // Only the logs of the original run and of the minimized run are of interest.
+    let level = log::max_level();
+    log::set_max_level(log::LevelFilter::Off);
+    let short = shrink(&plan, tries, fails);
+    log::set_max_level(level);
+    let cluster = &short.cluster;
+    println!(
+        "{} nodes, starts {:?} ms, skews {:?} ms",
+        cluster.nodes, cluster.starts_ms, cluster.skews_ms
+    );
+    println!(
+        "{:?}, small limits: {}",
+        short.network, cluster.small_limits
+    );
+    if let Some(shards) = &cluster.shards {
+        println!("{shards:?}");
+    }
+    if let Some(regions) = &cluster.regions {
+        println!("{regions:?}");
+    }
+    println!("disks: {:?}, {:?}", cluster.disks, cluster.outages);
+    println!(
+        "forget after: {:?} ms, most tombstones: {:?}",
+        cluster.forget_after_ms, cluster.tombstones_max
+    );
+    println!("slow heartbeats: {}", cluster.slow_heartbeats);
+    println!("most due keys of a feed: {:?}", cluster.watch_due_max);
+    for watcher in &short.watchers {
+        println!("{watcher:?}");
+    }
+    for fault in &short.faults {
+        println!("  {:>6} ms  {:?}", fault.at_ms, fault.event);
+    }
+    for request in &short.operations {
+        println!("  {:>6} ms  {:?}", request.at_ms, request.event);
+    }
+    for request in &short.patch_requests {
+        println!("  {:>6} ms  {:?}", request.at_ms, request.event);
+    }
+    let report = run(&short);
+    println!("{:#?}", report.counts);
+    for violation in &report.violations {
+        println!("{}: {}", violation.name, violation.text);
+    }
+    ExitCode::FAILURE
+}
+
+fn run_all(arguments: &Arguments) -> ExitCode {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = arguments.threads.unwrap_or(cores).max(1);
+    let next = AtomicU64::new(arguments.from);
+    let stop = AtomicBool::new(false);
+    let end = arguments.from + arguments.seeds;
+    let (done, reports) = mpsc::channel::<(Plan, RunReport)>();
+    let started = tokio::time::Instant::now();
+    let mut batch = BatchSummary::default();
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            let done = done.clone();
+            let next = &next;
+            let stop = &stop;
+            scope.spawn(move || {
+                while !stop.load(Ordering::Relaxed) {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= end {
+                        break;
+                    }
+                    let plan = arguments.kind.plan(seed);
+                    let report = run(&plan);
+                    if done.send((plan, report)).is_err() {
+                        break;
+                    }
+                }
+            });
+        }
+        drop(done);
+        let mut reported = Duration::ZERO;
+        for (plan, report) in reports {
+            report_failure(&plan, &report, &arguments.kind.flags());
+            batch.add(&plan, report);
+            let elapsed = started.elapsed();
+            if elapsed > reported + Duration::from_secs(10) {
+                reported = elapsed;
+                progress(&batch, elapsed, arguments.seeds);
+            }
+            let is_out_of_time = arguments.seconds.is_some_and(|s| elapsed.as_secs() >= s);
+            if is_out_of_time || arguments.first && !batch.failures.is_empty() {
+                stop.store(true, Ordering::Relaxed);
+            }
+        }
+    });
+    finish(&batch, started.elapsed(), threads)
+}
+
+fn report_failure(plan: &Plan, report: &RunReport, flags: &str) {
+    if let Some(violation) = report.violations.first() {
+        println!("seed {}: {}", plan.seed, violation.name);
+        println!("  {}", violation.text.replace('\n', "\n  "));
+        println!(
+            "  replay: cargo run --profile seeds --example simulate -- --seed {}{flags}",
+            plan.seed
+        );
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the figures are only displayed")]
+fn progress(batch: &BatchSummary, elapsed: Duration, total: u64) {
+    let seconds = elapsed.as_secs_f64();
+    println!(
+        "{:>6.0} s: {} of {total} seeds, {:.1}/s, {:.1} simulated hours, \
+         {:.0} simulated seconds per second, {} failed",
+        seconds,
+        batch.seeds,
+        batch.seeds as f64 / seconds,
+        batch.simulated_ms as f64 / 3_600_000.0,
+        batch.simulated_ms as f64 / 1_000.0 / seconds,
+        batch.failures.len()
+    );
+    // Flush so that progress shows through a pipe. A failed flush must not end the run.
+    let _ = std::io::stdout().flush();
+}
+
+fn finish(batch: &BatchSummary, elapsed: Duration, threads: usize) -> ExitCode {
+    progress(batch, elapsed, batch.seeds);
+    println!("on {threads} threads; events:");
+    for (name, count) in batch.kinds.iter().chain(&batch.counts) {
+        println!("  {count:>12}  {name}");
+    }
+    write_summary(batch);
+    let gaps = batch.coverage_gaps();
+    for name in &gaps {
+        println!("not covered, because it never occurred: {name}");
+    }
+    if batch.failures.is_empty() && gaps.is_empty() {
+        println!("no violations");
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+fn write_summary(batch: &BatchSummary) {
+    let path = "target/simulation-summary.json";
+    let written = serde_json::to_string_pretty(batch)
+        .map_err(std::io::Error::other)
+        .and_then(|json| std::fs::write(path, json));
+    match written {
+        Ok(()) => println!("written to {path}"),
+        Err(error) => println!("{path} could not be written: {error}"),
+    }
+}

@@ -1,0 +1,180 @@
+//! The true record of a run's writes. The nodes report each write as they make it, so the ledger
+//! also has those whose clients got no response.
+
+use std::cell::{Ref, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use causet::actors::causality::write_tap::{TapEvent, WriteTap};
+use causet::core::clock::wall_time::WallTime;
+use causet::core::id::Key;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::WriteId;
+use causet::core::metadata::Metadata;
+use causet::core::sharding::placement::{Slot, slot_of};
+use causet::core::store::version_weight;
+use causet::core::write::cell::{CellChange, CellContent, CellName};
+use causet::core::write::life::{Life, LifeTag};
+use causet::core::write::patch::Patch;
+use causet::core::write::{Content, Value, Write};
+use tokio::time::Instant;
+
+use super::clock::elapsed_ms;
+
+/// Bounds on the bytes that a patch takes in a store beyond its weight in a message: for its key,
+/// and for each cell.
+const KEY_BYTES: usize = 768;
+const CELL_BYTES: usize = 128;
+
+/// A write that some node has made.
+#[derive(Debug, Clone)]
+pub(super) struct RecordedWrite {
+    pub(super) id: WriteId,
+    pub(super) key: Key,
+    pub(super) slot: Slot,
+    /// The virtual time of the write, in milliseconds from the start of the run.
+    pub(super) at_ms: u64,
+    /// The timestamp in the request's metadata.
+    pub(super) sent_timestamp: Timestamp,
+    /// The read token in the request's metadata.
+    pub(super) sent_token: u64,
+    /// The [`abbreviated`] value; `None` for a DELETE, a patch or a touch.
+    pub(super) value: Option<String>,
+    /// True for a DELETE that a node has made for room, without a request.
+    pub(super) is_eviction: bool,
+    /// The request's patch, as the client sent it.
+    pub(super) patch: Option<Arc<Patch>>,
+    /// The time at which the value expires, if it does.
+    pub(super) deadline: Option<Timestamp>,
+    /// The life that a patch has joined, from level 3 on.
+    pub(super) tag: Option<LifeTag>,
+    /// The lives that a touch has leased, each with a flag that is true if it extends a version.
+    pub(super) leases: Vec<(Life, bool)>,
+    /// The bytes that the write takes in a store.
+    pub(super) bytes: u64,
+    /// The part of `bytes` that an expiry frees.
+    pub(super) value_bytes: u64,
+}
+
+impl RecordedWrite {
+    fn new(write: &Write, sent: &Metadata, patch: Option<&Arc<Patch>>, at_ms: u64) -> Self {
+        let value = write.version.content.value();
+        let changes = write.version.content.cell_changes().into_iter();
+        let cells: Vec<_> =
+            (changes.flat_map(|it| it.iter().filter_map(CellChange::cell))).collect();
+        let leases = cells
+            .iter()
+            .filter_map(|cell| match (&cell.name, &cell.content) {
+                (CellName::Lease(life), CellContent::Lease(copy)) => Some((*life, copy.is_some())),
+                _ => None,
+            });
+        Self {
+            id: write.id(),
+            key: write.key.clone(),
+            slot: slot_of(&write.key),
+            at_ms,
+            sent_timestamp: sent.timestamp,
+            sent_token: sent.read_token,
+            is_eviction: matches!(write.version.content, Content::Expired(_)),
+            patch: patch.cloned(),
+            value: value.map(|value| abbreviated(value.json())),
+            deadline: match &write.version.content {
+                Content::Expiring(_, deadline) => Some(*deadline),
+                _ => cells.iter().find_map(|cell| cell.deadline),
+            },
+            tag: cells.iter().find_map(|cell| cell.tag.clone()),
+            leases: leases.collect(),
+            bytes: if write.is_patch() {
+                write.weight() + KEY_BYTES + CELL_BYTES * cells.len()
+            } else {
+                version_weight(&write.key, &write.version)
+            } as u64,
+            value_bytes: value.map_or(0, Value::size) as u64,
+        }
+    }
+
+    /// Returns a DELETE at the start of a run.
+    #[cfg(test)]
+    pub(super) fn blank(id: WriteId, key: Key) -> Self {
+        let version = Arc::new(causet::core::write::Version {
+            id,
+            deps: Arc::default(),
+            content: Content::Tombstone,
+        });
+        Self::new(&Write { key, version }, &Metadata::default(), None, 0)
+    }
+
+    /// True for a DELETE, and for a patch that removes a field or a member.
+    pub(super) fn is_delete(&self) -> bool {
+        match &self.patch {
+            Some(patch) => patch.parts().any(|(_, it)| it == CellContent::Removed),
+            None => self.value.is_none() && self.leases.is_empty(),
+        }
+    }
+
+    /// True if the write leaves its key absent, at once or when it expires.
+    pub(super) fn is_removal(&self) -> bool {
+        self.is_delete() || self.deadline.is_some()
+    }
+}
+
+/// The wall time of a node at the moment when a request read its store.
+#[derive(Debug, Clone)]
+pub(super) struct RecordedRead {
+    /// `None` for a part of a snapshot.
+    pub(super) key: Option<Key>,
+    /// The virtual time, in milliseconds from the start of the run.
+    pub(super) at_ms: u64,
+    pub(super) wall: WallTime,
+}
+
+/// Records the writes of all nodes on this thread.
+#[derive(Debug)]
+pub(super) struct Ledger {
+    writes: Rc<RefCell<Vec<RecordedWrite>>>,
+    reads: Rc<RefCell<Vec<RecordedRead>>>,
+    _tap: WriteTap,
+}
+
+impl Ledger {
+    pub(super) fn open(started: Instant) -> Self {
+        let writes: Rc<RefCell<Vec<RecordedWrite>>> = Rc::default();
+        let reads: Rc<RefCell<Vec<RecordedRead>>> = Rc::default();
+        Self {
+            writes: writes.clone(),
+            reads: reads.clone(),
+            _tap: WriteTap::open(move |event| {
+                let at_ms = elapsed_ms(started);
+                match event {
+                    TapEvent::Write(write, sent, patch) => {
+                        (writes.borrow_mut()).push(RecordedWrite::new(write, sent, patch, at_ms));
+                    }
+                    TapEvent::Read(key, wall) => {
+                        let key = key.cloned();
+                        reads.borrow_mut().push(RecordedRead { key, at_ms, wall });
+                    }
+                }
+            }),
+        }
+    }
+
+    /// Returns the reads so far, in their order.
+    pub(super) fn reads(&self) -> Ref<'_, [RecordedRead]> {
+        Ref::map(self.reads.borrow(), Vec::as_slice)
+    }
+
+    /// Returns the writes so far, in the order in which they were made.
+    pub(super) fn writes(&self) -> Ref<'_, [RecordedWrite]> {
+        Ref::map(self.writes.borrow(), Vec::as_slice)
+    }
+}
+
+/// Replaces the padding of a value by its length, which keeps the history small and readable.
+pub(super) fn abbreviated(json: &str) -> String {
+    match json.split_once('.') {
+        Some((start, rest)) if rest.trim_start_matches('.') == "\"" => {
+            format!("{start} and {} dots\"", rest.len())
+        }
+        _ => json.to_owned(),
+    }
+}

@@ -1,0 +1,119 @@
+//! Bounds the time at which the parts of a write expire, as one answer may see it.
+//!
+//! A part ends with the PUT that it follows, or else with its life. The latest touch of a life
+//! overrides the deadline of all its writes. An answer need not include every touch and PUT, so
+//! several deadlines may be possible.
+
+use causet::core::write::life::Life;
+
+use super::writes::{Deadline, Write};
+
+/// The writes of one key that decide its deadlines in one answer.
+pub(super) struct Ends<'a> {
+    /// The touches that the answer may include, in the order of their IDs. The flag is true if the
+    /// answer must include the touch.
+    pub(super) touches: Vec<(&'a Write, bool)>,
+    /// The resets of which one is the key's version.
+    pub(super) versions: Vec<&'a Write>,
+    /// True if the answer may include no reset at all.
+    pub(super) may_lack_version: bool,
+    /// The increments without an ID that the answer may include.
+    pub(super) increments: Vec<&'a Write>,
+}
+
+impl Ends<'_> {
+    /// Returns the bounds for the parts of a PUT or a patch.
+    pub(super) fn of(&self, write: &Write) -> Deadline {
+        if write.effect.is_reset {
+            return self.of_version(write);
+        }
+        let own = self.of_own_life(write);
+        let Some(tag) = &write.tag else {
+            return own;
+        };
+        let with_version = |version: Option<&Write>| {
+            let end = version.map_or(Deadline::PASSED, |it| self.of_version(it));
+            if tag.basis.binds_to(version.map(|it| it.id)) {
+                return end;
+            }
+            let may_follow = write.dated.timestamp.ms() < end.latest_ms;
+            let may_not_follow = write.id.timestamp.ms() >= end.earliest_ms;
+            match (may_follow, may_not_follow) {
+                (true, true) => end.or(own),
+                (true, false) => end,
+                (false, _) => own,
+            }
+        };
+        let older = self.versions.iter().filter(|it| it.id < write.id);
+        let ends = older.map(|it| with_version(Some(it))).reduce(Deadline::or);
+        // A late patch may arrive after the version was collected. So may one that a node has made
+        // before its merge.
+        let has_ended = |it: &&Write| self.of_version(it).earliest_ms <= write.id.timestamp.ms();
+        let may_be_collected = !write.excuses.separations.is_empty()
+            || write.excuses.may_be_late && self.versions.iter().any(has_ended);
+        match ends {
+            Some(ends) if !self.may_lack_version && !may_be_collected => ends,
+            Some(ends) => ends.or(with_version(None)),
+            None => with_version(None),
+        }
+    }
+
+    fn of_version(&self, reset: &Write) -> Deadline {
+        if reset.effect.is_put() {
+            self.leased(reset, Life::begun_by(reset.id), reset.deadline)
+        } else {
+            Deadline::PASSED
+        }
+    }
+
+    fn of_own_life(&self, patch: &Write) -> Deadline {
+        let Some(tag) = &patch.tag else {
+            return self.leased(
+                patch,
+                Life::ending_at(patch.deadline.exact()),
+                patch.deadline,
+            );
+        };
+        // A total has the deadline that its latest increment has copied.
+        let is_in_total = |it: &&&Write| {
+            self.increments.iter().any(|it| it.id == patch.id)
+                && it.id.writer == patch.id.writer
+                && it.id > patch.id
+                && it.tag == patch.tag
+        };
+        let later = self.increments.iter().filter(is_in_total);
+        let own = later.fold(patch.deadline, |all, it| all.or(it.deadline));
+        self.leased(patch, tag.life, own)
+    }
+
+    /// Returns the deadline of `write` under the leases of `life`. `own` is that without any.
+    fn leased(&self, write: &Write, life: Life, own: Deadline) -> Deadline {
+        let mut ends = own;
+        for (touch, is_required) in &self.touches {
+            let Some((_, has_copy)) = touch.leases.iter().find(|(it, _)| *it == life) else {
+                continue;
+            };
+            let new = if write.effect.is_reset && !has_copy {
+                own
+            } else {
+                touch.deadline
+            };
+            let may_be_erased = |it: &&Write| touch.id < it.id && it.id < write.id;
+            // In a merge, the life may have been collected before it met the touch, or the lease
+            // before it met the write.
+            let had_ended = ends.earliest_ms <= touch.id.timestamp.ms()
+                || touch.deadline.earliest_ms <= write.id.timestamp.ms();
+            let may_be_too_late = !touch.excuses.separations.is_empty()
+                || !write.excuses.separations.is_empty()
+                || touch.excuses.may_be_late && had_ended;
+            ends = if self.versions.iter().any(may_be_erased) {
+                ends.or(new).or(own)
+            } else if *is_required && !may_be_too_late {
+                new
+            } else {
+                ends.or(new)
+            };
+        }
+        ends
+    }
+}
