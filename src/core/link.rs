@@ -12,13 +12,14 @@
 //!
 //! The deadlines follow the [`round_trip`]. A [`session`] is the protocol on one connection, with
 //! an [`outbox`] and an [`inbox`] of pushes, and the [`forwards`] in progress. [`cadence`] spaces
-//! its heartbeats.
+//! its heartbeats. The peer's [`role`] decides whether its pushes are taken.
 
 pub mod cadence;
 pub mod forwards;
 pub mod inbox;
 pub mod outbox;
 pub mod patience;
+pub mod role;
 pub mod round_trip;
 pub mod session;
 

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use super::mailbox::Reply;
 use crate::core::id::Address;
+pub use crate::core::link::role::LinkRole;
 use crate::core::link::session::Announcement;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
 use crate::core::wire::link::LinkRequest;
@@ -145,24 +146,6 @@ pub struct PushesDelayed {
     pub peer: Address,
     /// The delayed writes; `None` once they have arrived or are lost.
     pub arriving: Option<ArrivingWrites>,
-}
-
-/// The standing of the node at the other end of a link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LinkRole {
-    /// `View` lists the node. The link dials it and carries writes.
-    Member,
-    /// An operator has removed the node. The link dials it, but carries no writes.
-    Removed,
-    /// `View` does not list the node. The link carries no writes, and ends with its connection.
-    Guest,
-}
-
-impl LinkRole {
-    /// Returns the role of a node that `View` lists.
-    pub fn of_member(removed: bool) -> Self {
-        if removed { Self::Removed } else { Self::Member }
-    }
 }
 
 /// `Broadcaster` → `PeerLink`: the peer's role has changed. A link starts with a guest.

@@ -8,10 +8,10 @@ use super::connection::{Ending, LinkConnection};
 use crate::core::link::LinkState;
 use crate::core::link::inbox::Released;
 use crate::core::link::session::{LinkEffect, Reception};
+use crate::core::wire::PushResponse;
 use crate::core::wire::link::Acknowledgement;
-use crate::core::wire::{PushRefusal, PushResponse};
 use crate::messages::causality::{AcknowledgementRequested, DeliverBatch, PushAcknowledged};
-use crate::messages::peers::{LinkRole, LivenessReported, PushesDelayed};
+use crate::messages::peers::{LivenessReported, PushesDelayed};
 use crate::messages::view::ReceiveHeartbeat;
 
 impl PeerLink {
@@ -27,9 +27,10 @@ impl PeerLink {
                 return Err(Ending::Silent(self.link.silence_ms()));
             }
         }
+        let has_room = self.parts.edges.deliver_batch.has_room();
         let reception = Reception {
             own_table: &self.announcement.heartbeat.table,
-            refusal: self.push_refusal(),
+            refusal: self.role.push_refusal(self.is_steady(), has_room),
             now_us: self.parts.uptime.now_us(),
         };
         let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
@@ -39,18 +40,6 @@ impl PeerLink {
         read?;
         let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
         Ok(connection.write(context)?)
-    }
-
-    /// Returns why this node refuses the peer's pushes, or `None` if it accepts them.
-    fn push_refusal(&self) -> Option<PushRefusal> {
-        match self.role {
-            LinkRole::Guest => Some(PushRefusal::UnknownSender),
-            LinkRole::Removed => Some(PushRefusal::NotServing),
-            LinkRole::Member if !self.is_steady() => Some(PushRefusal::Unsteady),
-            LinkRole::Member => {
-                (!self.parts.edges.deliver_batch.has_room()).then_some(PushRefusal::Overloaded)
-            }
-        }
     }
 
     pub(super) fn is_steady(&self) -> bool {
