@@ -12,14 +12,11 @@
 use std::sync::Arc;
 
 use causet::core::id::Key;
-use causet::core::id::writer::{Generation, Member};
-use causet::core::membership::cluster::ClusterState;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::metadata::Metadata;
-use causet::core::replica::buffer::BufferLimits;
-use causet::core::replica::{Replica, ReplicaConfig};
-use causet::core::sharding::map::ShardMap;
 use causet::core::store::Store;
-use causet::core::write::{Content, Value};
+use causet::core::write::{Content, Value, Version, Write};
 use clap::Parser;
 use peak_alloc::PeakAlloc;
 
@@ -36,24 +33,12 @@ struct Arguments {
     keys: Vec<u64>,
 }
 
-fn replica() -> Replica {
-    let own = Member::new("10.10.0.2:8090".parse().expect("an address"));
-    let generation = Generation::new(WALL_MS, 0);
-    let cluster = ClusterState::new(own, generation, &[own], ShardMap::unsharded());
-    let config = ReplicaConfig {
-        margin_ms: 0,
-        bootstrap_ms: 0,
-        pending_max_ms: 0,
-        silence_ms: 0,
-        handoff_hold_ms: 0,
-        max_drift_ms: 60_000,
-        clock_page_entries: 1,
-        buffer: BufferLimits {
-            writes: 0,
-            bytes: 0,
-        },
-    };
-    Replica::new(own, generation, Arc::new(cluster), config, 0)
+fn writer() -> Writer {
+    Writer {
+        range: ShardRange::ALL,
+        member: Member::new("10.10.0.2:8090".parse().expect("an address")),
+        generation: Generation::new(WALL_MS, 0),
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +52,8 @@ enum Case {
 /// Writes `keys` keys and returns the allocated bytes per key.
 fn bytes_per_key(keys: u64, case: Case) -> usize {
     let before = ALLOCATED.current_usage();
-    let mut replica = replica();
+    let writer = writer();
+    let mut timestamp = Timestamp::ZERO;
     let mut store = Store::default();
     let mut metadata = Metadata::default();
     let snapshot = store.begin_index();
@@ -76,8 +62,13 @@ fn bytes_per_key(keys: u64, case: Case) -> usize {
     for n in 0..keys {
         let key = Key::new(&format!("{n:020}")).expect("a valid key");
         let value = Value::new(&format!("\"{n:098}\"")).expect("a string is not nested");
-        let written = replica.write(key, Content::Value(value), &metadata, WALL_MS + n / 100);
-        let (write, _) = written.expect("the replica owns all keys");
+        timestamp = timestamp.tick(metadata.timestamp, WALL_MS + n / 100);
+        let version = Arc::new(Version {
+            id: WriteId { timestamp, writer },
+            deps: metadata.deps.clone(),
+            content: Content::Value(value),
+        });
+        let write = Write { key, version };
         if case != Case::WithoutMetadata {
             metadata.observe(&write.version);
         }
