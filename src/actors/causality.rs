@@ -16,6 +16,7 @@
 mod catch_up;
 mod clients;
 mod copies;
+mod effects;
 mod level;
 mod maintenance;
 mod merging;
@@ -27,27 +28,28 @@ mod wall_time;
 
 pub mod write_tap;
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
-use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
+use actix::{Actor, ActorContext, Context, Handler, SpawnHandle};
 
 use self::waiting::Waiters;
 use crate::core::Millis;
-use crate::core::gate::{Gate, GateConfig, GateEvent};
+use crate::core::gate::{Gate, GateConfig};
 use crate::core::id::Address;
-use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
-use crate::core::membership::view::MembershipSnapshot;
-use crate::core::replica::persistence::{PersistSchedule, SyncPolicy};
-use crate::core::replica::{CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
+use crate::core::replica::persistence::SyncPolicy;
+use crate::core::replica::{
+    Replica, ReplicaCheckpoint, ReplicaConfig, ReplicaEffect, ReplicaEvent, ReplicaOptions, Replies,
+};
 use crate::core::store::EvictablePrefixes;
-use crate::core::wire::{Level, ServingStatus};
-use crate::messages::causality::{AwaitCopies, ClientChannel, Drain, PersistTick};
+use crate::core::wire::{Level, PushResponse, RepairResponse};
+use crate::messages::causality::{
+    AwaitCopies, ClientChannel, DigestReport, Drain, ExportSnapshot, PersistTick,
+};
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
-use crate::messages::mailbox::{Edge, Mail};
+use crate::messages::mailbox::{Edge, Mail, Reply};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
@@ -174,34 +176,31 @@ pub struct CausalityParts {
     pub wall: Arc<dyn WallClock>,
 }
 
+/// The channels on which the actor answers the requests that pass through the replica.
+#[derive(Debug)]
+struct ReplyChannels;
+
+impl Replies for ReplyChannels {
+    type Push = Reply<PushResponse>;
+    type Repair = Reply<RepairResponse>;
+    type Level = Reply<Result<Level, Vec<Address>>>;
+    type Export = ExportSnapshot;
+    type Summary = Reply<DigestReport>;
+}
+
 /// The actor that orders all writes and admits or refuses clients' requests.
 #[derive(Debug)]
 pub struct Causality {
     replica: Replica,
     gate: Gate<ClientChannel>,
-    catch_up: CatchUp,
+    /// The replica's effects. The queue is empty between messages, and kept for its allocation.
+    effects: VecDeque<ReplicaEffect<ReplyChannels>>,
     reported: peers::Reported,
     waiters: Waiters,
     /// Requests that wait for a write to reach a number of replicas.
     copy_waiters: Vec<AwaitCopies>,
-    removed: bool,
-    stopping: bool,
-    /// True while the tombstones are over their budget.
-    tombstones_full: bool,
-    /// The time at which the store became stuck at its tombstone limit, with a down member blocking
-    /// garbage collection. `None` if the store is not stuck.
-    tombstones_blocked_since: Option<Millis>,
-    /// The number of keys, tombstones and cells that `Store` has last reported.
-    store_entries: u64,
-    /// The peers to which this node pushes its writes.
-    shard_peers: Arc<BTreeSet<Address>>,
-    /// The latest garbage-collection limit sent to `Store`. `Store` may remove the tombstones whose
-    /// timestamps are at or below this limit. The limit never decreases.
-    gc_horizon: Timestamp,
     /// The timer for the earliest deadline among the waiting requests, as (firing time, handle).
     deadline_timer: Option<(Millis, SpawnHandle)>,
-    /// The schedule of checkpoints; `None` if the node has no data directory.
-    persistence: Option<PersistSchedule>,
     parts: CausalityParts,
 }
 
@@ -212,7 +211,7 @@ impl Causality {
         let cluster = parts.cluster.clone();
         let config = parts.config.replica;
         let now = parts.uptime.now();
-        let mut replica = match parts.checkpoint.take() {
+        let replica = match parts.checkpoint.take() {
             Some(checkpoint) => Replica::resume(
                 &checkpoint,
                 parts.own,
@@ -223,13 +222,15 @@ impl Causality {
             ),
             None => Replica::new(parts.own, parts.generation, cluster, config, now),
         };
-        if parts.sync.is_some() {
-            replica.enable_persistence();
-        }
-        replica.configure_level(parts.config.level);
-        if !parts.config.may_found {
-            replica.end_founding();
-        }
+        let options = ReplicaOptions {
+            sync: parts.sync,
+            heartbeat_ms: parts.config.heartbeat_ms,
+            disk_backlog_bytes: parts.config.disk_backlog_bytes,
+            page_removals_max: parts.config.page_removals_max,
+            level: parts.config.level,
+            may_found: parts.config.may_found,
+        };
+        let replica = replica.with_options(options, now);
         parts
             .metrics
             .level
@@ -243,25 +244,12 @@ impl Causality {
             evictable: parts.evictable.clone(),
         };
         Self {
-            reported: peers::Reported {
-                level: replica.level(),
-                ..peers::Reported::default()
-            },
             replica,
             gate: Gate::new(gate, now),
-            catch_up: CatchUp::new(now),
-            persistence: parts.sync.map(|sync| {
-                PersistSchedule::new(sync, now).with_backlog_max(parts.config.disk_backlog_bytes)
-            }),
+            effects: VecDeque::new(),
+            reported: peers::Reported::default(),
             waiters: Waiters::default(),
             copy_waiters: Vec::new(),
-            removed: false,
-            stopping: false,
-            tombstones_full: false,
-            tombstones_blocked_since: None,
-            store_entries: 0,
-            shard_peers: Arc::default(),
-            gc_horizon: Timestamp::ZERO,
             deadline_timer: None,
             parts,
         }
@@ -271,97 +259,9 @@ impl Causality {
         self.parts.uptime.now()
     }
 
-    fn generation(&self) -> Generation {
-        self.replica.identity().generation
-    }
-
-    fn status(&self) -> ServingStatus {
-        status_of(self.replica.is_bootstrapped(), self.removed, self.stopping)
-    }
-
-    /// Does the periodic work, sends a heartbeat, and schedules the next tick.
-    fn heartbeat_tick(&mut self, ctx: &mut Context<Self>) {
-        self.advance_watermarks();
-        self.check_deadlines(ctx);
-        self.persist_progress();
-        self.start_repair();
-        self.review_level();
-        self.update_catch_up();
+    fn tick(&mut self, ctx: &mut Context<Self>) {
+        self.pass_to_replica(ReplicaEvent::Tick, ctx);
         self.update_copy_gauges();
-        self.send_heartbeat();
-        let period = self.parts.config.heartbeat_ms;
-        let period = match self.status() {
-            ServingStatus::Starting => period / 2,
-            _ => period,
-        };
-        self.check_disk(period);
-        let period = Duration::from_millis(period.max(1));
-        ctx.run_later(period, Self::heartbeat_tick);
-    }
-
-    /// Sends this replica's status, clocks and cluster state to all peers.
-    fn send_heartbeat(&mut self) {
-        let wall = self.wall_time();
-        let heartbeat = self.replica.heartbeat(self.status(), wall);
-        self.parts
-            .edges
-            .send_heartbeat
-            .tell(SendHeartbeat { heartbeat });
-    }
-
-    /// Notifies `View` and the peers if the replica has just finished its bootstrap (its initial
-    /// copy of the data), or must now bootstrap again. Call it after any step that may change
-    /// whether the replica is bootstrapped.
-    fn report_bootstrap_state(&mut self) {
-        let bootstrapped = self.replica.is_bootstrapped();
-        if std::mem::replace(&mut self.reported.is_bootstrapped, bootstrapped) != bootstrapped {
-            let changed = BootstrapChanged { bootstrapped };
-            self.parts.edges.bootstrap_changed.tell(changed);
-            if bootstrapped {
-                log::info!("serving as {}@{}", self.parts.own, self.generation());
-                self.review_level();
-            }
-            self.send_heartbeat();
-        }
-    }
-
-    /// Makes the running node continue under a new generation (the ID of one run of a node), which
-    /// `View` has chosen. The node keeps all its data.
-    fn rejoin(&mut self, generation: Generation) {
-        self.parts.metrics.rejoins.inc();
-        self.replica.renew(generation);
-    }
-
-    /// Adopts the membership that `View` reports. If this node has been removed or the active shard
-    /// map has changed, refuses the requests that wait for dependencies.
-    fn apply_membership(&mut self, membership: MembershipSnapshot) {
-        let metrics = &self.parts.metrics;
-        metrics.members_up.set(as_gauge(membership.view.len()));
-        self.removed = membership.removed;
-        self.shard_peers = Arc::new(membership.shard_peers);
-        if membership.generation != self.generation() {
-            self.rejoin(membership.generation);
-        }
-        if membership.removed {
-            self.pass_to_gate(GateEvent::Closed);
-        }
-        let cluster_changed = *membership.cluster != **self.replica.cluster();
-        let previous_map = self.replica.cluster().active_map().id();
-        let up = membership.view.into_iter().map(Member::new).collect();
-        self.replica.set_cluster(membership.cluster, up, self.now());
-        self.update_down_gauges();
-        self.update_map_gauges();
-        if self.replica.cluster().active_map().id() != previous_map {
-            self.pass_to_gate(GateEvent::MapChanged);
-        }
-        self.report_bootstrap_state();
-        self.answer_waiters();
-        if cluster_changed {
-            self.schedule_persist();
-            // Watermarks stand still until the members agree on the cluster state, so the new state
-            // is sent without waiting for the next tick.
-            self.send_heartbeat();
-        }
     }
 }
 
@@ -370,25 +270,28 @@ impl Actor for Causality {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.start_sync_timer(ctx);
-        self.heartbeat_tick(ctx);
+        self.tick(ctx);
     }
 }
 
 impl Handler<Mail<ViewChanged>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ViewChanged>, _: &mut Context<Self>) {
-        self.apply_membership(mail.open().membership);
+    fn handle(&mut self, mail: Mail<ViewChanged>, ctx: &mut Context<Self>) {
+        let membership = Box::new(mail.open().membership);
+        let members_up = as_gauge(membership.view.len());
+        self.parts.metrics.members_up.set(members_up);
+        self.pass_to_replica(ReplicaEvent::MembershipChanged(membership), ctx);
+        self.update_down_gauges();
+        self.update_map_gauges();
     }
 }
 
 impl Handler<Mail<Drain>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Drain>, _: &mut Context<Self>) {
-        self.stopping = true;
-        self.pass_to_gate(GateEvent::Closed);
-        self.send_heartbeat();
+    fn handle(&mut self, mail: Mail<Drain>, ctx: &mut Context<Self>) {
+        self.pass_to_replica(ReplicaEvent::Stopping, ctx);
         let _ = mail.open().reply.send(());
     }
 }

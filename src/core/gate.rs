@@ -42,8 +42,7 @@ use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::metadata::Metadata;
-use crate::core::replica::persistence::ValueSource;
-use crate::core::replica::{Admission, AdmitError, Replica};
+use crate::core::replica::{Admission, AdmitError, GateNotice, Replica};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::store::EvictablePrefixes;
@@ -126,6 +125,22 @@ impl<C: ReplyChannel> Gate<C> {
             GateEvent::Evict(keys) => self.evict(keys, node),
         }
         self.release_parked(node);
+        if node.replica.has_unpublished_level() {
+            self.effects.push(GateEffect::PublishLevel);
+        }
+    }
+
+    /// Returns the event for a notice of the replica, or `None` if it concerns no request.
+    pub fn event_for(&self, notice: GateNotice) -> Option<GateEvent<C>> {
+        match notice {
+            GateNotice::Delivered(writes) => Some(GateEvent::Delivered(writes)),
+            GateNotice::Repaired(page, released) => Some(GateEvent::Repaired(*page, released)),
+            GateNotice::Tick => Some(GateEvent::Tick),
+            GateNotice::TimePassed => (self.waiting.len() > 0).then_some(GateEvent::Timer),
+            GateNotice::ClockReported => self.waiting.awaits_time().then_some(GateEvent::Timer),
+            GateNotice::MapChanged => Some(GateEvent::MapChanged),
+            GateNotice::Closed => Some(GateEvent::Closed),
+        }
     }
 
     /// Removes and returns the oldest effect.
@@ -143,11 +158,6 @@ impl<C: ReplyChannel> Gate<C> {
         self.waiting.len()
     }
 
-    /// True if a request waits for the wall time, which a peer's heartbeat may settle.
-    pub fn awaits_time(&self) -> bool {
-        self.waiting.awaits_time()
-    }
-
     /// Returns the number of patches that wait for an earlier one of their key.
     pub fn waiting_patches(&self) -> usize {
         self.writing.waiting()
@@ -157,10 +167,10 @@ impl<C: ReplyChannel> Gate<C> {
     /// clients.
     fn evict(&mut self, mut keys: Vec<Key>, node: &mut NodeState<'_>) {
         let wall = node.wall_time();
-        let disk = node.disk.as_ref();
         let can_write = node.status_refusal().is_none()
             && wall.support != TimeSupport::Pending
-            && disk.is_none_or(|disk| !disk.is_hung() && !disk.is_behind());
+            && !node.replica.is_disk_hung()
+            && !node.replica.is_disk_behind();
         keys.truncate(if can_write { node.room / 2 } else { 0 });
         node.room -= keys.len();
         let mut context = WriteContext {
@@ -238,10 +248,9 @@ impl<C: ReplyChannel> Gate<C> {
         let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), node.now);
         if let Some(refusal) = node.status_refusal() {
             Some(refusal)
-        } else if is_write && node.disk.as_ref().is_some_and(|disk| disk.is_hung()) {
+        } else if is_write && node.replica.is_disk_hung() {
             Some(ClientRefusal::DiskHung)
-        } else if node.room == 0 || is_write && node.disk.as_ref().is_some_and(|it| it.is_behind())
-        {
+        } else if node.room == 0 || is_write && node.replica.is_disk_behind() {
             Some(ClientRefusal::Overloaded)
         } else if is_write && request.wait.is_some_and(has_expired) {
             Some(ClientRefusal::Paused)
@@ -307,8 +316,7 @@ impl<C: ReplyChannel> Gate<C> {
     fn claim_room(&self, write: &ClientWrite, node: &mut NodeState<'_>) -> bool {
         let sizes = write.added_bytes().into_iter();
         let is_refused = self.is_store_full && sizes.len() > 0;
-        let disk = node.disk.as_mut();
-        !is_refused && disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
+        !is_refused && node.replica.claim_disk(sizes)
     }
 }
 

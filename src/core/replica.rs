@@ -7,10 +7,14 @@
 //! - A new write's timestamp is larger than every timestamp that its client has seen. It is also
 //!   larger than the closed timestamp and the watermark.
 //!
+//! The caller passes each [`ReplicaEvent`] to [`Replica::handle`], and performs the resulting
+//! [`ReplicaEffect`]s. Apart from that, only the gate changes a replica, to make clients' writes.
+//! `step` has the order of each event's work, and `queries` has the read-only methods.
+//!
 //! A [`Replica`] is made of parts. Each part owns its fields, and its module states its invariant.
-//! The replica passes events between them: here, in `repair` and in `checkpoint`. `queries` has its
-//! read-only methods. Rules without state take the parts that they need as arguments: `admission`,
-//! `availability`, `short_wait`, `causes`, `pushes`, `missing` and `member_progress`.
+//! The changes that span several parts are here, in `repair` and in `checkpoint`. Rules without
+//! state take the parts that they need as arguments: `admission`, `availability`, `short_wait`,
+//! `causes`, `pushes`, `missing` and `member_progress`.
 //!
 //! A push may be lost, and by default a client's write does not wait for it. Replicas still
 //! converge, because each one fetches its missing writes in a *repair*.
@@ -27,8 +31,12 @@ mod causes;
 mod checkpoint;
 mod copies;
 mod digests;
+mod effect;
+mod event;
+mod garbage;
 mod held_slots;
 mod level;
+mod lifecycle;
 mod member_progress;
 mod merging;
 mod missing;
@@ -42,6 +50,7 @@ mod retention;
 mod short_wait;
 pub mod stability;
 mod stable_clocks;
+mod step;
 pub mod survey;
 mod time;
 mod watching;
@@ -54,12 +63,17 @@ use std::sync::Arc;
 
 use self::bootstrap::Bootstrap;
 use self::buffer::{BufferLimits, CausalBuffer};
+use self::catch_up::CatchUp;
 use self::copies::Copies;
 use self::digests::Digests;
+use self::garbage::Garbage;
 use self::held_slots::HeldSlots;
 use self::level::Levels;
+use self::lifecycle::Lifecycle;
 use self::merging::{MergeStep, Merging, Return};
 use self::peers::Peers;
+use self::persistence::{PersistSchedule, SyncPolicy, ValueSource};
+use self::pushes::Delivery;
 use self::requests::{Purpose, RepairRequests};
 use self::retention::Retention;
 use self::stable_clocks::StableClocks;
@@ -80,18 +94,17 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::DeleteRetention;
 use crate::core::wire::{
-    ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, ServingStatus,
-    WriteBatch,
+    ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, WriteBatch,
 };
 use crate::core::write::{Content, Version, Write};
 
 pub use self::admission::{Admission, AdmitError, AwaitedWrite, RequestScope};
-pub use self::catch_up::{CatchUp, CatchUpStatus};
+pub use self::catch_up::CatchUpStatus;
 pub use self::checkpoint::ReplicaCheckpoint;
-pub use self::member_progress::MemberProgress;
+pub use self::effect::{GarbageBounds, GateNotice, Observation, ReplicaEffect, TickReport};
+pub use self::event::{Clocks, Continuation, EndedRepair, ReplicaEvent, Replies};
+pub use self::member_progress::{ClusterCondition, MemberProgress};
 pub use self::merging::MergeMarks;
-pub use self::pushes::Delivery;
-pub use self::repair::{RepairOutcome, RepairPlan};
 
 /// The timeouts and limits of a [`Replica`]. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,31 +133,61 @@ pub struct ReplicaConfig {
     pub buffer: BufferLimits,
 }
 
-/// The work that the caller has to perform after a [`Replica::tick`].
+/// The settings of the node around a [`Replica`]. By default, the node has no data directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaOptions {
+    /// The time between ticks. It is halved while the replica is starting.
+    pub heartbeat_ms: Millis,
+    /// When checkpoints are synced to disk; `None` if the node has no data directory.
+    pub sync: Option<SyncPolicy>,
+    /// Clients' writes are refused while values of more bytes than this wait for the disk.
+    pub disk_backlog_bytes: usize,
+    /// A page of a full repair is shortened if it might remove more entries than this.
+    pub page_removals_max: u64,
+    /// The level that the replica takes as soon as the members allow it.
+    pub level: Level,
+    /// False makes the replica part of an existing cluster, which takes no level unasked.
+    pub may_found: bool,
+}
+
+impl Default for ReplicaOptions {
+    fn default() -> Self {
+        Self {
+            heartbeat_ms: 250,
+            sync: None,
+            disk_backlog_bytes: 1 << 30,
+            page_removals_max: 1 << 30,
+            level: Level::Plain,
+            may_found: true,
+        }
+    }
+}
+
+/// The work that is due after a [`Replica::tick`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Maintenance {
+struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
-    pub expire_upto: Timestamp,
+    expire_upto: Timestamp,
     /// The writers that may still write, or whose last write is recent. The store must remember the
     /// latest tombstone that it has collected for each of them.
-    pub recent_writers: BTreeSet<Writer>,
+    recent_writers: BTreeSet<Writer>,
     /// If set, the store must hash the values in these slots. The `DigestScope` says which expiring
     /// values to omit.
-    pub digest: Option<(DigestScope, SlotSet)>,
+    digest: Option<(DigestScope, SlotSet)>,
     /// True if the replica has just finished comparing all its data with the other owners, after
     /// old data returned to the cluster.
-    pub has_merged: bool,
+    has_merged: bool,
     /// Tombstones at or below this timestamp can be collected.
-    pub collect_upto: Timestamp,
+    collect_upto: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
-    pub delete_retention: DeleteRetention,
+    delete_retention: DeleteRetention,
     /// The handoff copies that the store can drop, because their new owners have them.
-    pub released_slots: SlotSet,
+    released_slots: SlotSet,
     /// The slots that the store must keep until their new owners have them.
-    pub handoff_copies: SlotSet,
-    /// The shard map that the caller must activate. It is set once all members that are up have
+    handoff_copies: SlotSet,
+    /// The shard map to activate. It is set once all members that are up have
     /// copied the slots that this map assigns to them.
-    pub activate_map: Option<MapId>,
+    activate_map: Option<MapId>,
 }
 
 /// The replication state machine of one node. It tracks which writes the node has applied, and
@@ -166,6 +209,14 @@ pub struct Replica {
     retention: Retention,
     levels: Levels,
     watch_history: WatchHistory,
+    lifecycle: Lifecycle,
+    catch_up: CatchUp,
+    garbage: Garbage,
+    /// `None` if the node has no data directory.
+    disk: Option<PersistSchedule>,
+    /// The number of keys, tombstones and cells that the store has last reported.
+    store_entries: u64,
+    options: ReplicaOptions,
     /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
     /// if the node has no data directory.
     persisted_report: Option<Arc<ProgressReport>>,
@@ -205,13 +256,35 @@ impl Replica {
             retention: Retention::new(),
             levels: Levels::new(),
             watch_history: WatchHistory::default(),
+            lifecycle: Lifecycle::default(),
+            catch_up: CatchUp::new(now),
+            garbage: Garbage::default(),
+            disk: None,
+            store_entries: 0,
+            options: ReplicaOptions::default(),
             persisted_report: None,
         }
     }
 
+    /// Gives a replica that starts at `now` the settings of its node.
+    #[must_use]
+    pub fn with_options(mut self, options: ReplicaOptions, now: Millis) -> Self {
+        if let Some(sync) = options.sync {
+            let schedule = PersistSchedule::new(sync, now);
+            self.disk = Some(schedule.with_backlog_max(options.disk_backlog_bytes));
+            self.enable_persistence();
+        }
+        self.levels.configure(options.level);
+        if !options.may_found {
+            self.levels.end_founding();
+        }
+        self.options = options;
+        self
+    }
+
     /// Switches this node to a later generation (run ID), as a restart would. New write IDs contain
     /// the new generation. The node keeps all its data.
-    pub fn renew(&mut self, generation: Generation) {
+    fn renew(&mut self, generation: Generation) {
         self.peers.renew(generation);
         self.writer
             .renew(generation, self.peers.cluster().active_map());
@@ -221,7 +294,7 @@ impl Replica {
     /// Updates the membership state and the set of members that are up. If the node loses slots, it
     /// keeps their data until the new owners have it. If it gains slots, it starts to copy them
     /// from the peers.
-    pub fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
+    fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
         self.peers.set_up(up);
         let before = self.peers.cluster();
         if *before == cluster {
@@ -257,7 +330,7 @@ impl Replica {
     }
 
     /// Records the status of the link to `peer`. `None` means that the link has stopped.
-    pub fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
+    fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
         self.peers.set_link(peer, status);
         self.levels.record_link(status.unwrap_or_default());
         if status.is_none() {
@@ -267,13 +340,13 @@ impl Replica {
     }
 
     /// Records which of a peer's writes are delayed on its link, if any.
-    pub fn set_arriving(&mut self, peer: Member, arriving: Option<ArrivingWrites>) {
+    fn set_arriving(&mut self, peer: Member, arriving: Option<ArrivingWrites>) {
         self.peers.set_arriving(peer, arriving);
     }
 
     /// Processes a peer's heartbeat. The caller must have checked that it comes from the sender's
     /// current generation (run).
-    pub fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
+    fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
         let is_readable = self
             .stable_clocks
             .resolve_heartbeat(&self.slots, &mut heartbeat, now);
@@ -312,19 +385,8 @@ impl Replica {
 
 /// The level (protocol §23).
 impl Replica {
-    /// Sets the level that the replica takes as soon as the members allow it.
-    pub fn configure_level(&mut self, level: Level) {
-        self.levels.configure(level);
-    }
-
-    /// Makes the replica part of an existing cluster, which takes no level unasked.
-    pub fn end_founding(&mut self) {
-        self.levels.end_founding();
-    }
-
-    /// Raises the level if the cluster is new, or the settings ask for it. Call it at every tick,
-    /// and when the replica begins to serve.
-    pub fn review_level(&mut self) {
+    /// Raises the level if the cluster is new, or the settings ask for it.
+    fn review_level(&mut self) {
         if self.levels.may_rise() && self.is_bootstrapped() {
             self.levels.review(&self.peers, self.slots.has_writes());
         }
@@ -334,7 +396,10 @@ impl Replica {
     ///
     /// # Errors
     /// Those of [`Replica::raise_level`].
-    pub fn raise_level_for_write(&mut self, level: Level) -> Result<(), Vec<Member>> {
+    pub(in crate::core) fn raise_level_for_write(
+        &mut self,
+        level: Level,
+    ) -> Result<(), Vec<Member>> {
         if self.levels.may_rise() {
             self.levels.review(&self.peers, true);
         }
@@ -345,7 +410,7 @@ impl Replica {
     ///
     /// # Errors
     /// The members, including those that are away, that have no link in a version with that level.
-    pub fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
+    fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
         self.levels.raise(&self.peers, level)
     }
 }
@@ -357,18 +422,7 @@ impl Replica {
     ///
     /// Returns the new write and the timestamp of the same writer's previous write. Returns `None`
     /// if the key is outside this node's shard range.
-    pub fn write(
-        &mut self,
-        key: Key,
-        content: Content,
-        metadata: &Metadata,
-        wall_ms: u64,
-    ) -> Option<(Write, Timestamp)> {
-        self.write_with(key, |_| content, metadata, wall_ms)
-    }
-
-    /// Like [`Replica::write`], for a content that includes the new write ID.
-    pub fn write_with(
+    pub(in crate::core) fn write_with(
         &mut self,
         key: Key,
         content: impl FnOnce(WriteId) -> Content,
@@ -393,9 +447,20 @@ impl Replica {
         Some((Write { key, version }, previous))
     }
 
+    /// Claims room on the disk for a client's values of these sizes. Returns false without room.
+    pub(in crate::core) fn claim_disk(&mut self, sizes: impl Iterator<Item = usize>) -> bool {
+        let disk = self.disk.as_mut();
+        disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
+    }
+
+    /// Records a change that must be persisted. Returns true if it needs a new checkpoint request.
+    pub(in crate::core) fn mark_dirty(&mut self) -> bool {
+        self.disk.as_mut().is_some_and(PersistSchedule::mark_dirty)
+    }
+
     /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
     /// buffered writes that were waiting for this batch.
-    pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
+    fn deliver(&mut self, batch: WriteBatch) -> Delivery {
         self.levels.learn_from(&batch.writes);
         self.time.observe(&batch.writes);
         let closed = self.watermarks.closed_timestamp();
@@ -403,13 +468,13 @@ impl Replica {
     }
 
     /// Returns the timestamp up to which this replica can acknowledge the writes of `writer`.
-    pub fn applied_upto(&mut self, writer: Writer) -> Timestamp {
+    fn applied_upto(&mut self, writer: Writer) -> Timestamp {
         self.slots.applied_upto(writer)
     }
 
     /// Records that the peer `by` has acknowledged all writes up to `upto` that this node made as
     /// `writer`.
-    pub fn record_push_ack(&mut self, by: Member, writer: Writer, upto: Timestamp) {
+    fn record_push_ack(&mut self, by: Member, writer: Writer, upto: Timestamp) {
         self.copies.record_push_ack(by, writer, upto);
     }
 }
@@ -418,16 +483,16 @@ impl Replica {
 impl Replica {
     /// Returns the wall time that this node should use. This is `raw_ms`, the reading of its own
     /// clock, unless a majority of the members agrees on a very different time.
-    pub fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
+    pub(in crate::core) fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
         self.time.wall_time(raw_ms, now)
     }
 
     /// Advances the replica's progress as far as the peers' reports allow, and returns the work
-    /// that is now due. Call this once per heartbeat interval.
+    /// that is now due.
     ///
     /// It raises the closed timestamp, up to which this node makes no more writes. It also raises
     /// the watermarks, up to which this node waits for no write.
-    pub fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
+    fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.time.update_voters(self.peers.cluster(), now);
         self.watermarks
             .advance(&mut self.peers, &mut self.slots, wall);
@@ -494,13 +559,13 @@ impl Replica {
     }
 
     /// Records the digest that the store has computed, unless it has become outdated meanwhile.
-    pub fn set_digest(&mut self, digest: Digest) {
+    fn set_digest(&mut self, digest: Digest) {
         self.digests.set_own(digest);
     }
 
     /// Returns for how many milliseconds each of `peers` has lacked a write that this replica
-    /// accepted. Call it at every tick; the results are up to one tick too low.
-    pub fn measure_lags(
+    /// accepted. The results are up to one tick too low.
+    fn measure_lags(
         &mut self,
         peers: impl IntoIterator<Item = Member>,
         wall_ms: u64,
@@ -511,34 +576,37 @@ impl Replica {
     }
 }
 
-/// Returns the status that a node reports. `Stopping` takes precedence over `Removed`. If neither
-/// applies, the node is `Starting` until it has copied its initial data, and then `Serving`.
-pub fn status_of(is_bootstrapped: bool, is_removed: bool, is_stopping: bool) -> ServingStatus {
-    match (is_stopping, is_removed, is_bootstrapped) {
-        (true, ..) => ServingStatus::Stopping,
-        (_, true, _) => ServingStatus::Removed,
-        (.., false) => ServingStatus::Starting,
-        (.., true) => ServingStatus::Serving,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    mod events;
+    mod time;
 
-    #[test]
-    fn stopping_takes_precedence_over_removed_and_both_over_the_bootstrap_state() {
-        assert_eq!(status_of(false, false, false), ServingStatus::Starting);
-        assert_eq!(status_of(true, false, false), ServingStatus::Serving);
-        for is_bootstrapped in [false, true] {
-            assert_eq!(
-                status_of(is_bootstrapped, true, false),
-                ServingStatus::Removed
-            );
-            assert_eq!(
-                status_of(is_bootstrapped, true, true),
-                ServingStatus::Stopping
-            );
+    use super::*;
+    use crate::core::sharding::map::ShardMap;
+    use crate::core::testing::{CONFIG, member, replica, writer};
+
+    /// Returns an empty [`replica`] that serves clients. It was the first member to start.
+    pub(super) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
+        let cluster = replica(n, others).cluster().clone();
+        let members: Vec<Member> = cluster.members().collect();
+        let own = member(n);
+        let generation = writer(n).generation;
+        let unheard = ClusterState::new(own, generation, &members, ShardMap::unsharded());
+        let mut replica = Replica::new(own, generation, Arc::new(unheard), CONFIG, 0);
+        assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
+        replica.set_cluster(cluster, [].into(), CONFIG.bootstrap_ms);
+        replica
+    }
+
+    impl Replica {
+        pub(super) fn write(
+            &mut self,
+            key: Key,
+            content: Content,
+            metadata: &Metadata,
+            wall_ms: u64,
+        ) -> Option<(Write, Timestamp)> {
+            self.write_with(key, |_| content, metadata, wall_ms)
         }
     }
 }

@@ -2,8 +2,10 @@
 //!
 //! `tests/properties/` includes this file too, so it may use only the library's public items.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::core::Millis;
 use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -11,7 +13,7 @@ use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::replica::buffer::BufferLimits;
-use crate::core::replica::{Replica, ReplicaConfig};
+use crate::core::replica::{Clocks, Replica, ReplicaConfig, ReplicaEvent, Replies};
 use crate::core::request::{ClientWrite, WriteOptions};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::{Detail, PatchContext, PatchQuery, Store};
@@ -34,6 +36,42 @@ pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
         bytes: 1 << 20,
     },
 };
+
+/// The channels of a test that takes each answer from its effect.
+#[derive(Debug)]
+pub(crate) struct NoReplies;
+
+impl Replies for NoReplies {
+    type Push = ();
+    type Repair = ();
+    type Level = ();
+    type Export = ();
+    type Summary = ();
+}
+
+/// Clocks that stand still during an event.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FixedClocks {
+    pub(crate) now: Millis,
+    pub(crate) wall_ms: u64,
+}
+
+impl FixedClocks {
+    /// Returns clocks that both show `now`.
+    pub(crate) fn at(now: Millis) -> Self {
+        Self { now, wall_ms: now }
+    }
+}
+
+impl Clocks for FixedClocks {
+    fn now(&self) -> Millis {
+        self.now
+    }
+
+    fn raw_wall_ms(&self) -> u64 {
+        self.wall_ms
+    }
+}
 
 /// Returns the wall time `ms`, marked as confirmed by a majority of the members.
 pub(crate) fn wall(ms: u64) -> WallTime {
@@ -118,19 +156,6 @@ pub(crate) fn replica_with(config: ReplicaConfig, n: u16, others: &[u16]) -> Rep
     )
 }
 
-/// Returns an empty [`replica`] that serves clients. It was the first member to start.
-pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
-    let cluster = replica(n, others).cluster().clone();
-    let members: Vec<Member> = cluster.members().collect();
-    let own = member(n);
-    let generation = writer(n).generation;
-    let unheard = ClusterState::new(own, generation, &members, ShardMap::unsharded());
-    let mut replica = Replica::new(own, generation, Arc::new(unheard), CONFIG, 0);
-    assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
-    replica.set_cluster(cluster, [].into(), CONFIG.bootstrap_ms);
-    replica
-}
-
 /// Sets the link to member `n`. The link may be silent for ten round trips.
 pub(crate) fn connect(replica: &mut Replica, n: u16, contact: Contact, round_trip_ms: u64) {
     let status = LinkStatus {
@@ -139,7 +164,8 @@ pub(crate) fn connect(replica: &mut Replica, n: u16, contact: Contact, round_tri
         silence_ms: 10 * round_trip_ms,
         version: None,
     };
-    replica.set_link(member(n), Some(status));
+    let event = ReplicaEvent::<NoReplies>::LinkChanged(member(n), Some(status));
+    replica.handle(event, &FixedClocks::at(0), &mut VecDeque::new());
 }
 
 /// Returns the heartbeat of a serving replica whose wall clock shows `wall_ms`.

@@ -14,14 +14,14 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::id::{Address, Key};
 use crate::core::metadata::waiver::Waiver;
-use crate::core::replica::persistence::DiskRoom;
+pub use crate::core::replica::ClusterCondition;
+use crate::core::replica::persistence::WrittenCheckpoint;
 use crate::core::replica::{CatchUpStatus, MemberProgress};
-use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{StoreSnapshot, StoreSummary};
 use crate::core::wire::{
-    Digest, Heartbeat, Level, ProgressReport, PushResponse, RepairRequest, RepairResponse,
-    ServingStatus, WriteBatch,
+    Digest, Heartbeat, Level, PushResponse, RepairRequest, RepairResponse, ServingStatus,
+    WriteBatch,
 };
 use crate::core::write::Dependencies;
 
@@ -189,17 +189,7 @@ pub struct PersistTick;
 pub struct DigestComputed(pub Digest);
 
 /// `Store` → `Causality`: the response to `Persist`. `Store` has written the checkpoint to disk.
-#[derive(Debug, Clone)]
-pub struct Persisted {
-    /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
-    pub report: Arc<ProgressReport>,
-    /// The checkpoint's level. Its format is synced, even if the checkpoint is not.
-    pub level: Level,
-    /// The room that the disk has for further values.
-    pub room: DiskRoom,
-    /// True if log compaction needs another checkpoint, even if no data changes.
-    pub is_compacting: bool,
-}
+pub type Persisted = WrittenCheckpoint;
 
 /// `Store` → `Causality`: the tombstones have used up their budget, or are within it again.
 #[derive(Debug, Clone, Copy)]
@@ -240,19 +230,6 @@ pub struct AwaitCopies {
     /// Receives the number of replicas that have the write, whenever it changes. `Causality` drops
     /// this sender once `wanted` replicas, or all of the key's owners, have the write.
     pub copies: watch::Sender<usize>,
-}
-
-/// A condition that an [`AwaitCondition`] waits for. Members that are down are ignored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClusterCondition {
-    /// Every peer has sent a heartbeat since the request arrived.
-    AllHeardFrom,
-    /// This shard map, or a later one, is active on every member.
-    MapActive(MapId),
-    /// Every peer has all of the writes that this node has, for the keys that both nodes store.
-    WritesReplicated,
-    /// Every member has at least this level, and has persisted it if it has a disk.
-    LevelReached(Level),
 }
 
 /// Service → `Causality`: asks for each member's liveness, active shard map and readiness.

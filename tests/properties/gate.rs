@@ -1,36 +1,30 @@
-//! The gate alone, with a store that lags behind it by any number of messages.
+//! The gate and its replica, with a store that lags behind it by any number of messages.
 //!
 //! A random history mixes plain, conditional and patching writes with pushes, repairs and map
 //! changes. The judge is the store: when it gets a client's write, it checks the request again.
 //! That check must succeed and lead to the same write, or the gate has relied on an outdated one.
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::gate::{
-    Commit, Gate, GateConfig, GateEffect, GateEvent, GateRequest, NodeState, Operation,
-    ReplyChannel, ReplyTo,
-};
+use causet::core::gate::{Commit, GateEffect, GateEvent};
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::cluster::ClusterState;
-use causet::core::membership::liveness::LinkStatus;
 use causet::core::metadata::{Metadata, token_at};
-use causet::core::replica::RepairOutcome;
+use causet::core::replica::ReplicaEvent;
 use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
-use causet::core::store::{Detail, EvictablePrefixes, PatchContext};
-use causet::core::wire::{Level, ServingStatus, WriteBatch};
+use causet::core::store::{Detail, PatchContext};
+use causet::core::wire::{Level, WriteBatch};
 use causet::core::write::{Content, Value};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::harness::Node;
 use crate::harness::scripted::LARGE_PAGES;
-use crate::testing::{bootstrapped, increment, member, members, text_at};
+use crate::harness::{Channel, Client, Node};
+use crate::testing::{increment, member, members, text_at};
 
 /// The index of the key that holds a set. The other keys hold counters.
 const SET: usize = 2;
@@ -112,30 +106,10 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-#[derive(Debug)]
-struct Client {
-    write: ClientWrite,
-    has_gone: Cell<bool>,
-    is_answered: Cell<bool>,
-}
-
-#[derive(Debug)]
-struct Channel(Rc<Client>);
-
-impl ReplyChannel for Channel {
-    fn is_closed(&self) -> bool {
-        self.0.has_gone.get()
-    }
-}
-
 struct World {
-    gate: Gate<Channel>,
     node: Node,
     peer: Node,
-    status: ServingStatus,
     keys: [Key; 3],
-    /// The messages to the store, each with the replica's open context when it was sent.
-    to_store: VecDeque<(GateEffect<Channel>, Option<PatchContext>)>,
     verdicts: VecDeque<GateEvent<Channel>>,
     clients: Vec<Rc<Client>>,
     /// Both the monotonic and the wall time.
@@ -144,38 +118,23 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let config = GateConfig {
-            parked_max: 10,
-            wait_max_ms: 0,
-            wait_default_ms: None,
-            max_drift_ms: 60_000,
-            tick_ms: 250,
-            evictable: EvictablePrefixes::default(),
-        };
-        let mut node = Node::new(bootstrapped(1, &[2, 3, 4]));
-        let link = LinkStatus {
-            version: Some(Level::Mergeable.oldest_version()),
-            ..LinkStatus::default()
-        };
-        for n in 2..=4 {
-            node.replica.set_link(member(n), Some(link));
-        }
+        let mut node = Node::empty(1, &[2, 3, 4]);
+        node.has_lagging_store = true;
+        node.allow_level(Level::Mergeable);
         Self {
-            gate: Gate::new(config, 0),
             node,
-            peer: Node::new(bootstrapped(2, &[1, 3, 4])),
-            status: ServingStatus::Serving,
+            peer: Node::empty(2, &[1, 3, 4]),
             keys: keys(),
-            to_store: VecDeque::new(),
             verdicts: VecDeque::new(),
             clients: Vec::new(),
-            // The node has stopped waiting for its peers' clocks.
             now: 1_000,
         }
     }
 
     fn run(&mut self, step: Step) {
         self.now += 1;
+        self.node.at(self.now);
+        self.peer.at(self.now);
         match step {
             Step::Request {
                 key,
@@ -190,7 +149,7 @@ impl World {
             Step::Store => self.run_store(),
             Step::Verdict => {
                 if let Some(verdict) = self.verdicts.pop_front() {
-                    self.pass(verdict);
+                    self.node.pass_to_gate(verdict);
                 }
             }
             Step::PeerWrite {
@@ -200,45 +159,14 @@ impl World {
             } => {
                 let push = self.write_at_peer(key, kind);
                 if is_pushed {
-                    let delivery = self.node.replica.deliver(push);
-                    self.pass(GateEvent::Delivered(delivery.ready));
+                    self.node.deliver(push);
                 }
             }
             Step::Repair => self.repair(),
             Step::Reshard => self.reshard(),
             Step::Stop => {
-                self.status = ServingStatus::Stopping;
-                self.pass(GateEvent::Closed);
+                self.node.pass(ReplicaEvent::Stopping);
             }
-        }
-    }
-
-    /// Passes an event to the gate, and sends its effects on.
-    fn pass(&mut self, event: GateEvent<Channel>) {
-        let mut node = NodeState {
-            has_tombstone_room: true,
-            replica: &mut self.node.replica,
-            disk: None,
-            status: self.status,
-            room: usize::MAX,
-            now: self.now,
-            raw_wall_ms: self.now,
-        };
-        self.gate.handle(event, &mut node);
-        while let Some(effect) = self.gate.next_effect() {
-            if let GateEffect::Commit(commit) = &effect {
-                assert_eq!(
-                    self.status,
-                    ServingStatus::Serving,
-                    "a write after the stop"
-                );
-                assert!(
-                    !commit.reply.channel.is_closed(),
-                    "a write for a client that has gone"
-                );
-            }
-            self.to_store
-                .push_back((effect, self.node.replica.patch_context(self.now)));
         }
     }
 
@@ -251,18 +179,9 @@ impl World {
             if_unchanged: is_conditional.then(|| token_at(&key, state.as_ref(), now)),
             ..ClientWrite::new(key, change)
         };
-        let client = Rc::new(Client {
-            write: write.clone(),
-            has_gone: Cell::new(false),
-            is_answered: Cell::new(false),
-        });
+        let client = Client::new(write);
         self.clients.push(client.clone());
-        self.pass(GateEvent::Request(GateRequest {
-            operation: Operation::Write(write),
-            metadata: Metadata::default(),
-            wait: None,
-            reply: ReplyTo::over(Channel(client)),
-        }));
+        self.node.request(client, &Metadata::default());
     }
 
     fn change_of(&self, key: usize, kind: Kind) -> Change {
@@ -279,7 +198,7 @@ impl World {
     }
 
     fn run_store(&mut self) {
-        let Some((effect, context)) = self.to_store.pop_front() else {
+        let Some((effect, context)) = self.node.to_store.pop_front() else {
             return;
         };
         let store = &mut self.node.store;
@@ -321,11 +240,9 @@ impl World {
         let key = &self.keys[key];
         let fresh = Metadata::default();
         let push = match change {
-            Change::Put(value) => self
-                .peer
-                .write(key, Content::Value(value), &fresh, self.now),
-            Change::Delete => self.peer.write(key, Content::Tombstone, &fresh, self.now),
-            Change::Patch(patch) => self.peer.write_patch(key, &patch, self.now),
+            Change::Put(value) => self.peer.write(key, Content::Value(value), &fresh),
+            Change::Delete => self.peer.write(key, Content::Tombstone, &fresh),
+            Change::Patch(patch) => self.peer.write_patch(key, &patch),
             Change::Touch => unreachable!("the peer makes no touch"),
         };
         push.unwrap()
@@ -333,17 +250,8 @@ impl World {
 
     fn repair(&mut self) {
         self.node.notice_missing_writes(&mut self.peer, self.now);
-        let Some((_, request)) = self.node.replica.next_repair(self.now) else {
-            return;
-        };
-        let response = Some(self.peer.respond(&request, LARGE_PAGES, self.now));
-        let outcome = self
-            .node
-            .replica
-            .receive_repair(request.number, response, self.now);
-        if let RepairOutcome::Apply(page, released) = outcome {
-            self.pass(GateEvent::Repaired(page, released));
-        }
+        self.node
+            .request_repair(&mut self.peer, LARGE_PAGES, self.now);
     }
 
     fn reshard(&mut self) {
@@ -363,15 +271,12 @@ impl World {
             .unwrap();
         cluster.merge_map(&map);
         cluster.activate_map(map.id());
-        self.node
-            .replica
-            .set_cluster(Arc::new(cluster), [].into(), self.now);
-        self.pass(GateEvent::MapChanged);
+        self.node.set_cluster(cluster, [].into(), self.now);
     }
 
     /// Lets the store and the gate work until neither has a message left.
     fn settle(&mut self) {
-        while !self.to_store.is_empty() || !self.verdicts.is_empty() {
+        while !self.node.to_store.is_empty() || !self.verdicts.is_empty() {
             self.run(Step::Store);
             self.run(Step::Verdict);
         }
@@ -393,7 +298,7 @@ proptest! {
         for client in &world.clients {
             prop_assert!(client.is_answered.get() || client.has_gone.get(), "{client:?}");
         }
-        prop_assert_eq!(world.gate.waiting_patches(), 0);
+        prop_assert_eq!(world.node.gate.waiting_patches(), 0);
     }
 }
 
@@ -409,13 +314,13 @@ fn concurrent_increments_of_one_key_all_count_and_share_their_checks() {
         world.run(increment);
     }
     for _ in 0..2 {
-        while !world.to_store.is_empty() {
+        while !world.node.to_store.is_empty() {
             world.run(Step::Store);
         }
         assert_eq!(world.verdicts.len(), 1);
         world.run(Step::Verdict);
     }
-    assert_eq!(world.gate.waiting_patches(), 0);
+    assert_eq!(world.node.gate.waiting_patches(), 0);
     world.settle();
     assert_eq!(text_at(&world.node.store, &world.keys[0], world.now), "50");
 }

@@ -1,8 +1,8 @@
 //! A node without actors, for all tests that run several replicas.
 //!
-//! A [`Node`] is a [`Replica`] with its [`Store`]. It performs the work that the actors do between
-//! the two, and takes and returns the messages for peers as values. It has no timers and no
-//! network, so each test decides when a message arrives:
+//! A [`Node`] is a [`Replica`] with its [`Gate`] and its [`Store`]. It passes events to the first
+//! two and performs their effects, as the actors do, and keeps the messages for peers as values. It
+//! has no timers and no network, so each test decides when a message arrives:
 //!
 //! - `replicas` scripts single scenarios, with the exchanges in `scripted`.
 //! - `histories` generates sequences of requests, pushes and repairs.
@@ -11,56 +11,137 @@
 //! The harness uses only the library's public interface. The actors themselves are tested in
 //! `tests/actors/` and `tests/simulation/`.
 
+mod effects;
 pub(crate) mod scripted;
 
-use std::collections::BTreeSet;
+use std::cell::Cell;
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::clock::wall_time::WallTime;
-use causet::core::id::Key;
-use causet::core::id::timestamp::Timestamp;
-use causet::core::id::writer::{Member, WriteId};
-use causet::core::membership::cluster::ClusterState;
-use causet::core::metadata::Metadata;
-use causet::core::replica::{
-    Admission, AdmitError, Delivery, Maintenance, RepairOutcome, RepairPlan, Replica,
-    ReplicaCheckpoint, RequestScope,
+use causet::core::gate::{
+    Gate, GateConfig, GateEffect, GateEvent, GateRequest, Operation, ReplyChannel, ReplyTo,
 };
-use causet::core::request::WriteOptions;
+use causet::core::id::Key;
+use causet::core::id::writer::{Generation, Member};
+use causet::core::membership::cluster::ClusterState;
+use causet::core::membership::liveness::LinkStatus;
+use causet::core::membership::view::MembershipSnapshot;
+use causet::core::metadata::Metadata;
+use causet::core::replica::persistence::{DiskRoom, SyncPolicy, WrittenCheckpoint};
+use causet::core::replica::{
+    Admission, AdmitError, EndedRepair, Replica, ReplicaCheckpoint, ReplicaEvent, ReplicaOptions,
+    RequestScope,
+};
+use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{PageLimits, PatchQuery, Store, StoreLimits};
+use causet::core::store::{EvictablePrefixes, PageLimits, PatchContext, Store};
 use causet::core::wire::{
-    Digest, DigestScope, Heartbeat, RepairPage, RepairRequest, RepairResponse, ServingStatus,
-    WriteBatch,
+    Digest, DigestScope, Heartbeat, Level, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 use causet::core::write::patch::Patch;
 use causet::core::write::{Content, Version};
 
-/// The budget of tombstones is small, so that a few deletes exhaust it while a member is away.
-const STORE_LIMITS: StoreLimits = StoreLimits {
-    bytes: 1 << 30,
-    tombstones: 8,
-};
+use self::effects::Outcome;
+use crate::testing::{CONFIG, FixedClocks};
 
-/// A replica and its store.
+/// A client with one write.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) write: ClientWrite,
+    pub(crate) has_gone: Cell<bool>,
+    pub(crate) is_answered: Cell<bool>,
+}
+
+impl Client {
+    pub(crate) fn new(write: ClientWrite) -> Rc<Self> {
+        Rc::new(Self {
+            write,
+            has_gone: Cell::new(false),
+            is_answered: Cell::new(false),
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Channel(pub(crate) Rc<Client>);
+
+impl ReplyChannel for Channel {
+    fn is_closed(&self) -> bool {
+        self.0.has_gone.get()
+    }
+}
+
+/// A replica, its gate and its store.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) replica: Replica,
+    pub(crate) gate: Gate<Channel>,
     pub(crate) store: Store,
-    /// True if the node persists a checkpoint before each heartbeat. A replica that has resumed
-    /// from a checkpoint reports only its persisted state.
+    /// The time of the next event.
+    pub(crate) clocks: FixedClocks,
+    /// The generation that the next change of the membership names.
+    pub(crate) generation: Generation,
+    /// The heartbeats that the node has sent, and that the test has not taken.
+    pub(crate) heartbeats: Vec<Heartbeat>,
+    /// The same for repair requests, each with its receiver.
+    pub(crate) repairs: VecDeque<(Member, RepairRequest)>,
+    /// True if the test plays the store's part for the effects in `to_store`.
+    pub(crate) has_lagging_store: bool,
+    /// The gate's effects, each with the replica's open context when it was sent.
+    pub(crate) to_store: VecDeque<(GateEffect<Channel>, Option<PatchContext>)>,
+    /// The limits of a page for which the peer names no size.
+    page_limits: PageLimits,
+    /// True if the node persists its state before each scripted heartbeat.
     persists: bool,
 }
 
 impl Node {
-    /// Returns a node with an empty store.
+    /// Returns a node with an empty store. Its gate refuses the requests that would have to wait.
     pub(crate) fn new(replica: Replica) -> Self {
+        let config = GateConfig {
+            parked_max: 0,
+            wait_max_ms: 0,
+            wait_default_ms: Some(0),
+            max_drift_ms: CONFIG.max_drift_ms,
+            tick_ms: 250,
+            evictable: EvictablePrefixes::default(),
+        };
         Self {
+            generation: replica.identity().generation,
             replica,
+            gate: Gate::new(config, 0),
             store: Store::default(),
+            clocks: FixedClocks::at(0),
+            heartbeats: Vec::new(),
+            repairs: VecDeque::new(),
+            has_lagging_store: false,
+            to_store: VecDeque::new(),
+            page_limits: scripted::LARGE_PAGES,
             persists: false,
         }
+    }
+
+    pub(crate) fn with_options(mut self, options: ReplicaOptions) -> Self {
+        self.replica = self.replica.with_options(options, self.clocks.now);
+        self
+    }
+
+    /// Gives the node a disk, which holds only the states of [`Self::persist`].
+    pub(crate) fn with_disk(self) -> Self {
+        self.with_options(ReplicaOptions {
+            sync: Some(SyncPolicy::Never),
+            ..ReplicaOptions::default()
+        })
+    }
+
+    /// Lets both clocks run until the monotonic one has reached `now`.
+    pub(crate) fn at(&mut self, now: Millis) -> &mut Self {
+        let elapsed_ms = now.saturating_sub(self.clocks.now);
+        self.clocks.now += elapsed_ms;
+        self.clocks.wall_ms += elapsed_ms;
+        self
     }
 
     pub(crate) fn member(&self) -> Member {
@@ -77,93 +158,97 @@ impl Node {
         Ok((admission, self.store.get(key)))
     }
 
-    /// Makes a client's write, and returns its push for the other owners. Returns `None` if the key
-    /// is outside the node's shard.
+    pub(crate) fn checkpoint(&self, wall_ms: u64) -> ReplicaCheckpoint {
+        self.replica.checkpoint(ServingStatus::Serving, wall_ms)
+    }
+
+    pub(crate) fn request(&mut self, client: Rc<Client>, metadata: &Metadata) -> Outcome {
+        self.pass_to_gate(GateEvent::Request(GateRequest {
+            operation: Operation::Write(client.write.clone()),
+            metadata: metadata.clone(),
+            wait: None,
+            reply: ReplyTo::over(Channel(client)),
+        }))
+    }
+
+    /// Makes a PUT or a forced DELETE, and returns its push for the other owners. Returns `None` if
+    /// the gate refuses it.
     pub(crate) fn write(
         &mut self,
         key: &Key,
         content: Content,
         metadata: &Metadata,
-        wall_ms: u64,
     ) -> Option<WriteBatch> {
-        self.write_with(key, |_| content, metadata, wall_ms)
+        let change = match content {
+            Content::Value(value) => Change::Put(value),
+            Content::Tombstone => Change::Delete,
+            other => panic!("neither a PUT nor a DELETE writes {other:?}"),
+        };
+        let mut write = ClientWrite::new(key.clone(), change);
+        write.options.force = matches!(write.change, Change::Delete);
+        self.request(Client::new(write), metadata).push
     }
 
     /// Like [`Self::write`], for a patch from a client without metadata.
-    pub(crate) fn write_patch(
-        &mut self,
-        key: &Key,
-        patch: &Patch,
-        wall_ms: u64,
-    ) -> Option<WriteBatch> {
-        let query = PatchQuery {
-            patch: Some(patch),
-            ttl_ms: None,
-            options: WriteOptions::default(),
-            now: Timestamp::from_ms(wall_ms),
-            context: self.replica.patch_context(0)?,
-        };
-        let plan = self.store.plan_patch(key, query).unwrap();
-        let content = |id| Content::Patch(plan.changes(Some(patch), id));
-        self.write_with(key, content, &Metadata::default(), wall_ms)
+    pub(crate) fn write_patch(&mut self, key: &Key, patch: &Patch) -> Option<WriteBatch> {
+        self.allow_level(Level::Mergeable);
+        let write = ClientWrite::new(key.clone(), Change::Patch(patch.clone().into()));
+        self.request(Client::new(write), &Metadata::default()).push
     }
 
-    fn write_with(
-        &mut self,
-        key: &Key,
-        content: impl FnOnce(WriteId) -> Content,
-        metadata: &Metadata,
-        wall_ms: u64,
-    ) -> Option<WriteBatch> {
-        let written = self
-            .replica
-            .write_with(key.clone(), content, metadata, wall_ms);
-        let (write, previous_timestamp) = written?;
-        self.store.apply(write.clone());
-        Some(WriteBatch {
-            writer: write.id().writer,
-            previous_timestamp,
-            writes: vec![write],
-        })
+    pub(crate) fn set_link(&mut self, peer: Member, status: Option<LinkStatus>) {
+        self.pass(ReplicaEvent::LinkChanged(peer, status));
+    }
+
+    /// Gives the links to all members the oldest version that has `level`.
+    pub(crate) fn allow_level(&mut self, level: Level) {
+        for peer in self.replica.cluster().clone().members() {
+            let link = LinkStatus {
+                version: Some(level.oldest_version()),
+                ..self.replica.link(peer)
+            };
+            self.set_link(peer, Some(link));
+        }
+    }
+
+    pub(crate) fn raise_level(&mut self, level: Level) -> Result<(), Vec<Member>> {
+        let outcome = self.pass(ReplicaEvent::LevelRequested(level, ()));
+        outcome.level.unwrap().map(drop)
     }
 
     /// Receives a peer's push, and stores the writes whose causes have arrived.
-    pub(crate) fn deliver(&mut self, batch: WriteBatch) -> Delivery {
-        let delivery = self.replica.deliver(batch);
-        self.store.apply_all(delivery.ready.clone());
-        delivery
+    pub(crate) fn deliver(&mut self, batch: WriteBatch) -> Outcome {
+        self.pass(ReplicaEvent::Pushed {
+            batch,
+            has_room: true,
+            reply: (),
+        })
+    }
+
+    /// Receives a heartbeat, without merging its membership state.
+    pub(crate) fn hear(&mut self, heartbeat: Arc<Heartbeat>, now: Millis) {
+        self.at(now).pass(ReplicaEvent::PeerReported(heartbeat));
     }
 
     /// Installs the membership state, and the set of members that are up.
     pub(crate) fn set_cluster(&mut self, cluster: ClusterState, up: BTreeSet<Member>, now: Millis) {
-        self.replica.set_cluster(Arc::new(cluster), up, now);
-    }
-
-    /// Returns the heartbeat of a serving node.
-    pub(crate) fn heartbeat(&mut self, wall: WallTime) -> Heartbeat {
-        if self.persists {
-            self.persist(wall.ms);
-        }
-        self.replica.heartbeat(ServingStatus::Serving, wall)
-    }
-
-    /// Advances the replica's progress, and does the store's part of the work that becomes due. The
-    /// caller may compute the digest and activate the map that the result names.
-    pub(crate) fn maintain(&mut self, now: Millis, wall: WallTime) -> Maintenance {
-        let due = self.replica.tick(now, wall);
-        let store = &mut self.store;
-        store.expire(due.expire_upto);
-        store.collect_garbage(due.collect_upto, due.delete_retention, STORE_LIMITS);
-        store.prune_dependencies(due.collect_upto, self.replica.stable());
-        store.retain_collected(&due.recent_writers);
-        store.release(&due.released_slots);
-        due
+        let shard_peers = cluster.shard_peers(self.member()).into_iter();
+        let membership = MembershipSnapshot {
+            generation: self.generation,
+            shard_peers: shard_peers.map(Member::address).collect(),
+            cluster: Arc::new(cluster),
+            view: up.into_iter().map(Member::address).collect(),
+            removed: false,
+            links: Vec::new(),
+        };
+        self.at(now)
+            .pass(ReplicaEvent::MembershipChanged(Box::new(membership)));
     }
 
     /// Hashes the values in `slots`, for the next heartbeats.
     pub(crate) fn compute_digest(&mut self, scope: DigestScope, slots: &SlotSet) {
         let hash = self.store.digest(slots, scope.expiring_before);
-        self.replica.set_digest(Digest { scope, hash });
+        self.pass(ReplicaEvent::DigestComputed(Digest { scope, hash }));
     }
 
     /// Answers a peer's repair request. `limits` are those of a page for which the peer names no
@@ -174,14 +259,9 @@ impl Node {
         limits: PageLimits,
         now: Millis,
     ) -> RepairResponse {
-        let limits = limits.granting(request.page_bytes);
-        match self.replica.plan_repair(request, now) {
-            RepairPlan::Respond(response) => response,
-            RepairPlan::ReadPage(queries) => RepairResponse::Page(RepairPage {
-                merge_mark: self.replica.pending_merge().unwrap_or_default(),
-                ..self.store.read_page(queries, limits)
-            }),
-        }
+        self.page_limits = limits;
+        let event = ReplicaEvent::RepairRequested(Box::new(request), ());
+        self.at(now).pass(event).response.unwrap()
     }
 
     /// Receives the response to the repair request with this number. Returns the number of writes
@@ -192,35 +272,49 @@ impl Node {
         response: RepairResponse,
         now: Millis,
     ) -> Option<usize> {
-        let outcome = self.replica.receive_repair(number, Some(response), now);
-        let RepairOutcome::Apply(page, released) = outcome else {
-            return None;
-        };
-        let stored = page.writes.len() + released.len();
-        self.store.apply_page(page);
-        self.store.apply_all(released);
-        Some(stored)
+        let id = (self.generation, number);
+        let outcome = self.at(now).end_repair(id, Ok(Some(response)));
+        outcome.has_applied_page.then_some(outcome.stored)
     }
 
     /// Ends the repair request with this number without a response.
     pub(crate) fn fail_repair(&mut self, number: u64, now: Millis) {
-        self.replica.receive_repair(number, None, now);
+        let id = (self.generation, number);
+        self.at(now).end_repair(id, Err("no response".to_owned()));
     }
 
-    pub(crate) fn checkpoint(&self, wall_ms: u64) -> ReplicaCheckpoint {
-        self.replica.checkpoint(ServingStatus::Serving, wall_ms)
+    pub(crate) fn end_repair(
+        &mut self,
+        request_id: (Generation, u64),
+        result: Result<Option<RepairResponse>, String>,
+    ) -> Outcome {
+        // The peer's name serves only the log and the metrics.
+        let peer = self.member();
+        let ended = EndedRepair {
+            peer,
+            request_id,
+            result,
+        };
+        self.pass(ReplicaEvent::RepairEnded(Box::new(ended)))
     }
 
     /// Treats the present state as durable. Heartbeats report that state until the next call.
     pub(crate) fn persist(&mut self, wall_ms: u64) {
         let checkpoint = self.checkpoint(wall_ms);
-        self.replica.mark_level_persisted(checkpoint.level);
-        self.replica.mark_persisted(checkpoint.report);
+        self.pass(ReplicaEvent::Persisted(WrittenCheckpoint {
+            report: checkpoint.report,
+            level: checkpoint.level,
+            room: DiskRoom::UNLIMITED,
+            is_compacting: false,
+        }));
     }
 
     /// Replaces the replica with one that has resumed from a checkpoint. The store stays.
     pub(crate) fn resume(&mut self, resumed: Replica) {
-        self.replica = resumed;
-        self.persists = true;
+        *self = Self {
+            store: std::mem::take(&mut self.store),
+            persists: true,
+            ..Self::new(resumed).with_disk()
+        };
     }
 }

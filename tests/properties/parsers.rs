@@ -19,7 +19,7 @@ use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::forward::ForwardedOperation;
 use causet::core::wire::{
     self, ForwardRequest, ForwardResponse, Heartbeat, PushResponse, RepairQuery, RepairRequest,
-    RepairResponse, ServingStatus, WriteBatch,
+    RepairResponse, WriteBatch,
 };
 use causet::core::write::{Content, Value, Version, Write};
 use proptest::collection::vec;
@@ -28,7 +28,9 @@ use proptest::sample::Index;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::harness::Node;
 use crate::strategies::{any_write, member, writer};
+use crate::testing::wall;
 
 const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 2_000,
@@ -48,29 +50,26 @@ const CONFIG: ReplicaConfig = ReplicaConfig {
 static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(messages);
 
 /// Returns member `n` of an unsharded cluster of members 0 and 1.
-fn replica(n: u8) -> Replica {
+fn node(n: u8) -> Node {
     let own = member(n);
     let generation = Generation::new(1_000, 7 + 2 * u64::from(n));
     let members = [member(0), member(1)];
     let cluster = ClusterState::new(own, generation, &members, ShardMap::unsharded());
-    Replica::new(own, generation, Arc::new(cluster), CONFIG, 0)
+    Node::new(Replica::new(own, generation, Arc::new(cluster), CONFIG, 0))
 }
 
 fn messages() -> Vec<Vec<u8>> {
-    let mut replica = replica(0);
-    let [(first, after), (second, _)] = [1, 2].map(|n| {
+    let mut node = node(0);
+    node.tick(CONFIG.bootstrap_ms);
+    let [mut batch, second] = [1, 2].map(|n| {
         let key = Key::new(&format!("k{n}")).unwrap();
         let value = Content::Value(Value::new("[1,2.50]").unwrap());
-        let written = replica.write(key, value, &Metadata::default(), 2_000 + n);
+        let written = node.at(2_000 + n).write(&key, value, &Metadata::default());
         written.expect("an unsharded replica owns all keys")
     });
-    let batch = WriteBatch {
-        writer: first.id().writer,
-        previous_timestamp: after,
-        writes: vec![first, second],
-    };
+    batch.writes.extend(second.writes);
     let request = RepairRequest {
-        from: replica.identity(),
+        from: node.replica.identity(),
         number: 1,
         page_bytes: None,
         query: RepairQuery::Writes {
@@ -78,8 +77,7 @@ fn messages() -> Vec<Vec<u8>> {
             full: false,
         },
     };
-    let wall = replica.wall_time(5_000, 0);
-    let heartbeat = replica.heartbeat(ServingStatus::Serving, wall);
+    let heartbeat = node.heartbeat(wall(5_000));
     let map = ShardMap::initial((0..4).map(member), 2).unwrap();
     let forward = ForwardRequest {
         from: member(0).address(),
@@ -175,22 +173,23 @@ fn check_canonical<T: FromStr + Display>(text: &str) -> Result<(), TestCaseError
 /// Delivers a peer's messages to a replica and runs the replica's timers. Checks that the replica
 /// still accepts a write.
 fn check_replica_survives(messages: &[Vec<u8>]) -> Result<(), TestCaseError> {
-    let mut replica = replica(1);
+    let mut node = node(1);
+    node.clocks.wall_ms = 5_000;
     for bytes in messages {
         if let Ok(heartbeat) = wire::decode::<Heartbeat>(bytes) {
-            replica.receive_heartbeat(Arc::new(heartbeat), 10);
+            node.hear(Arc::new(heartbeat), 10);
         }
         if let Ok(batch) = wire::decode(bytes).and_then(WriteBatch::validate) {
-            replica.deliver(batch);
+            node.deliver(batch);
         }
     }
-    for now in [300, 600, 5_000] {
-        replica.next_repair(now);
-        let wall = replica.wall_time(5_000 + now, now);
-        replica.tick(now, wall);
+    // By the last tick, the node has stopped waiting for the data of its silent peer.
+    for now in [300, 600, 5_000, 40_000] {
+        node.lose_repairs(now);
+        node.tick(now);
     }
     let key = Key::new("k").unwrap();
-    let write = replica.write(key, Content::Tombstone, &Metadata::default(), 9_000);
+    let write = node.write(&key, Content::Tombstone, &Metadata::default());
     prop_assert!(write.is_some());
     Ok(())
 }

@@ -11,7 +11,6 @@ mod origins;
 mod outages;
 mod patches;
 mod repairs;
-mod time;
 mod watching;
 
 use causet::core::Millis;

@@ -6,11 +6,12 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
 use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, NodeState, Occurrence};
+use crate::core::replica::ReplicaEvent;
 use crate::core::request::ClientRefusal;
 use crate::core::write::PushedWrite;
 use crate::messages::causality::{
-    ClientChannel, ClientRequest, EvictKeys, NodeStatus, ReadStatus, ReadWaiver, StoreLimitCrossed,
-    StoreUsageChanged,
+    ClientChannel, ClientRequest, EvictKeys, NodeStatus, PersistTick, ReadStatus, ReadWaiver,
+    StoreLimitCrossed, StoreUsageChanged,
 };
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
@@ -22,21 +23,22 @@ use crate::metrics::as_gauge;
 
 impl Causality {
     /// Has the gate process an event, and performs all effects before the replica changes again.
-    pub(super) fn pass_to_gate(&mut self, event: GateEvent<ClientChannel>) {
+    pub(super) fn pass_to_gate(
+        &mut self,
+        event: GateEvent<ClientChannel>,
+        ctx: &mut Context<Self>,
+    ) {
         let mut node = NodeState {
-            status: self.status(),
             room: self.mailbox_room(),
-            has_tombstone_room: !self.tombstones_full,
             now: self.now(),
             raw_wall_ms: self.parts.wall.now_ms(),
             replica: &mut self.replica,
-            disk: self.persistence.as_mut(),
         };
         self.gate.handle(event, &mut node);
         while let Some(effect) = self.gate.next_effect() {
-            self.perform(effect);
+            self.perform(effect, ctx);
         }
-        self.report_level();
+        self.update_level_gauge();
         let metrics = &self.parts.metrics;
         metrics
             .parked_requests
@@ -57,7 +59,7 @@ impl Causality {
         if self.gate.waiting_requests() == 0 {
             return;
         }
-        self.pass_to_gate(GateEvent::Timer);
+        self.pass_to_gate(GateEvent::Timer, ctx);
         let Some(due) = self.gate.next_deadline(&self.replica) else {
             return;
         };
@@ -79,7 +81,7 @@ impl Causality {
         self.deadline_timer = Some((due, timer));
     }
 
-    fn perform(&mut self, effect: GateEffect<ClientChannel>) {
+    fn perform(&mut self, effect: GateEffect<ClientChannel>, ctx: &mut Context<Self>) {
         super::write_tap::report(&effect, || self.wall_time());
         let edges = &self.parts.edges;
         let metrics = &self.parts.metrics;
@@ -109,6 +111,8 @@ impl Causality {
             GateEffect::Evicted(evictions) => self.commit_evictions(evictions),
             GateEffect::ApplyWrites(writes) => edges.apply_writes.tell(ApplyWrites { writes }),
             GateEffect::ApplyPage(page) => edges.apply_page.tell(ApplyPage { page }),
+            GateEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
+            GateEffect::PublishLevel => self.pass_to_replica(ReplicaEvent::LevelRaised, ctx),
             GateEffect::Count(Occurrence::Parked) => metrics.requests_parked.inc(),
             GateEffect::Count(Occurrence::ParkingFull) => metrics.parked_overflows.inc(),
             GateEffect::Count(Occurrence::LostWrites) => {
@@ -130,9 +134,8 @@ impl Causality {
         });
         edges.push_write.tell(PushWrite {
             pushed: commit.pushed,
-            recipients: self.shard_peers.clone(),
+            recipients: self.replica.push_recipients().clone(),
         });
-        self.schedule_persist();
     }
 
     /// Sends this node's evictions to `Store`, and to the keys' other owners.
@@ -142,10 +145,9 @@ impl Causality {
         let writes = evictions.iter().map(|it| it.write.clone()).collect();
         edges.apply_evictions.tell(ApplyEvictions { writes });
         for pushed in evictions {
-            let recipients = self.shard_peers.clone();
+            let recipients = self.replica.push_recipients().clone();
             edges.push_write.tell(PushWrite { pushed, recipients });
         }
-        self.schedule_persist();
     }
 }
 
@@ -170,7 +172,7 @@ impl Handler<Mail<ClientRequest>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ClientRequest>, ctx: &mut Context<Self>) {
-        self.pass_to_gate(GateEvent::Request(mail.open()));
+        self.pass_to_gate(GateEvent::Request(mail.open()), ctx);
         self.check_deadlines(ctx);
     }
 }
@@ -178,18 +180,18 @@ impl Handler<Mail<ClientRequest>> for Causality {
 impl Handler<Mail<WriteChecked>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<WriteChecked>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<WriteChecked>, ctx: &mut Context<Self>) {
         let WriteChecked { check, verdict } = mail.open();
-        self.pass_to_gate(GateEvent::Checked(check, verdict));
+        self.pass_to_gate(GateEvent::Checked(check, verdict), ctx);
     }
 }
 
 impl Handler<Mail<StoreLimitCrossed>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<StoreLimitCrossed>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<StoreLimitCrossed>, ctx: &mut Context<Self>) {
         let StoreLimitCrossed { full } = mail.open();
-        self.pass_to_gate(GateEvent::StoreFull(full));
+        self.pass_to_gate(GateEvent::StoreFull(full), ctx);
         let state = if full {
             "full"
         } else {
@@ -202,18 +204,18 @@ impl Handler<Mail<StoreLimitCrossed>> for Causality {
 impl Handler<Mail<StoreUsageChanged>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<StoreUsageChanged>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<StoreUsageChanged>, ctx: &mut Context<Self>) {
         let StoreUsageChanged { room, entries } = mail.open();
-        self.store_entries = entries;
-        self.pass_to_gate(GateEvent::StoreRoom(room));
+        self.pass_to_replica(ReplicaEvent::StoreCounted(entries), ctx);
+        self.pass_to_gate(GateEvent::StoreRoom(room), ctx);
     }
 }
 
 impl Handler<Mail<EvictKeys>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<EvictKeys>, _: &mut Context<Self>) {
-        self.pass_to_gate(GateEvent::Evict(mail.open().keys));
+    fn handle(&mut self, mail: Mail<EvictKeys>, ctx: &mut Context<Self>) {
+        self.pass_to_gate(GateEvent::Evict(mail.open().keys), ctx);
     }
 }
 
@@ -231,8 +233,8 @@ impl Handler<Mail<ReadStatus>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadStatus>, _: &mut Context<Self>) {
         let _ = mail.open().reply.send(NodeStatus {
-            serving: self.status(),
-            is_disk_hung: self.is_disk_hung(),
+            serving: self.replica.status(),
+            is_disk_hung: self.replica.is_disk_hung(),
             level: self.replica.offered_level(),
         });
     }

@@ -4,6 +4,7 @@ use actix::{Context, Handler};
 
 use super::Causality;
 use crate::core::id::writer::Member;
+use crate::core::replica::ReplicaEvent;
 use crate::messages::causality::{AwaitCopies, PushAcknowledged};
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::ExpeditePushes;
@@ -38,7 +39,7 @@ impl Handler<Mail<AwaitCopies>> for Causality {
         self.copy_waiters.push(mail.open());
         self.update_copy_waiters();
         let edges = &self.parts.edges;
-        let recipients = self.shard_peers.clone();
+        let recipients = self.replica.push_recipients().clone();
         edges.expedite_pushes.tell(ExpeditePushes { recipients });
     }
 }
@@ -46,12 +47,9 @@ impl Handler<Mail<AwaitCopies>> for Causality {
 impl Handler<Mail<PushAcknowledged>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PushAcknowledged>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<PushAcknowledged>, ctx: &mut Context<Self>) {
         let PushAcknowledged { peer, writer, upto } = mail.open();
-        self.replica
-            .record_push_ack(Member::new(peer), writer, upto);
-        if !self.copy_waiters.is_empty() {
-            self.update_copy_waiters();
-        }
+        let peer = Member::new(peer);
+        self.pass_to_replica(ReplicaEvent::PushAcknowledged(peer, writer, upto), ctx);
     }
 }

@@ -4,6 +4,7 @@
 use actix::{Context, Handler};
 
 use super::Causality;
+use crate::core::replica::ReplicaEvent;
 use crate::messages::causality::DigestComputed;
 use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
@@ -13,9 +14,8 @@ impl Causality {
     /// the start and end of the merge, and updates the gauges for merges and for the vector clock's
     /// size.
     ///
-    /// `has_merged` is true if a merge has just completed. This function then schedules a
-    /// checkpoint.
-    pub(super) fn report_merge(&mut self, has_merged: bool) {
+    /// `has_merged` is true if a merge has just completed.
+    pub(super) fn report_merge(&self, has_merged: bool) {
         let metrics = &self.parts.metrics;
         let is_pending = self.replica.pending_merge().is_some();
         if is_pending && metrics.merge_pending.get() == 0 {
@@ -27,7 +27,6 @@ impl Causality {
         if has_merged {
             log::info!("the merge is complete");
             metrics.merges.inc();
-            self.schedule_persist();
         }
     }
 
@@ -53,8 +52,8 @@ impl Causality {
 impl Handler<Mail<DigestComputed>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<DigestComputed>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<DigestComputed>, ctx: &mut Context<Self>) {
         let DigestComputed(digest) = mail.open();
-        self.replica.set_digest(digest);
+        self.pass_to_replica(ReplicaEvent::DigestComputed(digest), ctx);
     }
 }

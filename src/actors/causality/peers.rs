@@ -5,22 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::gate::GateEvent;
 use crate::core::id::writer::Member;
-use crate::core::wire::{Level, PushRefusal, PushResponse, ServingStatus, WriteBatch};
+use crate::core::replica::ReplicaEvent;
 use crate::messages::causality::{DeliverBatch, PeerReported};
-use crate::messages::mailbox::{Mail, Reply};
+use crate::messages::mailbox::Mail;
 use crate::messages::peers::{LinkChanged, PushesDelayed};
-use crate::messages::store::AcknowledgePush;
 use crate::metrics::as_gauge;
 
-/// The facts that the log, the metrics or `View` already have.
+/// The facts that the log or the metrics already have.
 #[derive(Debug, Default)]
 pub(super) struct Reported {
-    /// The level that the metrics and the next checkpoint show.
-    pub(super) level: Level,
-    /// The value of the last `BootstrapChanged` sent to `View`.
-    pub(super) is_bootstrapped: bool,
     /// The peers that have applied the same writes as this node but hold different values.
     pub(super) differing: BTreeSet<Member>,
     pub(super) down: BTreeSet<Member>,
@@ -38,33 +32,6 @@ pub(super) struct Reported {
 }
 
 impl Causality {
-    /// Returns why this node refuses a batch that a peer has pushed, or `None` if it accepts it.
-    fn push_refusal(&mut self, batch: &WriteBatch) -> Option<PushRefusal> {
-        match self.status() {
-            ServingStatus::Removed | ServingStatus::Stopping => Some(PushRefusal::NotServing),
-            ServingStatus::Starting | ServingStatus::Serving => {
-                let has_room = self.mailbox_room() > 0 && self.claim_room_for_peer(&batch.writes);
-                (!has_room).then_some(PushRefusal::Overloaded)
-            }
-        }
-    }
-
-    /// Handles a batch of writes from a peer. Applies each write whose dependencies are met, and
-    /// buffers the others. `Store` acknowledges the batch once the applied writes are persisted.
-    fn deliver(&mut self, batch: WriteBatch, reply: Reply<PushResponse>) {
-        let writer = batch.writer;
-        let delivery = self.replica.deliver(batch);
-        let metrics = &self.parts.metrics;
-        metrics.writes_parked.inc_by(delivery.waiting as u64);
-        metrics.writes_dropped.inc_by(delivery.dropped as u64);
-        metrics.writes_delivered.inc_by(delivery.ready.len() as u64);
-        self.pass_to_gate(GateEvent::Delivered(delivery.ready));
-        self.update_buffer_gauges();
-        let response = PushResponse::Admitted(self.replica.applied_upto(writer));
-        let acknowledge = AcknowledgePush { response, reply };
-        self.parts.edges.acknowledge_push.tell(acknowledge);
-    }
-
     pub(super) fn update_buffer_gauges(&self) {
         let buffer = self.replica.buffer();
         let metrics = &self.parts.metrics;
@@ -78,21 +45,21 @@ impl Handler<Mail<DeliverBatch>> for Causality {
 
     fn handle(&mut self, mail: Mail<DeliverBatch>, ctx: &mut Context<Self>) {
         let DeliverBatch { batch, reply } = mail.open();
-        if let Some(refusal) = self.push_refusal(&batch) {
-            let _ = reply.send(PushResponse::Refused(refusal));
-        } else {
-            self.deliver(batch, reply);
-            self.gather_for_persist(ctx);
-        }
+        let event = ReplicaEvent::Pushed {
+            batch,
+            has_room: self.mailbox_room() > 0,
+            reply,
+        };
+        self.pass_to_replica(event, ctx);
     }
 }
 
 impl Handler<Mail<LinkChanged>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<LinkChanged>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<LinkChanged>, ctx: &mut Context<Self>) {
         let LinkChanged { peer, status } = mail.open();
-        self.replica.set_link(Member::new(peer), status);
+        self.pass_to_replica(ReplicaEvent::LinkChanged(Member::new(peer), status), ctx);
         // A peer's series are dropped when its link stops.
         self.reported.clock_ahead_ms.remove(&Member::new(peer));
     }
@@ -101,9 +68,12 @@ impl Handler<Mail<LinkChanged>> for Causality {
 impl Handler<Mail<PushesDelayed>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PushesDelayed>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<PushesDelayed>, ctx: &mut Context<Self>) {
         let PushesDelayed { peer, arriving } = mail.open();
-        self.replica.set_arriving(Member::new(peer), arriving);
+        self.pass_to_replica(
+            ReplicaEvent::PushesDelayed(Member::new(peer), arriving),
+            ctx,
+        );
     }
 }
 
@@ -113,16 +83,7 @@ impl Handler<Mail<PeerReported>> for Causality {
     fn handle(&mut self, mail: Mail<PeerReported>, ctx: &mut Context<Self>) {
         let heartbeat = mail.open().heartbeat;
         self.update_clock_gauges(heartbeat.from.member, heartbeat.raw_wall_ms);
-        let shares_slots = self.replica.shares_slots(&heartbeat.report);
-        self.replica.receive_heartbeat(heartbeat, self.now());
-        self.report_level();
-        if self.gate.awaits_time() {
-            self.check_deadlines(ctx);
-        }
-        if shares_slots || !self.reported.is_bootstrapped {
-            self.update_copy_waiters();
-            self.start_repair();
-        }
-        self.answer_waiters();
+        self.pass_to_replica(ReplicaEvent::PeerReported(heartbeat), ctx);
+        self.update_level_gauge();
     }
 }

@@ -22,15 +22,7 @@ impl Causality {
     pub(super) fn answer_waiters(&mut self) {
         let waiting = std::mem::take(&mut self.waiters.0);
         for (condition, since, reply) in waiting {
-            let holds = match condition {
-                ClusterCondition::AllHeardFrom => {
-                    self.replica.all_up(|peer| peer.received_at >= since)
-                }
-                ClusterCondition::MapActive(map) => self.replica.is_map_active_everywhere(map),
-                ClusterCondition::WritesReplicated => self.replica.is_replicated_everywhere(),
-                ClusterCondition::LevelReached(level) => self.replica.is_level_everywhere(level),
-            };
-            if holds {
+            if self.replica.holds(condition, since) {
                 let _ = reply.send(());
             } else if !reply.is_closed() {
                 self.waiters.0.push((condition, since, reply));

@@ -1,30 +1,16 @@
-//! Reads the wall time. After a start or a clock jump, the node checks its clock against the times
-//! in its peers' heartbeats. The gate holds requests until this check ends (protocol §15).
+//! Reports the clocks and timestamps that disagree with the node's wall time (protocol §15).
 
 use std::time::Duration;
 
 use super::Causality;
-use crate::core::clock::wall_time::{TimeSupport, WallTime};
-use crate::core::id::timestamp::Timestamp;
+use crate::core::clock::wall_time::WallTime;
 use crate::core::id::writer::Member;
-use crate::core::metadata::Metadata;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Returns the wall time to use. This is normally the node's own clock. If a majority of
-    /// members agree on a different time, it is their time.
-    pub(super) fn wall_time(&mut self) -> WallTime {
-        self.replica.wall_time(self.parts.wall.now_ms(), self.now())
-    }
-
-    /// Returns the time that decides which values have expired, for a read that carries no
-    /// metadata. While the node is still checking its clock against its peers, returns zero, so
-    /// that no value counts as expired.
-    pub(super) fn expiry_time(&mut self) -> Timestamp {
-        match self.wall_time() {
-            wall if wall.support == TimeSupport::Pending => Timestamp::ZERO,
-            wall => self.replica.time_for(&Metadata::default(), wall),
-        }
+    /// Returns the wall time at which the gate has handled its latest request.
+    pub(super) fn wall_time(&self) -> WallTime {
+        self.replica.last_wall_time()
     }
 
     /// Reports whether this node uses the time of a majority of members instead of its own clock.
@@ -48,16 +34,10 @@ impl Causality {
 
     /// Reports timestamps that are further ahead than any tolerated clock explains. They stem from
     /// a clock that was wrong, and make values expire early (protocol §15).
-    pub(super) fn report_timestamps_ahead(&self, wall: WallTime) {
-        let ahead_ms = self.replica.timestamps_ahead_ms(wall.ms);
-        let is_ahead = ahead_ms > self.parts.config.replica.max_drift_ms;
-        let seconds = if is_ahead {
-            ahead_ms.div_ceil(1_000)
-        } else {
-            0
-        };
+    pub(super) fn report_timestamps_ahead(&self, ahead_ms: Option<u64>) {
+        let seconds = ahead_ms.map_or(0, |ms| ms.div_ceil(1_000));
         let gauge = &self.parts.metrics.timestamps_ahead;
-        if is_ahead && gauge.get() == 0 {
+        if ahead_ms.is_some() && gauge.get() == 0 {
             log::warn!("timestamps are {seconds} s ahead of the clock; values may expire early");
         }
         gauge.set(crate::metrics::as_gauge(seconds));

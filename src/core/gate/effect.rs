@@ -64,6 +64,11 @@ pub enum GateEffect<C> {
     ApplyWrites(Vec<Write>),
     /// Has the store apply a page of a repair.
     ApplyPage(RepairPage),
+    /// Queues the replica's `CheckpointTick` behind the waiting requests, so that one checkpoint
+    /// covers them all.
+    RequestCheckpoint,
+    /// Passes `LevelRaised` to the replica. No effect follows this one.
+    PublishLevel,
     /// Counts an occurrence in the metrics.
     Count(Occurrence),
 }

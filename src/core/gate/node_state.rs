@@ -3,23 +3,16 @@
 use crate::core::Millis;
 use crate::core::clock::wall_time::WallTime;
 use crate::core::replica::Replica;
-use crate::core::replica::persistence::PersistSchedule;
 use crate::core::request::ClientRefusal;
 use crate::core::wire::ServingStatus;
 
 /// The time, and the parts of the node that the gate consults or changes.
 #[derive(Debug)]
 pub struct NodeState<'a> {
-    /// Checks dependencies, and assigns write IDs.
+    /// Checks dependencies, assigns write IDs, and accounts for the room on the disk.
     pub replica: &'a mut Replica,
-    /// Accounts for the room on the disk. `None` if the node has no data directory.
-    pub disk: Option<&'a mut PersistSchedule>,
-    /// Only a node that is serving admits requests.
-    pub status: ServingStatus,
     /// The number of further requests for which the store and the links have room.
     pub room: usize,
-    /// True while the tombstones are within their budget.
-    pub has_tombstone_room: bool,
     /// The monotonic time.
     pub now: Millis,
     /// The reading of the node's own wall clock, in milliseconds.
@@ -33,7 +26,7 @@ impl NodeState<'_> {
 
     /// Returns the refusal for all requests, unless the node is serving.
     pub(super) fn status_refusal(&self) -> Option<ClientRefusal> {
-        match self.status {
+        match self.replica.status() {
             ServingStatus::Serving => None,
             ServingStatus::Starting => Some(ClientRefusal::Starting),
             ServingStatus::Removed => Some(ClientRefusal::Removed),

@@ -22,7 +22,6 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, WriteId};
 use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
-use crate::core::replica::persistence::ValueSource;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
 use crate::core::store::{EvictablePrefixes, RepairPage, WritePlan, put_weight_max};
 use crate::core::wire::Level;
@@ -46,6 +45,14 @@ pub(super) struct WriteContext<'a, 'n, C> {
     pub(super) node: &'a mut NodeState<'n>,
     pub(super) effects: &'a mut Effects<C>,
     pub(super) wall: WallTime,
+}
+
+impl<C> WriteContext<'_, '_, C> {
+    fn request_checkpoint(&mut self) {
+        if self.node.replica.mark_dirty() {
+            self.effects.push(GateEffect::RequestCheckpoint);
+        }
+    }
 }
 
 impl<C: ReplyChannel> Writing<C> {
@@ -148,6 +155,7 @@ impl<C: ReplyChannel> Writing<C> {
             }
         }
         context.effects.push(GateEffect::Evicted(evictions));
+        context.request_checkpoint();
     }
 
     /// Passes the writes of peers on to the store.
@@ -296,6 +304,7 @@ impl<C: ReplyChannel> Writing<C> {
             patch,
         }));
         self.room.reserve(reserved_bytes);
+        context.request_checkpoint();
     }
 }
 
@@ -305,7 +314,7 @@ fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &N
     let entries = metadata.deps.clock.len();
     let bytes = match &write.change {
         Change::Put(value) => put_weight_max(&write.key, value, entries),
-        Change::Delete if node.has_tombstone_room => 0,
+        Change::Delete if node.replica.has_tombstone_room() => 0,
         _ if plan.added_bytes == 0 => 0,
         _ => plan.added_bytes + (entries + plan.patch.causes.len()) * Write::DEPENDENCY_WEIGHT,
     };
@@ -316,7 +325,7 @@ fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &N
 fn claim_disk_for_copy(plan: &PatchPlan, node: &mut NodeState<'_>) -> Option<ClientRefusal> {
     let copy = plan.leases.iter().find_map(|(_, copy)| copy.as_ref())?;
     let sizes = std::iter::once(copy.size());
-    let has_room = node.disk.as_mut()?.claim_room(ValueSource::Client, sizes);
+    let has_room = node.replica.claim_disk(sizes);
     (!has_room).then_some(ClientRefusal::StoreFull)
 }
 

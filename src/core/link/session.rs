@@ -361,9 +361,7 @@ mod tests {
     use crate::core::link::LinkRules;
     use crate::core::membership::cluster::ClusterState;
     use crate::core::sharding::map::ShardMap;
-    use crate::core::testing::{
-        batch, bootstrapped, heartbeat, member, write_after, write_id, writer,
-    };
+    use crate::core::testing::{batch, heartbeat, member, replica, write_after, write_id, writer};
     use crate::core::wire::{LIVES_VERSION, PushResponse};
     use crate::core::write::PushedWrite;
 
@@ -384,7 +382,7 @@ mod tests {
 
     impl End {
         fn new(own: u16) -> Self {
-            let heartbeat = Heartbeat::clone(&heartbeat(&bootstrapped(own, &[3 - own]), 10));
+            let heartbeat = Heartbeat::clone(&heartbeat(&replica(own, &[3 - own]), 10));
             let rules = LinkRules {
                 break_ms: 500,
                 outage_long_ms: 1_000,

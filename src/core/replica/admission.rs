@@ -301,11 +301,11 @@ mod tests {
     use super::*;
     use crate::core::membership::cluster::ClusterState;
     use crate::core::replica::Replica;
+    use crate::core::replica::tests::bootstrapped;
     use crate::core::sharding::map::ShardMap;
     use crate::core::sharding::slots::SlotSet;
     use crate::core::testing::{
-        CONFIG, batch, bootstrapped, heartbeat, member, replica, wall, write_after, write_id,
-        writer,
+        CONFIG, batch, heartbeat, member, replica, wall, write_after, write_id, writer,
     };
     use crate::core::write::{Content, Value, Write};
 

@@ -225,7 +225,8 @@ fn possible_slots(peers: &Peers, member: Member) -> SlotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, heartbeat, member, replica};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{heartbeat, member, replica};
 
     #[test]
     fn the_slots_of_a_node_without_peers_start_empty_after_the_wait() {

@@ -39,7 +39,7 @@ pub enum CatchUpStatus {
 
 /// Follows a [`Replica`] from its start until it has caught up.
 #[derive(Debug)]
-pub struct CatchUp {
+pub(super) struct CatchUp {
     started_at: Millis,
     peers: BTreeMap<Member, PeerProgress>,
     status: CatchUpStatus,
@@ -68,7 +68,7 @@ struct Goal {
 
 impl CatchUp {
     /// Returns the state of a node that starts at `now`.
-    pub fn new(now: Millis) -> Self {
+    pub(super) fn new(now: Millis) -> Self {
         Self {
             started_at: now,
             peers: BTreeMap::new(),
@@ -77,15 +77,13 @@ impl CatchUp {
     }
 
     /// Returns the result of the last [`update`](Self::update).
-    pub fn status(&self) -> &CatchUpStatus {
+    pub(super) fn status(&self) -> &CatchUpStatus {
         &self.status
     }
 
-    /// Compares `replica` with its peers' reports. Call it once per heartbeat interval.
-    pub fn update(&mut self, replica: &Replica, now: Millis) {
-        if self.status == CatchUpStatus::CaughtUp {
-            return;
-        }
+    /// Compares `replica` with its peers' reports.
+    pub(super) fn update(&mut self, replica: &Replica, now: Millis) {
+        debug_assert_ne!(self.status, CatchUpStatus::CaughtUp, "the result is final");
         self.peers.retain(|it, _| replica.cluster().is_member(*it));
         for member in replica.peers.others() {
             let peer = self.peers.entry(member).or_default();

@@ -99,7 +99,7 @@ impl Replica {
     }
 
     /// Makes heartbeats report only the state passed to [`mark_persisted`](Self::mark_persisted).
-    pub fn enable_persistence(&mut self) {
+    pub(super) fn enable_persistence(&mut self) {
         let empty_report = || {
             Arc::new(ProgressReport {
                 status: ServingStatus::Starting,
@@ -132,12 +132,12 @@ impl Replica {
     }
 
     /// Records that the checkpoint with this report is durable, so heartbeats may carry the report.
-    pub fn mark_persisted(&mut self, report: Arc<ProgressReport>) {
+    pub(super) fn mark_persisted(&mut self, report: Arc<ProgressReport>) {
         self.persisted_report = Some(report);
     }
 
     /// Records that the data directory has the format of `level`.
-    pub fn mark_level_persisted(&mut self, level: Level) {
+    pub(super) fn mark_level_persisted(&mut self, level: Level) {
         self.levels.mark_persisted(level);
     }
 

@@ -8,14 +8,15 @@
 //! falls behind. Whenever the peer then confirms more, the oldest write that it lacks is younger
 //! than the last one that it has, so that write's timestamp moves the estimate forward.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::held_slots::HeldSlots;
 use super::peers::Peers;
 use crate::core::Millis;
-use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, WriteId, Writer};
+use crate::core::id::{Address, Key};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::placement::slot_of;
 
@@ -30,6 +31,8 @@ struct Lag {
 /// The peers' acknowledgements of this node's writes.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
+    /// The peers to which this node pushes its writes.
+    recipients: Arc<BTreeSet<Address>>,
     /// For each peer, the writer and timestamp of the latest write that it has acknowledged.
     push_acks: BTreeMap<Member, (Writer, Timestamp)>,
     /// The peers that lacked some of this node's writes at the last tick.
@@ -37,6 +40,14 @@ pub(super) struct Copies {
 }
 
 impl Copies {
+    pub(super) fn set_recipients(&mut self, recipients: BTreeSet<Address>) {
+        self.recipients = Arc::new(recipients);
+    }
+
+    pub(super) fn recipients(&self) -> &Arc<BTreeSet<Address>> {
+        &self.recipients
+    }
+
     /// Records that the peer `by` has acknowledged all writes up to `upto` that this node made as
     /// `writer`.
     pub(super) fn record_push_ack(&mut self, by: Member, writer: Writer, upto: Timestamp) {
@@ -77,7 +88,7 @@ impl Copies {
     }
 
     /// Returns for how many milliseconds each of `receivers` has lacked a write that this replica
-    /// accepted. Call it at every tick; the results are up to one tick too low.
+    /// accepted. The results are up to one tick too low.
     pub(super) fn measure_lags(
         &mut self,
         peers: &Peers,

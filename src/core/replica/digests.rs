@@ -121,8 +121,9 @@ impl Digests {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::replica::tests::bootstrapped;
     use crate::core::sharding::slots::SlotSet;
-    use crate::core::testing::{bootstrapped, heartbeat, member, wall};
+    use crate::core::testing::{heartbeat, member, wall};
 
     #[test]
     fn a_digest_is_due_once_the_clocks_have_been_quiet_and_only_until_it_is_known() {

@@ -306,9 +306,10 @@ impl HeldSlots {
 mod tests {
     use super::*;
     use crate::core::replica::Replica;
+    use crate::core::replica::tests::bootstrapped;
     use crate::core::sharding::map::MapOrigin;
     use crate::core::testing::{
-        batch, bootstrapped, heartbeat, member, replica, wall, write_after, write_id, writer,
+        batch, heartbeat, member, replica, wall, write_after, write_id, writer,
     };
 
     fn holding(slots: &SlotSet) -> HeldSlots {

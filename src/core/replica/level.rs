@@ -24,6 +24,8 @@ use crate::core::write::cell::CellChange;
 #[derive(Debug)]
 pub(super) struct Levels {
     level: Level,
+    /// The level at the start, or at the last [`Levels::take_rise`].
+    published: Level,
     /// The level whose format the data directory has. `None` without a directory.
     persisted: Option<Level>,
     /// The level of the settings.
@@ -39,6 +41,7 @@ impl Levels {
     pub(super) fn new() -> Self {
         Self {
             level: Level::Plain,
+            published: Level::Plain,
             persisted: None,
             configured: Level::Plain,
             oldest_version: Some(u8::MAX),
@@ -50,6 +53,7 @@ impl Levels {
     pub(super) fn resumed(level: Level, has_writes: bool) -> Self {
         Self {
             level,
+            published: level,
             persisted: Some(level),
             configured: Level::Plain,
             oldest_version: (!has_writes).then_some(u8::MAX),
@@ -154,6 +158,18 @@ impl Levels {
         self.persisted = Some(level);
     }
 
+    /// True if the level has risen since the last [`Levels::take_rise`].
+    pub(super) fn has_risen(&self) -> bool {
+        self.level != self.published
+    }
+
+    /// Returns the level, once after each rise.
+    pub(super) fn take_rise(&mut self) -> Option<Level> {
+        let risen = self.has_risen().then_some(self.level);
+        self.published = self.level;
+        risen
+    }
+
     pub(super) fn current(&self) -> Level {
         self.level
     }
@@ -187,7 +203,8 @@ fn other_members(peers: &Peers) -> impl Iterator<Item = Member> {
 mod tests {
     use super::*;
     use crate::core::replica::Replica;
-    use crate::core::testing::{bootstrapped, heartbeat, member, replica};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{heartbeat, member, replica};
     use crate::core::wire::{LIVES_VERSION, PATCH_VERSION};
 
     fn at_level(level: Level) -> Heartbeat {
@@ -230,7 +247,7 @@ mod tests {
             assert_eq!(first.offered_level(), Level::Plain);
             let mut last = bootstrapped(3, &[1, 2]);
             if !is_last_new {
-                last.end_founding();
+                last.levels.end_founding();
             }
             hear(&mut first, &last);
             assert_eq!(first.level(), expected);
@@ -241,7 +258,7 @@ mod tests {
     fn a_node_that_has_heard_an_existing_cluster_founds_none_after_its_upgrade() {
         let mut first = bootstrapped(1, &[2]);
         let mut older = bootstrapped(2, &[1]);
-        older.end_founding();
+        older.levels.end_founding();
         hear(&mut first, &older);
         let mut restarted = bootstrapped(2, &[1]);
         hear(&mut first, &restarted);
@@ -255,7 +272,7 @@ mod tests {
         joining.review_level();
         assert_eq!(joining.offered_level(), Level::HIGHEST);
         let mut existing = bootstrapped(2, &[1]);
-        existing.end_founding();
+        existing.levels.end_founding();
         hear(&mut joining, &existing);
         assert_eq!(
             [joining.level(), joining.offered_level()],
@@ -271,7 +288,7 @@ mod tests {
     fn the_setting_is_enough_for_an_empty_node_unless_it_has_reached_an_older_one() {
         for (version, expected) in [(LIVES_VERSION, Level::Lives), (PATCH_VERSION, Level::Plain)] {
             let mut node = bootstrapped(1, &[2, 3]);
-            node.configure_level(Level::Lives);
+            node.levels.configure(Level::Lives);
             link(&mut node, 2, Some(version));
             link(&mut node, 2, None);
             assert_eq!(
@@ -288,7 +305,7 @@ mod tests {
     fn the_setting_of_a_node_with_data_waits_for_all_members() {
         let mut node = bootstrapped(1, &[2]);
         node.levels = Levels::resumed(Level::Plain, true);
-        node.configure_level(Level::Lives);
+        node.levels.configure(Level::Lives);
         link(&mut node, 2, None);
         assert_eq!(node.level(), Level::Plain);
         link(&mut node, 2, Some(LIVES_VERSION));

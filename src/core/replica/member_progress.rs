@@ -10,6 +10,20 @@ use super::stability::{PeerReports, includes_all};
 use crate::core::id::writer::Member;
 use crate::core::membership::liveness::Contact;
 use crate::core::sharding::map::MapId;
+use crate::core::wire::Level;
+
+/// A condition that a request can wait for. Members that are down are ignored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClusterCondition {
+    /// Every peer has sent a heartbeat since the request arrived.
+    AllHeardFrom,
+    /// This shard map, or a later one, is active on every member.
+    MapActive(MapId),
+    /// Every peer has all of the writes that this node has, for the keys that both nodes store.
+    WritesReplicated,
+    /// Every member has at least this level, and has persisted it if it has a disk.
+    LevelReached(Level),
+}
 
 /// How far one member is in switching to the newest shard map, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,15 +152,15 @@ pub(super) fn of_all(
 
 #[cfg(test)]
 mod tests {
+    use super::ClusterCondition;
     use std::sync::Arc;
 
     use crate::core::membership::cluster::ClusterState;
     use crate::core::replica::Replica;
+    use crate::core::replica::tests::bootstrapped;
     use crate::core::sharding::map::MapOrigin;
     use crate::core::sharding::slots::SlotSet;
-    use crate::core::testing::{
-        batch, bootstrapped, heartbeat, member, replica, wall, write_after,
-    };
+    use crate::core::testing::{batch, heartbeat, member, replica, wall, write_after};
 
     /// Returns the replica of member 1 in a three-member cluster. It considers the members in `up`
     /// to be up.
@@ -164,22 +178,22 @@ mod tests {
         let push = batch(0, vec![write_after(3, 5, &[])]);
         replica.deliver(push.clone());
         replica.receive_heartbeat(heartbeat(&peer, 10), 10);
-        assert!(!replica.is_replicated_everywhere());
+        assert!(!replica.holds(ClusterCondition::WritesReplicated, 0));
         peer.deliver(push);
         replica.receive_heartbeat(heartbeat(&peer, 10), 10);
-        assert!(replica.is_replicated_everywhere());
+        assert!(replica.holds(ClusterCondition::WritesReplicated, 0));
     }
 
     #[test]
     fn the_down_member_with_the_earliest_closed_timestamp_holds_tombstones_back() {
-        assert_eq!(with_up(&[1, 2, 3]).held_back_by(), None);
+        assert_eq!(with_up(&[1, 2, 3]).peers.held_back_by(), None);
         let mut replica = with_up(&[1]);
         for (n, closed_ms) in [(2, 50), (3, 40)] {
             let mut peer = bootstrapped(n, &[1]);
             peer.tick(10, wall(closed_ms));
             replica.receive_heartbeat(heartbeat(&peer, closed_ms), 10);
         }
-        assert_eq!(replica.held_back_by(), Some(member(3)));
+        assert_eq!(replica.peers.held_back_by(), Some(member(3)));
     }
 
     #[test]

@@ -251,7 +251,7 @@ impl Merging {
     }
 
     /// Schedules a full repair with each other owner once all owners have all writes up to the
-    /// pending mark, that is, once `stable_upto` has reached it. Call it at every tick.
+    /// pending mark, that is, once `stable_upto` has reached it.
     pub(super) fn settle(
         &mut self,
         peers: &Peers,
@@ -345,7 +345,8 @@ pub(super) fn has_missed_deletes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, member};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::member;
 
     fn at(ms: u64) -> Timestamp {
         Timestamp::from_ms(ms)

@@ -144,9 +144,8 @@ impl Arrivals<'_> {
 mod tests {
     use super::*;
     use crate::core::replica::Replica;
-    use crate::core::testing::{
-        batch, bootstrapped, connect, heartbeat, member, wall, write_after, write_id,
-    };
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{batch, connect, heartbeat, member, wall, write_after, write_id};
     use crate::core::wire::{ArrivingWrites, RepairRequest};
 
     /// Returns member 1 with steady links to members 2, 3 and 4.

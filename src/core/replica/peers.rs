@@ -313,7 +313,8 @@ impl Peers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, heartbeat, member, write_id, writer};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{heartbeat, member, write_id, writer};
 
     /// Returns the peers of member 1, which has heard member 2 at 0 ms.
     fn peers() -> Peers {

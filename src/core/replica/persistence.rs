@@ -1,7 +1,10 @@
 //! Decides when to write a checkpoint to the write-ahead log, and when to sync it (protocol §14).
 //! Also decides whether the disk has room for a value, before the replica accepts it.
 
+use std::sync::Arc;
+
 use crate::core::Millis;
+use crate::core::wire::{Level, ProgressReport};
 
 /// When checkpoints are synced to disk. This determines the durability of an acknowledged write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +39,7 @@ const REPAIR_BACKLOG_MAX: usize = 2 << 20;
 
 /// The origin of a value. Each origin has its own limit on a filling disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ValueSource {
+pub(super) enum ValueSource {
     /// A client's PUT.
     Client,
     /// A push or a repair.
@@ -47,9 +50,9 @@ pub enum ValueSource {
 /// are the way to free room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskRoom {
-    /// The limit for [`ValueSource::Client`].
+    /// The limit for clients' writes.
     pub for_clients: u64,
-    /// The limit for [`ValueSource::Peer`]. It is never the smaller one.
+    /// The limit for pushes and repairs. It is never the smaller one.
     pub for_peers: u64,
 }
 
@@ -64,6 +67,19 @@ impl DiskRoom {
     pub fn is_full(self) -> bool {
         self.for_clients <= log_bytes(0)
     }
+}
+
+/// A checkpoint that is on the disk.
+#[derive(Debug, Clone)]
+pub struct WrittenCheckpoint {
+    /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
+    pub report: Arc<ProgressReport>,
+    /// The checkpoint's level. Its format is synced, even if the checkpoint is not.
+    pub level: Level,
+    /// The room that the disk has for further values.
+    pub room: DiskRoom,
+    /// True if log compaction needs another checkpoint, even if no data changes.
+    pub is_compacting: bool,
 }
 
 /// Returns the growth of the log by a value. Compaction rewrites as many bytes as the value has.
@@ -83,7 +99,7 @@ enum Changes {
 
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
 #[derive(Debug)]
-pub struct PersistSchedule {
+pub(super) struct PersistSchedule {
     sync: SyncPolicy,
     /// `Some` while a checkpoint is being written; the flag is true if it will be synced.
     in_progress: Option<bool>,
@@ -112,7 +128,7 @@ pub struct PersistSchedule {
 
 impl PersistSchedule {
     /// Returns a schedule whose first checkpoint is due at once.
-    pub fn new(sync: SyncPolicy, now: Millis) -> Self {
+    pub(super) fn new(sync: SyncPolicy, now: Millis) -> Self {
         Self {
             sync,
             in_progress: None,
@@ -134,7 +150,7 @@ impl PersistSchedule {
     /// Makes the disk count as [behind](Self::is_behind) while more than `bytes` of values wait
     /// for it.
     #[must_use]
-    pub fn with_backlog_max(self, bytes: usize) -> Self {
+    pub(super) fn with_backlog_max(self, bytes: usize) -> Self {
         Self {
             promised_max: log_bytes(bytes),
             ..self
@@ -143,24 +159,28 @@ impl PersistSchedule {
 
     /// True while too many values wait for the disk. Their requests do not bound them, because a
     /// client may leave before its response.
-    pub fn is_behind(&self) -> bool {
+    pub(super) fn is_behind(&self) -> bool {
         self.promised_in_progress + self.promised > self.promised_max
     }
 
     /// Records that the store has got a repair page of this size.
-    pub fn record_page(&mut self, bytes: usize) {
+    pub(super) fn record_page(&mut self, bytes: usize) {
         self.repaired += bytes;
     }
 
     /// True while a repair must wait for the disk. Otherwise a copy that is faster than the disk
     /// would pile up in memory.
-    pub fn holds_repairs(&self) -> bool {
+    pub(super) fn holds_repairs(&self) -> bool {
         self.repaired_in_progress + self.repaired >= REPAIR_BACKLOG_MAX
     }
 
     /// Promises room on the disk to values of these sizes in bytes. Returns false, and promises
     /// nothing, if they do not all fit beside the values that are not written yet.
-    pub fn claim_room(&mut self, source: ValueSource, sizes: impl Iterator<Item = usize>) -> bool {
+    pub(super) fn claim_room(
+        &mut self,
+        source: ValueSource,
+        sizes: impl Iterator<Item = usize>,
+    ) -> bool {
         let room = match source {
             ValueSource::Client => self.room.for_clients,
             ValueSource::Peer => self.room.for_peers,
@@ -176,7 +196,7 @@ impl PersistSchedule {
     /// Like [`claim_room`](Self::claim_room), for a peer's values that arrive together with
     /// `deletes` deletes. Values that take no more room than those deletes always fit. Otherwise
     /// one small value could keep out the deletes that would free the disk.
-    pub fn claim_room_beside_deletes(
+    pub(super) fn claim_room_beside_deletes(
         &mut self,
         sizes: impl Iterator<Item = usize> + Clone,
         deletes: usize,
@@ -186,21 +206,21 @@ impl PersistSchedule {
     }
 
     /// Records the room that the disk has after the checkpoint in progress.
-    pub fn set_room(&mut self, room: DiskRoom) {
+    pub(super) fn set_room(&mut self, room: DiskRoom) {
         self.room = room;
         self.promised_in_progress = 0;
     }
 
     /// Records that data has changed. Returns true if the caller must schedule a call of
     /// [`begin`](Self::begin). Returns false if a checkpoint is already in progress or requested.
-    pub fn mark_dirty(&mut self) -> bool {
+    pub(super) fn mark_dirty(&mut self) -> bool {
         self.changes = Changes::Due;
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
     /// Records changes for which no client waits. Returns the time after which the caller must
     /// [end the gathering](Self::end_gathering), or `None` if they join earlier changes.
-    pub fn gather(&mut self, now: Millis) -> Option<Millis> {
+    pub(super) fn gather(&mut self, now: Millis) -> Option<Millis> {
         if self.changes != Changes::None {
             return None;
         }
@@ -209,13 +229,13 @@ impl PersistSchedule {
     }
 
     /// Like [`mark_dirty`](Self::mark_dirty) if changes are being gathered; otherwise false.
-    pub fn end_gathering(&mut self) -> bool {
+    pub(super) fn end_gathering(&mut self) -> bool {
         self.changes == Changes::Gathering && self.mark_dirty()
     }
 
     /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
     /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
-    pub fn begin(&mut self, now: Millis) -> Option<bool> {
+    pub(super) fn begin(&mut self, now: Millis) -> Option<bool> {
         self.is_requested = false;
         if self.in_progress.is_some() {
             return None;
@@ -239,7 +259,7 @@ impl PersistSchedule {
 
     /// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
     /// clock would also count the time for which the process was paused.
-    pub fn tick(&mut self, period_ms: Millis, now: Millis) {
+    pub(super) fn tick(&mut self, period_ms: Millis, now: Millis) {
         if self.in_progress.is_some() {
             self.waited_ms = (self.waited_ms + period_ms).min(now - self.started_at);
         }
@@ -247,14 +267,14 @@ impl PersistSchedule {
 
     /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
     /// room, and its node already refuses values.
-    pub fn is_hung(&self) -> bool {
+    pub(super) fn is_hung(&self) -> bool {
         self.waited_ms >= DISK_HUNG_AFTER_MS && !self.room.is_full()
     }
 
     /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may
     /// report the checkpoint to peers as persisted, and whether data has changed since the
     /// checkpoint began.
-    pub fn finish(&mut self) -> (bool, bool) {
+    pub(super) fn finish(&mut self) -> (bool, bool) {
         let synced = self.in_progress.take().unwrap_or_default();
         self.is_unsynced = !synced;
         self.waited_ms = 0;

@@ -8,16 +8,16 @@ use crate::core::write::{PushedWrite, Write};
 
 /// The result of delivering a batch of pushed writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Delivery {
+pub(super) struct Delivery {
     /// The writes that the store has to apply, in order. Each write comes after its dependencies.
-    pub ready: Vec<Write>,
+    pub(super) ready: Vec<Write>,
     /// The number of writes in the batch that were buffered, because earlier writes are still
     /// missing.
-    pub waiting: usize,
+    pub(super) waiting: usize,
     /// The number of writes that were dropped because they arrived too late or the buffer was full.
     /// A write is too late if it is at or below the closed timestamp. The replica fetches them
     /// later.
-    pub dropped: usize,
+    pub(super) dropped: usize,
 }
 
 /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the

@@ -1,11 +1,13 @@
-//! The questions that callers ask a [`Replica`]. Each goes to the parts that can answer it.
+//! The read-only methods of a [`Replica`]. Each goes to the parts that can answer it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::admission::{Admission, AdmitError, AwaitedWrite, DependencyCheck, RequestScope};
 use super::buffer::CausalBuffer;
-use super::member_progress::MemberProgress;
+use super::catch_up::CatchUpStatus;
+use super::member_progress::{ClusterCondition, MemberProgress};
+use super::persistence::PersistSchedule;
 use super::short_wait::ShortWait;
 use super::stability::PeerReports;
 use super::{Replica, availability, member_progress};
@@ -16,16 +18,15 @@ use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
-use crate::core::id::{Key, ShardId};
+use crate::core::id::{Address, Key, ShardId};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
-use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::PatchContext;
 use crate::core::watch::{Cursor, FeedProgress, ResetReason, RunId};
-use crate::core::wire::{Level, ProgressReport};
+use crate::core::wire::{Level, ProgressReport, ServingStatus};
 use crate::core::write::Dependencies;
 
 /// Client requests.
@@ -41,7 +42,7 @@ impl Replica {
     }
 
     /// True if a request can stop waiting for this dependency.
-    pub fn is_met(&self, scope: RequestScope, awaited: &AwaitedWrite) -> bool {
+    pub(in crate::core) fn is_met(&self, scope: RequestScope, awaited: &AwaitedWrite) -> bool {
         self.dependency_check().is_met(scope, awaited)
     }
 
@@ -62,7 +63,7 @@ impl Replica {
 
     /// Returns how long a request should wait for the dependencies `missing`, or `None` if any of
     /// them is not on its way. The caller limits the request's total wait.
-    pub fn short_wait_ms(&self, missing: &Dependencies) -> Option<Millis> {
+    pub(in crate::core) fn short_wait_ms(&self, missing: &Dependencies) -> Option<Millis> {
         let rule = ShortWait {
             peers: &self.peers,
             slots: &self.slots,
@@ -116,10 +117,7 @@ impl Replica {
         let own = self.identity().generation;
         FeedProgress {
             writer: self.writer().filter(|_| is_serving),
-            now: match wall.support {
-                TimeSupport::Pending => Timestamp::ZERO,
-                _ => self.time_for(&Metadata::default(), wall),
-            },
+            now: self.expiry_time(wall),
             time_limit: self.time.time_limit(wall),
             stable: self.stable().clone(),
             merge_mark: self
@@ -142,7 +140,7 @@ impl Replica {
     /// After a start or a clock jump, the node waits to compare its clock with its peers' clocks.
     /// Returns the time at which that wait ends at the latest, or `None` if the node is not
     /// waiting.
-    pub fn wall_time_pending_until(&self) -> Option<Millis> {
+    pub(in crate::core) fn wall_time_pending_until(&self) -> Option<Millis> {
         self.time.vote().pending_until()
     }
 
@@ -150,14 +148,23 @@ impl Replica {
     /// new TTLs count from then. It is normally no earlier than the client's timestamp or the
     /// replica's closed timestamp. A client that saw a value expire therefore does not see it
     /// again.
-    pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
+    pub(in crate::core) fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
         let seen = [self.watermarks.closed_timestamp(), metadata.timestamp];
         self.time.latest_plausible(seen, wall)
     }
 
-    /// Returns by how many milliseconds the hybrid logical clock is ahead of `wall_ms`.
-    pub fn timestamps_ahead_ms(&self, wall_ms: u64) -> u64 {
-        self.time.hlc().ms().saturating_sub(wall_ms)
+    /// Returns the time that decides which values have expired, for a read without metadata. It is
+    /// zero while the wall time is pending, so that no value counts as expired.
+    pub(super) fn expiry_time(&self, wall: WallTime) -> Timestamp {
+        match wall.support {
+            TimeSupport::Pending => Timestamp::ZERO,
+            _ => self.time_for(&Metadata::default(), wall),
+        }
+    }
+
+    /// Returns the wall time of the latest event or request that has needed one.
+    pub fn last_wall_time(&self) -> WallTime {
+        self.time.last_wall()
     }
 
     /// Returns the timestamp up to which this replica makes no more writes.
@@ -167,8 +174,41 @@ impl Replica {
 
     /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
     /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
-    pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
+    pub(in crate::core) fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
         self.time.skew_ms(metadata, wall_ms)
+    }
+}
+
+/// The node's condition.
+impl Replica {
+    /// Returns whether the node is starting, serving, removed or stopping.
+    pub fn status(&self) -> ServingStatus {
+        self.lifecycle.status(self.is_bootstrapped())
+    }
+
+    /// Returns whether the node has caught up since its start, as of the last tick.
+    pub fn catch_up_status(&self) -> &CatchUpStatus {
+        self.catch_up.status()
+    }
+
+    /// True while the checkpoint in progress is overdue.
+    pub fn is_disk_hung(&self) -> bool {
+        self.disk.as_ref().is_some_and(PersistSchedule::is_hung)
+    }
+
+    /// True while too many values wait for the disk.
+    pub(in crate::core) fn is_disk_behind(&self) -> bool {
+        self.disk.as_ref().is_some_and(PersistSchedule::is_behind)
+    }
+
+    /// True while the tombstones are within their budget.
+    pub(in crate::core) fn has_tombstone_room(&self) -> bool {
+        !self.garbage.is_over_budget()
+    }
+
+    /// True if the level has risen, and neither the disk nor the peers have been told.
+    pub(in crate::core) fn has_unpublished_level(&self) -> bool {
+        self.levels.has_risen()
     }
 }
 
@@ -220,7 +260,7 @@ impl Replica {
 
     /// True if every applied write is old enough for tombstone collection (at or below the GC
     /// horizon). Until the next write, only the replica's progress timestamps will change.
-    pub fn is_fully_stable(&self) -> bool {
+    pub(super) fn is_fully_stable(&self) -> bool {
         let mut held = self.held_states();
         held.all(|range_state| range_state.unstable_writes().next().is_none())
     }
@@ -280,7 +320,7 @@ impl Replica {
     }
 
     /// Returns the level that heartbeats carry, and by which the links refuse older nodes.
-    pub fn announced_level(&self) -> Level {
+    pub(super) fn announced_level(&self) -> Level {
         self.levels.announced()
     }
 }
@@ -300,7 +340,7 @@ impl Replica {
     /// True if the sender of `report` holds slots that this node holds too. No other report can
     /// lead to a request. Handoff copies count, because their release may need the peer's stable
     /// clock.
-    pub fn shares_slots(&self, report: &ProgressReport) -> bool {
+    pub(super) fn shares_slots(&self, report: &ProgressReport) -> bool {
         self.slots.overlaps(&report.range_states)
     }
 
@@ -309,32 +349,27 @@ impl Replica {
         self.digests.differing()
     }
 
-    /// True if every peer that is up has sent a heartbeat and its reports satisfy `predicate`.
-    pub fn all_up(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
-        self.peers.all_up(predicate)
+    /// True if `condition` holds for a request that has waited `since` this time.
+    pub fn holds(&self, condition: ClusterCondition, since: Millis) -> bool {
+        let peers = &self.peers;
+        match condition {
+            ClusterCondition::AllHeardFrom => peers.all_up(|peer| peer.received_at >= since),
+            ClusterCondition::MapActive(map) => {
+                member_progress::is_map_active_everywhere(peers, map)
+            }
+            ClusterCondition::WritesReplicated => {
+                member_progress::is_replicated_everywhere(peers, &self.slots)
+            }
+            ClusterCondition::LevelReached(level) => {
+                let has_announced = |peer: &PeerReports| peer.latest.level >= level;
+                self.announced_level() >= level && peers.all_up_and_linked(has_announced)
+            }
+        }
     }
 
-    /// True if this node and all peers that are up have announced `level`.
-    pub fn is_level_everywhere(&self, level: Level) -> bool {
-        let has_announced = |peer: &PeerReports| peer.latest.level >= level;
-        self.announced_level() >= level && self.peers.all_up_and_linked(has_announced)
-    }
-
-    /// True if this node and all peers that are up have activated this map or a later one.
-    pub fn is_map_active_everywhere(&self, map: MapId) -> bool {
-        member_progress::is_map_active_everywhere(&self.peers, map)
-    }
-
-    /// True if every peer that is up has reported that it has all of this node's writes. For each
-    /// peer, only the slots that both nodes hold count.
-    pub fn is_replicated_everywhere(&self) -> bool {
-        member_progress::is_replicated_everywhere(&self.peers, &self.slots)
-    }
-
-    /// Returns the member that delays tombstone collection the most, among those that are down.
-    /// This is the member whose last reported progress (its closed timestamp) is the oldest.
-    pub fn held_back_by(&self) -> Option<Member> {
-        self.peers.held_back_by()
+    /// Returns the peers to which this node pushes its writes.
+    pub fn push_recipients(&self) -> &Arc<BTreeSet<Address>> {
+        self.copies.recipients()
     }
 
     /// Returns the silent members for which this node's copy or the pending shard map waits.

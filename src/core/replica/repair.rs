@@ -32,7 +32,7 @@ use crate::core::write::Write;
 
 /// How a replica responds to a repair request.
 #[derive(Debug)]
-pub enum RepairPlan {
+pub(super) enum RepairPlan {
     /// The caller must have the store run these queries, and then respond with the resulting page
     /// of versions.
     ReadPage(Vec<PageQuery>),
@@ -42,7 +42,7 @@ pub enum RepairPlan {
 
 /// The result of processing the response to a repair request.
 #[derive(Debug)]
-pub enum RepairOutcome {
+pub(super) enum RepairOutcome {
     /// The request failed, or the response was ignored: the request was abandoned, or the peer has
     /// begun a later generation (run).
     Discarded,
@@ -56,8 +56,8 @@ pub enum RepairOutcome {
 
 impl Replica {
     /// Returns the peer to ask for missing data, and the request to send. Returns `None` if no
-    /// repair is needed or enough requests are in flight. Call it until it returns `None`.
-    pub fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
+    /// repair is needed or enough requests are in flight.
+    pub(super) fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
         if self.requests.room() == 0 {
             return None;
         }
@@ -197,7 +197,7 @@ impl Replica {
     }
 
     /// Decides how to respond to a peer's repair request.
-    pub fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
+    pub(super) fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
         self.slots.record_repair_served(now);
         self.register_own_clocks(now);
         let (ranges, full) = match request.query {
@@ -224,7 +224,7 @@ impl Replica {
 
     /// Processes the response to the repair request with this number. `response` is `None` if the
     /// request failed.
-    pub fn receive_repair(
+    pub(super) fn receive_repair(
         &mut self,
         number: u64,
         response: Option<RepairResponse>,

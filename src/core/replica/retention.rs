@@ -36,7 +36,7 @@ impl Retention {
         }
     }
 
-    /// Returns whether the store must keep the deletes. Call it at every tick.
+    /// Returns whether the store must keep the deletes.
     pub(super) fn decide(
         &mut self,
         peers: &Peers,
@@ -63,7 +63,8 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, wall};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::wall;
 
     #[test]
     fn deletes_are_kept_until_the_stable_watermark_has_passed_the_start() {

@@ -141,9 +141,10 @@ mod tests {
     use crate::core::membership::liveness::LinkStatus;
     use crate::core::metadata::Metadata;
     use crate::core::replica::Replica;
+    use crate::core::replica::tests::bootstrapped;
     use crate::core::sharding::map::ShardMap;
     use crate::core::testing::{
-        CONFIG, batch, bootstrapped, heartbeat, member, wall, write_after, write_id, writer,
+        CONFIG, batch, heartbeat, member, wall, write_after, write_id, writer,
     };
     use crate::core::wire::ArrivingWrites;
     use crate::core::write::Content;

@@ -23,6 +23,8 @@ use crate::core::write::Write;
 #[derive(Debug)]
 pub(super) struct Timekeeper {
     vote: ClockVote,
+    /// The result of the latest reading of the wall time; zero and pending before the first.
+    last_wall: WallTime,
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
     /// The latest timestamp of a write that was not too far ahead when the replica applied it. A
@@ -40,6 +42,11 @@ impl Timekeeper {
     pub(super) fn new(max_drift_ms: u64, members: usize, now: Millis) -> Self {
         Self {
             vote: ClockVote::new(max_drift_ms, members, now),
+            last_wall: WallTime {
+                ms: 0,
+                raw_ms: 0,
+                support: TimeSupport::Pending,
+            },
             hlc: Timestamp::ZERO,
             plausible_write: Timestamp::ZERO,
             plausible_upto: Timestamp::ZERO,
@@ -91,7 +98,19 @@ impl Timekeeper {
     pub(super) fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
         let wall = self.vote.read(raw_ms, now);
         self.plausible_upto = Timestamp::from_ms(wall.ms.saturating_add(2 * self.max_drift_ms));
+        self.last_wall = wall;
         wall
+    }
+
+    pub(super) fn last_wall(&self) -> WallTime {
+        self.last_wall
+    }
+
+    /// Returns the lead of the hybrid logical clock over `wall_ms`, if no tolerated clock explains
+    /// it. Such timestamps stem from a clock that was wrong, and make values expire early.
+    pub(super) fn excessive_lead_ms(&self, wall_ms: u64) -> Option<u64> {
+        let lead_ms = self.hlc.ms().saturating_sub(wall_ms);
+        (lead_ms > self.max_drift_ms).then_some(lead_ms)
     }
 
     pub(super) fn vote(&self) -> &ClockVote {
@@ -180,7 +199,8 @@ impl Timekeeper {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, heartbeat, wall, write_after};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{heartbeat, wall, write_after};
 
     #[test]
     fn a_new_timestamp_is_above_all_observed_ones_whatever_the_wall_clock_shows() {

@@ -110,7 +110,8 @@ impl WatchHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, wall, writer};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{wall, writer};
 
     #[test]
     fn an_ended_run_witnesses_only_the_time_up_to_the_watermark_at_its_end() {

@@ -139,7 +139,8 @@ fn uniform(peers: &Peers, timestamp: Timestamp) -> Watermark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{bootstrapped, heartbeat, wall};
+    use crate::core::replica::tests::bootstrapped;
+    use crate::core::testing::{heartbeat, wall};
 
     #[test]
     fn the_closed_timestamp_trails_a_checked_wall_time_and_never_falls() {

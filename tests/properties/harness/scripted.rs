@@ -8,23 +8,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::clock::wall_time::{TimeSupport, WallTime};
+use causet::core::clock::wall_time::WallTime;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
-use causet::core::id::writer::{Generation, WriteId};
+use causet::core::id::writer::{Generation, Member, WriteId};
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
 use causet::core::metadata::Metadata;
-use causet::core::replica::{Maintenance, Replica, ReplicaCheckpoint};
+use causet::core::replica::{Replica, ReplicaCheckpoint, ReplicaEvent};
+use causet::core::sharding::map::ShardMap;
 use causet::core::store::PageLimits;
 use causet::core::wire::{
-    ProgressReport, RepairPage, RepairQuery, RepairRequest, RepairResponse, decode, encode,
+    Heartbeat, ProgressReport, RepairPage, RepairQuery, RepairRequest, RepairResponse, decode,
+    encode,
 };
 use causet::core::write::{Content, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::harness::Node;
-use crate::testing::{CONFIG, bootstrapped, member, replica, wall};
+use crate::harness::effects::Outcome;
+use crate::testing::{CONFIG, member, replica, wall};
 
 /// The limits of a page that holds all writes of a test.
 pub(crate) const LARGE_PAGES: PageLimits = PageLimits { bytes: 1 << 20 };
@@ -72,7 +75,18 @@ impl Node {
     /// Returns an empty node for member `n`, whose peers are `others`. The node has given up
     /// looking for a peer to copy data from.
     pub(crate) fn empty(n: u16, others: &[u16]) -> Self {
-        Self::new(bootstrapped(n, others))
+        // A node that has read its clock while it was alone does not wait for its peers' clocks.
+        let mut node = Self::new(replica(n, &[]));
+        node.pass(ReplicaEvent::SummaryRequested(()));
+        // Members that no node has ever heard can have no data.
+        let members: Vec<_> = others.iter().copied().map(member).collect();
+        let unheard =
+            ClusterState::new(member(n), node.generation, &members, ShardMap::unsharded());
+        node.set_cluster(unheard, BTreeSet::new(), 0);
+        assert_eq!(node.repair_at_tick(CONFIG.bootstrap_ms), None);
+        let cluster = ClusterState::clone(replica(n, others).cluster());
+        node.set_cluster(cluster, BTreeSet::new(), CONFIG.bootstrap_ms);
+        node
     }
 
     /// Returns member 1, which has just started and still has to copy its data from `others`.
@@ -89,7 +103,9 @@ impl Node {
     }
 
     fn write_for_new_client(&mut self, text: &str, content: Content, now: Millis) -> WriteId {
-        let push = self.write(&key(text), content, &Metadata::default(), now);
+        let push = self
+            .at(now)
+            .write(&key(text), content, &Metadata::default());
         push.unwrap().writes[0].id()
     }
 
@@ -105,13 +121,36 @@ impl Node {
         self.checkpoint(0).report
     }
 
-    /// Does the periodic work, at a wall time that a majority confirms.
-    pub(crate) fn tick(&mut self, now: Millis) -> Maintenance {
-        let wall = WallTime {
-            support: TimeSupport::Majority,
-            ..self.replica.wall_time(now, now)
-        };
-        let due = self.maintain(now, wall);
+    /// Returns the heartbeat that the node would send now, without the work of a tick.
+    pub(crate) fn heartbeat(&mut self, wall: WallTime) -> Heartbeat {
+        if self.persists {
+            self.persist(wall.ms);
+        }
+        self.replica.heartbeat(self.replica.status(), wall)
+    }
+
+    /// Takes the oldest repair request that the node has sent.
+    pub(crate) fn next_repair(&mut self) -> Option<(Member, RepairRequest)> {
+        self.repairs.pop_front()
+    }
+
+    /// Fails the repair requests that the test has not taken.
+    pub(crate) fn lose_repairs(&mut self, now: Millis) {
+        while let Some((_, request)) = self.next_repair() {
+            self.fail_repair(request.number, now);
+        }
+    }
+
+    /// Takes the first repair request of a tick. Earlier ones that the test has not taken are lost.
+    pub(crate) fn repair_at_tick(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
+        self.lose_repairs(now);
+        self.tick(now);
+        self.next_repair()
+    }
+
+    /// Does the periodic work, including the store's digest.
+    pub(crate) fn tick(&mut self, now: Millis) -> Outcome {
+        let due = self.at(now).pass(ReplicaEvent::Tick);
         if let Some((scope, slots)) = &due.digest {
             self.compute_digest(*scope, slots);
         }
@@ -125,11 +164,13 @@ impl Node {
         cluster.merge(&heartbeat.cluster);
         let up = cluster.members().collect();
         self.set_cluster(cluster, up, now);
-        self.replica.receive_heartbeat(Arc::new(heartbeat), now);
+        self.hear(Arc::new(heartbeat), now);
     }
 
     /// Receives two heartbeats of `peer`. A write counts as missing once both have reported it.
+    /// Earlier requests that the test has not taken are lost, since they may be for another peer.
     pub(crate) fn notice_missing_writes(&mut self, peer: &mut Self, now: Millis) {
+        self.lose_repairs(now);
         self.receive_heartbeat(peer, now);
         self.receive_heartbeat(peer, now);
     }
@@ -152,7 +193,7 @@ impl Node {
         limits: PageLimits,
         now: Millis,
     ) -> Option<RepairQuery> {
-        let (receiver, request) = self.replica.next_repair(now)?;
+        let (receiver, request) = self.next_repair()?;
         assert_eq!(receiver, peer.member());
         let response = peer.respond(&request, limits, now);
         self.finish_repair(request.number, response, now);
@@ -212,7 +253,7 @@ impl Node {
         };
         cluster.forget(member(9), for_good);
         cluster.record_generation(self.member(), generation);
-        self.replica.renew(generation);
+        self.generation = generation;
         self.set_cluster(cluster, BTreeSet::new(), now);
     }
 

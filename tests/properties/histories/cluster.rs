@@ -1,11 +1,12 @@
-//! Nodes that are driven by random client requests, pushes and repairs. They never run their
-//! timers, so their watermarks stay at zero. `model` tests watermarks, crashes and reshards.
+//! Nodes that are driven by random client requests, pushes and repairs. They tick only at their
+//! start, so their watermarks stay at zero. `model` tests watermarks, crashes and reshards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use causet::core::Millis;
 use causet::core::clock::vector_clock::VectorClock;
+use causet::core::clock::wall_time::PENDING_MAX_MS;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
@@ -88,7 +89,7 @@ pub(super) fn empty_node(index: usize) -> Node {
     let mut others = vec![1, 2, 3, 4];
     let own = others.remove(index);
     let mut node = Node::new(replica_with(CONFIG, own, &others));
-    assert_eq!(node.replica.next_repair(0), None);
+    assert_eq!(node.repair_at_tick(PENDING_MAX_MS), None);
     node
 }
 
@@ -117,7 +118,7 @@ impl Cluster {
             logs: Default::default(),
             causes: BTreeMap::new(),
             clients: vec![Client::default(); CLIENTS],
-            now: 0,
+            now: PENDING_MAX_MS,
         };
         for step in steps {
             let affected = cluster.perform(step);
@@ -172,7 +173,8 @@ impl Cluster {
             return;
         };
         if let Some(content) = content {
-            let push = node.write(key, content, &client.metadata, wall_ms);
+            node.clocks.wall_ms = wall_ms;
+            let push = node.write(key, content, &client.metadata);
             let write = push.unwrap().writes.remove(0);
             self.causes.insert(write.id(), client.observed.clone());
             version = Some(write.version.clone());
@@ -204,7 +206,7 @@ impl Cluster {
         let now = self.now;
         let [peer, node] = self.nodes.get_disjoint_mut([from, to]).unwrap();
         node.notice_missing_writes(peer, now);
-        let (_, request) = node.replica.next_repair(now)?;
+        let (_, request) = node.next_repair()?;
         Some((request.number, peer.respond(&request, LARGE_PAGES, now)))
     }
 

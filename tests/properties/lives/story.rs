@@ -3,38 +3,25 @@
 use std::sync::Arc;
 
 use causet::core::Millis;
-use causet::core::gate::{
-    ClientOutcome, Gate, GateConfig, GateEffect, GateEvent, GateRequest, NodeState, Operation,
-    ReplyChannel, ReplyTo,
-};
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
-use causet::core::membership::liveness::LinkStatus;
 use causet::core::metadata::Metadata;
-use causet::core::replica::ReplicaCheckpoint;
+use causet::core::replica::{ReplicaCheckpoint, ReplicaOptions};
 use causet::core::request::{ClientWrite, KeyOutcome};
-use causet::core::store::{EvictablePrefixes, Store, StoreSummary};
-use causet::core::wire::{LIVES_VERSION, Level, ServingStatus, WriteBatch};
+use causet::core::store::{Store, StoreSummary};
+use causet::core::wire::{Level, WriteBatch};
 use causet::core::write::Write;
 
-use crate::harness::Node;
 use crate::harness::scripted::{self, forget_decision};
+use crate::harness::{Client, Node};
 use crate::testing::{CONFIG, member, text_at};
 
 pub(super) const ALL: &[usize] = &[0, 1, 2];
 
 pub(super) fn key() -> Key {
     scripted::key("k")
-}
-
-struct Client;
-
-impl ReplyChannel for Client {
-    fn is_closed(&self) -> bool {
-        false
-    }
 }
 
 /// The content of a data directory.
@@ -54,16 +41,17 @@ fn number(at: usize) -> u16 {
 impl Story {
     /// Returns a cluster at this level, whose nodes know each other.
     pub(super) fn at(level: Level) -> Self {
-        let nodes =
-            [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])].map(|(n, others)| Node::empty(n, &others));
+        let options = ReplicaOptions {
+            may_found: false,
+            ..ReplicaOptions::default()
+        };
+        let nodes = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])]
+            .map(|(n, others)| Node::empty(n, &others).with_options(options));
         let mut story = Self {
             nodes,
             now: 100_000,
             pushes: Default::default(),
         };
-        for node in &mut story.nodes {
-            node.replica.end_founding();
-        }
         story.raise(level);
         story.settle(ALL);
         story
@@ -74,67 +62,21 @@ impl Story {
     }
 
     pub(super) fn raise(&mut self, level: Level) {
-        let link = LinkStatus {
-            version: Some(LIVES_VERSION),
-            ..LinkStatus::default()
-        };
         for node in &mut self.nodes {
-            (1..=3).for_each(|n| node.replica.set_link(member(n), Some(link)));
-            node.replica.raise_level(level).unwrap();
+            node.allow_level(Level::Lives);
+            node.at(self.now).raise_level(level).unwrap();
         }
     }
 
     /// Passes a request of a new client through the node's gate and store.
     pub(super) fn write(&mut self, at: usize, write: ClientWrite) -> KeyOutcome {
         self.now += 1;
-        let config = GateConfig {
-            parked_max: 1,
-            wait_max_ms: 0,
-            wait_default_ms: Some(0),
-            max_drift_ms: CONFIG.max_drift_ms,
-            tick_ms: 250,
-            evictable: EvictablePrefixes::default(),
-        };
-        let mut gate = Gate::new(config, self.now);
-        let Node { replica, store, .. } = &mut self.nodes[at];
-        let mut event = GateEvent::Request(GateRequest {
-            operation: Operation::Write(write),
-            metadata: Metadata::default(),
-            wait: None,
-            reply: ReplyTo::over(Client),
-        });
-        let commit = loop {
-            let mut node = NodeState {
-                replica,
-                disk: None,
-                status: ServingStatus::Serving,
-                room: usize::MAX,
-                has_tombstone_room: true,
-                now: self.now,
-                raw_wall_ms: self.now,
-            };
-            gate.handle(event, &mut node);
-            match gate.next_effect().expect("the request does not wait") {
-                GateEffect::Check(check) => {
-                    let pending = &check.pending;
-                    let verdict =
-                        store.check_write(&pending.write, check.context, pending.reply.now());
-                    event = GateEvent::Checked(check, verdict);
-                }
-                GateEffect::Commit(commit) => break commit,
-                GateEffect::Respond(_, ClientOutcome::Key(outcome, _)) => return outcome,
-                _ => panic!("the write was refused"),
-            }
-        };
-        let write = commit.pushed.write;
+        let node = self.nodes[at].at(self.now);
+        let outcome = node.request(Client::new(write), &Metadata::default());
         for other in ALL.iter().filter(|it| **it != at) {
-            self.pushes[*other].push(WriteBatch {
-                writer: write.id().writer,
-                previous_timestamp: commit.pushed.previous_timestamp,
-                writes: vec![write.clone()],
-            });
+            self.pushes[*other].extend(outcome.push.clone());
         }
-        (store.apply_local(write, commit.outcome, commit.reply.now())).outcome
+        outcome.answer.expect("the write is not refused")
     }
 
     /// Delivers the pushes of `from` to `to`.
@@ -156,7 +98,7 @@ impl Story {
         if cluster.has_ended(node.replica.identity()) {
             let generation = Generation::new(self.now, 0);
             cluster.record_generation(node.member(), generation);
-            node.replica.renew(generation);
+            node.generation = generation;
         }
         let up = cluster.members().collect();
         node.set_cluster(cluster, up, self.now);

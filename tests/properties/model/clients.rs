@@ -177,11 +177,9 @@ impl World {
             self.count_loss_reports(&lost, has_losses);
             return true;
         };
-        if !host.node.replica.is_bootstrapped() {
-            return false;
-        }
+        host.set_time(self.now, wall_ms);
         let deletes = content.value().is_none();
-        let Some(push) = host.node.write(key, content, &client.metadata, wall_ms) else {
+        let Some(push) = host.node.write(key, content, &client.metadata) else {
             return false;
         };
         let write = &push.writes[0];

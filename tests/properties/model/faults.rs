@@ -163,6 +163,7 @@ impl World {
             };
             host.cluster.forget(*member, decision);
         }
+        host.set_time(now, wall_ms);
         host.sync_cluster(now);
         self.count("forgotten");
         self.trace(|| format!("n{at} FORGETS {down:?}, reaches {}", up.len()));
@@ -184,6 +185,7 @@ impl World {
         };
         if let Ok(map) = host.cluster.newest_map().resharded(up, shards, origin) {
             host.cluster.merge_map(&map);
+            host.set_time(now, wall_ms);
             host.sync_cluster(now);
             self.count("reshards");
             self.trace(|| format!("n{at} RESHARDS to {shards}: {map:?}"));

@@ -9,13 +9,14 @@ use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::LinkStatus;
 use causet::core::replica::buffer::BufferLimits;
-use causet::core::replica::{Replica, ReplicaConfig};
+use causet::core::replica::{Replica, ReplicaConfig, ReplicaEvent};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::PageLimits;
 use causet::core::wire::{Heartbeat, RepairRequest, RepairResponse, WriteBatch};
 
 use crate::harness::Node;
 use crate::model::world::SILENCE_MS;
+use crate::testing::FixedClocks;
 
 /// A message between nodes.
 #[derive(Debug, Clone)]
@@ -74,7 +75,8 @@ impl Host {
         now: Millis,
     ) -> Self {
         let cluster = ClusterState::new(own, generation, view, map);
-        let mut replica = Replica::new(own, generation, Arc::new(cluster.clone()), CONFIG, now);
+        let replica = Replica::new(own, generation, Arc::new(cluster.clone()), CONFIG, now);
+        let mut node = Node::new(replica);
         // Half of all generations take their peers to be distant, and so repair with several
         // requests at a time.
         let link = LinkStatus {
@@ -82,13 +84,13 @@ impl Host {
             ..LinkStatus::default()
         };
         for peer in view {
-            replica.set_link(*peer, Some(link));
+            node.set_link(*peer, Some(link));
         }
         Self {
             own,
             generation,
             cluster,
-            node: Node::new(replica),
+            node,
             last_heard: BTreeMap::new(),
             page: PageLimits { bytes: page_bytes },
             repair_deadlines: Vec::new(),
@@ -119,48 +121,42 @@ impl Host {
             .max(self.generation)
             .successor(wall_ms, 7);
         self.cluster.record_generation(self.own, self.generation);
-        self.node.replica.renew(self.generation);
+        self.node.generation = self.generation;
         self.renewals += 1;
     }
 
     pub(crate) fn tick(&mut self, now: Millis, wall_ms: u64) -> Vec<Outgoing> {
+        self.set_time(now, wall_ms);
         self.sync_cluster(now);
-        let wall = self.node.replica.wall_time(wall_ms, now);
         // The model computes no digest, because the repair after a mismatch would hide the fault
         // that made the replicas differ.
-        let due = self.node.maintain(now, wall);
-        if let Some(map) = due.activate_map {
+        if let Some(map) = self.node.pass(ReplicaEvent::Tick).activate_map {
             self.cluster.activate_map(map);
             self.sync_cluster(now);
         }
-        let mut sent = self.repair_request(now);
-        sent.extend(self.heartbeats(now, wall_ms));
-        sent
+        self.take_sent(now)
     }
 
-    fn heartbeats(&mut self, now: Millis, wall_ms: u64) -> impl Iterator<Item = Outgoing> + use<> {
-        let wall = self.node.replica.wall_time(wall_ms, now);
-        let heartbeat = Arc::new(self.node.heartbeat(wall));
-        let others = self
-            .cluster
-            .known_members()
-            .filter(|other| *other != self.own);
-        let others: Vec<Member> = others.collect();
-        others
-            .into_iter()
-            .map(move |other| (other, Message::Heartbeat(heartbeat.clone())))
-    }
-
-    fn repair_request(&mut self, now: Millis) -> Vec<Outgoing> {
+    /// Sets the node's clocks, and fails the repair requests that are overdue.
+    pub(crate) fn set_time(&mut self, now: Millis, wall_ms: u64) {
+        self.node.clocks = FixedClocks { now, wall_ms };
         for (number, _) in (self.repair_deadlines).extract_if(.., |(_, at)| *at <= now) {
             self.node.fail_repair(number, now);
         }
+    }
+
+    /// Takes the repair requests and the heartbeats that the node has sent.
+    fn take_sent(&mut self, now: Millis) -> Vec<Outgoing> {
         let mut sent = Vec::new();
-        while let Some((peer, request)) = self.node.replica.next_repair(now) {
+        for (peer, request) in self.node.repairs.drain(..) {
             // Some requests outlast the slowest message, so that very old pages are applied too.
             let patience_ms = if request.number % 8 == 0 { 650 } else { 150 };
             (self.repair_deadlines).push((request.number, now + patience_ms));
             sent.push((peer, Message::RepairRequest(request)));
+        }
+        for heartbeat in self.node.heartbeats.drain(..).map(Arc::new) {
+            let others = self.cluster.known_members().filter(|it| *it != self.own);
+            sent.extend(others.map(|other| (other, Message::Heartbeat(heartbeat.clone()))));
         }
         sent
     }
@@ -187,52 +183,40 @@ impl Host {
     }
 
     pub(crate) fn receive(&mut self, message: Message, now: Millis, wall_ms: u64) -> Vec<Outgoing> {
+        self.set_time(now, wall_ms);
+        let mut sent = Vec::new();
         match message {
             Message::Heartbeat(heartbeat) => {
                 let from = heartbeat.from;
-                let known = self.cluster.clone();
-                if !self.merge_cluster(from, &heartbeat.cluster, now, wall_ms) {
+                if self.merge_cluster(from, &heartbeat.cluster, now, wall_ms) {
+                    self.last_heard.insert(from.member, now);
+                    self.node.hear(heartbeat, now);
+                } else {
                     let replica = &self.node.replica;
                     let table = Message::Table(replica.identity(), replica.cluster().clone());
-                    return vec![(from.member, table)];
+                    sent.push((from.member, table));
                 }
-                self.last_heard.insert(from.member, now);
-                self.node.replica.receive_heartbeat(heartbeat, now);
-                let mut sent = self.repair_request(now);
-                if self.cluster != known {
-                    sent.extend(self.heartbeats(now, wall_ms));
-                }
-                sent
             }
             Message::Table(from, cluster) => {
                 self.merge_cluster(from, &cluster, now, wall_ms);
-                Vec::new()
             }
             Message::Push(batch) => {
                 self.node.deliver(batch);
-                Vec::new()
             }
             Message::RepairRequest(request) => {
                 let to = request.from;
                 let number = request.number;
                 let response = self.node.serve_repair(request, self.page, now);
-                vec![(
+                sent.push((
                     to.member,
                     Message::RepairResponse(to.generation, number, response),
-                )]
+                ));
             }
             Message::RepairResponse(to, number, response) => {
-                if to != self.generation {
-                    return Vec::new();
-                }
-                let is_answered = !matches!(response, RepairResponse::Refused(_));
-                self.node.finish_repair(number, response, now);
-                if is_answered {
-                    self.repair_request(now)
-                } else {
-                    Vec::new()
-                }
+                self.node.end_repair((to, number), Ok(Some(response)));
             }
         }
+        sent.extend(self.take_sent(now));
+        sent
     }
 }

@@ -4,23 +4,21 @@ use std::sync::Arc;
 
 use causet::core::Millis;
 use causet::core::membership::liveness::{Contact, LinkStatus};
-use causet::core::replica::{CatchUp, CatchUpStatus};
+use causet::core::replica::CatchUpStatus;
 use causet::core::wire::ServingStatus;
 
 use crate::harness::Node;
-use crate::testing::{connect, member, wall};
+use crate::testing::{connect, heartbeat, member, replica, wall};
 
 /// Member 1, which serves and follows its own progress since time 0.
 struct Restarted {
     node: Node,
-    catch_up: CatchUp,
 }
 
 impl Restarted {
     fn among(others: &[u16]) -> Self {
         Self {
             node: Node::empty(1, others),
-            catch_up: CatchUp::new(0),
         }
     }
 
@@ -30,18 +28,21 @@ impl Restarted {
 
     /// Receives a heartbeat of `peer` whose report is up to date, on a steady link.
     fn hear(&mut self, peer: &mut Node, now: Millis) {
+        // A peer closes a timestamp only once a majority of its members has confirmed its clock.
+        if peer.replica.cluster().is_member(member(1)) {
+            peer.hear(heartbeat(&self.node.replica, now), now);
+        }
         peer.tick(now);
         let status = LinkStatus {
             contact: Contact::Steady,
             ..LinkStatus::default()
         };
-        self.node.replica.set_link(peer.member(), Some(status));
+        self.node.set_link(peer.member(), Some(status));
         self.node.receive_heartbeat(peer, now);
     }
 
     fn status(&mut self, now: Millis) -> CatchUpStatus {
-        self.catch_up.update(&self.node.replica, now);
-        self.catch_up.status().clone()
+        self.node.catch_up_status(now)
     }
 }
 
@@ -61,7 +62,6 @@ fn a_single_node_has_caught_up_as_soon_as_it_serves() {
     let mut one = Restarted::among(&[]);
     one.node = Node::newcomer(&[]);
     assert_eq!(one.status(0), awaiting(&[]));
-    one.node.replica.next_repair(10);
     assert_eq!(one.status(10), CatchUpStatus::CaughtUp);
 }
 
@@ -101,7 +101,7 @@ fn later_writes_do_not_move_the_target() {
 #[test]
 fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
     let mut one = Restarted::among(&[2]);
-    let mut peer = Node::empty(2, &[]);
+    let mut peer = Node::new(replica(2, &[]));
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), awaiting(&[2]));
     peer.receive_heartbeat(&mut one.node, 30);
@@ -112,11 +112,12 @@ fn a_heartbeat_that_does_not_name_this_run_does_not_count() {
 #[test]
 fn a_report_from_an_earlier_checkpoint_does_not_count() {
     let mut one = Restarted::among(&[2]);
-    let mut peer = Node::empty(2, &[1]);
+    let mut peer = Node::empty(2, &[1]).with_disk();
     peer.persist(10);
     peer.put("not yet synced", 15);
     one.hear(&mut peer, 20);
     assert_eq!(one.status(20), awaiting(&[2]));
+    peer.receive_heartbeat(&mut one.node, 30);
     peer.tick(30);
     peer.persist(30);
     one.hear(&mut peer, 30);
@@ -174,7 +175,7 @@ fn a_removed_peer_counts_as_silent() {
     let peer = peer_with_a_write();
     one.link(2, Contact::Steady);
     let removed = peer.replica.heartbeat(ServingStatus::Removed, wall(20));
-    one.node.replica.receive_heartbeat(Arc::new(removed), 20);
+    one.node.hear(Arc::new(removed), 20);
     assert_eq!(one.status(10_000), CatchUpStatus::CaughtUp);
 }
 

@@ -13,8 +13,8 @@ use crate::testing::{connect, member, wall};
 
 const SMALL_PAGES: PageLimits = PageLimits { bytes: 500 };
 
-fn requests(node: &mut Node, now: Millis) -> Vec<(Member, RepairRequest)> {
-    std::iter::from_fn(|| node.replica.next_repair(now)).collect()
+fn requests(node: &mut Node) -> Vec<(Member, RepairRequest)> {
+    node.repairs.drain(..).collect()
 }
 
 fn slots(request: &RepairRequest) -> SlotSet {
@@ -38,6 +38,11 @@ fn hearing(round_trips_ms: &[u64]) -> Node {
         connect(&mut node.replica, *n, Contact::Steady, *round_trip_ms);
         node.receive_heartbeat(&mut Node::empty(*n, &[1]), 20);
     }
+    // The node has asked the first peer before it knew the others. A new link lets it choose again.
+    node.set_link(member(2), None);
+    node.repairs.clear();
+    connect(&mut node.replica, 2, Contact::Steady, round_trips_ms[0]);
+    node.tick(20);
     node
 }
 
@@ -53,18 +58,19 @@ fn the_margin_of_the_closed_timestamp_grows_with_the_largest_round_trip() {
     let mut node = Node::newcomer(&[2, 3]);
     connect(&mut node.replica, 2, Contact::Steady, 600);
     connect(&mut node.replica, 3, Contact::Steady, 50);
-    node.maintain(0, wall(10_000));
+    node.receive_heartbeat(&mut Node::empty(2, &[1, 3]), 10_000);
+    node.tick(10_000);
     assert_eq!(node.report().closed_timestamp.ms(), 7_600);
 }
 
 #[test]
 fn a_bootstrap_asks_a_near_peer_once_and_a_distant_peer_for_disjoint_shares() {
-    let [(_, request)] = &requests(&mut hearing(&[1]), 20)[..] else {
+    let [(_, request)] = &requests(&mut hearing(&[1]))[..] else {
         panic!("expected one request");
     };
     assert_eq!((slots(request), request.page_bytes), (SlotSet::all(), None));
 
-    let sent = requests(&mut hearing(&[120]), 20);
+    let sent = requests(&mut hearing(&[120]));
     let mut rest = SlotSet::all();
     for (_, request) in &sent {
         assert_eq!(slots(request).intersection(&rest).iter().count(), 2_048);
@@ -77,20 +83,21 @@ fn a_bootstrap_asks_a_near_peer_once_and_a_distant_peer_for_disjoint_shares() {
 fn the_nearest_peer_is_asked_first_and_all_peers_take_turns_after_failures() {
     let mut node = hearing(&[250, 80, 150]);
     for expected in [3, 4, 2, 3] {
-        let sent = requests(&mut node, 20);
+        let sent = requests(&mut node);
         assert!(!sent.is_empty());
         for (peer, request) in sent {
             assert_eq!(peer, member(expected));
             node.fail_repair(request.number, 20);
         }
+        node.tick(20);
     }
 }
 
 #[test]
 fn the_requests_on_a_link_that_has_stopped_are_abandoned() {
     let mut node = hearing(&[1, 80]);
-    let (_, request) = node.replica.next_repair(20).unwrap();
-    node.replica.set_link(member(2), None);
+    let (_, request) = node.next_repair().unwrap();
+    node.set_link(member(2), None);
     assert!(!node.replica.is_repairing() && !node.uses_response(request.number, 21));
 }
 
@@ -106,7 +113,7 @@ fn range_states_unite_after_a_distant_bootstrap_under_writes_that_are_never_push
         let now = 20 * step;
         source.put(&format!("k{step}"), now);
         node.receive_heartbeat(&mut source, now);
-        for (_, request) in requests(&mut node, now) {
+        for (_, request) in requests(&mut node) {
             in_flight.push((request.number, source.respond(&request, SMALL_PAGES, now)));
         }
         most_in_flight = most_in_flight.max(in_flight.len());
@@ -131,11 +138,11 @@ fn a_distant_repair_starts_with_one_request_and_widens_if_much_is_missing() {
     fill(&mut source, 15);
     connect(&mut node.replica, 2, Contact::Steady, 120);
     node.receive_heartbeat(&mut source, 20);
-    let [(_, first)] = &requests(&mut node, 20)[..] else {
+    let [(_, first)] = &requests(&mut node)[..] else {
         panic!("expected one request");
     };
     node.finish_repair(first.number, source.respond(first, SMALL_PAGES, 80), 140);
-    assert_eq!(requests(&mut node, 140).len(), 4);
+    assert_eq!(requests(&mut node).len(), 4);
 }
 
 #[test]
@@ -148,7 +155,7 @@ fn a_slow_page_is_applied_although_the_peers_stable_clock_has_changed_since() {
     let mut node = Node::newcomer(&[2]);
     node.receive_heartbeat(&mut source, 30);
     node.request_repair(&mut source, SMALL_PAGES, 30);
-    let (_, request) = node.replica.next_repair(30).unwrap();
+    let (_, request) = node.next_repair().unwrap();
     let page = source.respond(&request, SMALL_PAGES, 30);
     node.tick(30_000);
     node.finish_repair(request.number, page, 30_000);

@@ -2,16 +2,21 @@
 
 use causet::core::Millis;
 use causet::core::id::writer::{Generation, WriteId};
+use causet::core::replica::ReplicaEvent;
 
 use crate::harness::Node;
 use crate::testing::member;
 
 fn lag(node: &mut Node, now: Millis) -> Millis {
-    node.replica.measure_lags([member(2)], now, now)[&member(2)]
+    node.tick(now).lags_ms[&member(2)]
 }
 
 fn acknowledge(node: &mut Node, id: WriteId) {
-    (node.replica).record_push_ack(member(2), id.writer, id.timestamp);
+    node.pass(ReplicaEvent::PushAcknowledged(
+        member(2),
+        id.writer,
+        id.timestamp,
+    ));
 }
 
 #[test]

@@ -73,8 +73,9 @@ fn further_repairs_from_a_peer_that_never_fetches_the_write_leave_the_merge_mark
     let (mut returning, mut peer) = returning_and_peer(&[15], 30);
     returning.repair_from(&mut peer, 40);
     let mark = returning.replica.pending_merge();
-    peer.put("z", 50);
-    returning.repair_from(&mut peer, 60);
+    // The peer has resumed, and takes no write while it waits for the clocks of other members.
+    peer.put("z", 550);
+    returning.repair_from(&mut peer, 560);
     assert_eq!(returning.keys(), set(&["x", "y", "z"]));
     assert_eq!(returning.replica.pending_merge(), mark);
 }
@@ -84,7 +85,7 @@ fn a_forgotten_writer_sets_the_merge_mark_even_if_its_last_write_is_above_the_wa
     for was_forgotten in [false, true] {
         let (mut returning, mut peer) = returning_and_peer(&[15, 33], 30);
         let generation = Generation::new(10_000, 0);
-        returning.replica.renew(generation);
+        returning.generation = generation;
         returning.change_cluster(&[], 38, |cluster| {
             if was_forgotten {
                 cluster.forget(member(1), forget_decision());
@@ -111,7 +112,7 @@ fn an_ended_writer_sets_the_merge_mark_at_a_peer_that_has_since_started_without_
     for has_started_empty in [false, true] {
         let (mut returning, mut peer) = returning_and_peer(&[15, 33], 30);
         let generation = Generation::new(10_000, 0);
-        returning.replica.renew(generation);
+        returning.generation = generation;
         returning.change_cluster(&[], 38, |cluster| {
             cluster.record_generation(member(1), generation);
         });

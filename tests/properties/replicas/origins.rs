@@ -46,7 +46,7 @@ fn a_slow_clock_does_not_date_an_empty_start_before_a_peers_watermark() {
     let old_base = Timestamp::from_ms(70_000);
     let reported = &mut Arc::make_mut(&mut heartbeat.report).range_states[0];
     reported.coverage.watermark.raise(member(2), old_base);
-    node.replica.receive_heartbeat(Arc::new(heartbeat), 10_000);
+    node.hear(Arc::new(heartbeat), 10_000);
     node.tick(10_000);
     assert!(
         node.replica

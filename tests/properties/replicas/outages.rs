@@ -5,7 +5,7 @@ use std::sync::Arc;
 use causet::core::Millis;
 use causet::core::id::writer::Generation;
 use causet::core::metadata::Metadata;
-use causet::core::replica::{CatchUp, CatchUpStatus, RequestScope};
+use causet::core::replica::{CatchUpStatus, RequestScope};
 use causet::core::sharding::map::{MapOrigin, ShardMap};
 use causet::core::sharding::placement::slot_of;
 use causet::core::store::{DeleteRetention, PageLimits};
@@ -21,17 +21,16 @@ const LATE: Millis = 20 + SOURCE_PATIENCE_MS;
 impl Node {
     /// Returns whether the node serves at `now`, and whether it has a complete copy.
     fn review(&mut self, now: Millis) -> (bool, bool) {
-        assert_eq!(self.replica.next_repair(now), None);
+        assert_eq!(self.repair_at_tick(now), None);
         (
             self.replica.is_bootstrapped(),
             self.replica.has_complete_copy(),
         )
     }
 
-    fn catch_up_status(&self, now: Millis) -> CatchUpStatus {
-        let mut catch_up = CatchUp::new(0);
-        catch_up.update(&self.replica, now);
-        catch_up.status().clone()
+    pub(super) fn catch_up_status(&mut self, now: Millis) -> CatchUpStatus {
+        self.tick(now);
+        self.replica.catch_up_status().clone()
     }
 }
 
@@ -153,7 +152,7 @@ fn a_list_does_not_wait_for_the_copy_of_a_pending_map() {
     let owned = node.replica.owned_slots();
     let mut keys = ["a", "b", "c", "d", "e", "f"].into_iter();
     let text = keys.find(|it| owned.contains(slot_of(&key(it)))).unwrap();
-    node.put(text, 30);
+    node.put(text, LATE);
     let mut metadata = Metadata::default();
     metadata.observe(&node.store.get(&key(text)).unwrap());
     assert!(node.replica.admit(RequestScope::All, &metadata).is_ok());
@@ -184,7 +183,7 @@ fn a_delete_outlasts_the_older_write_of_a_member_that_was_away() {
 #[test]
 fn deletes_are_kept_after_a_start_and_after_news_of_an_absence_that_is_over() {
     use DeleteRetention::{AwaitingWatermark, Unneeded};
-    let mut node = Node::empty(1, &[]);
+    let mut node = Node::newcomer(&[]);
     assert_eq!(
         [20, 21].map(|now| node.tick(now).delete_retention),
         [AwaitingWatermark, Unneeded]

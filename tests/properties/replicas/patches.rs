@@ -1,13 +1,11 @@
 //! Tests of cells in pushes and repairs, and of the level. All patches are of the key `x`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::core::Millis;
 use causet::core::id::ShardId;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{ShardRange, WriteId};
-use causet::core::membership::cluster::ClusterState;
 use causet::core::membership::liveness::LinkStatus;
 use causet::core::sharding::placement::slot_of;
 use causet::core::store::Store;
@@ -15,15 +13,15 @@ use causet::core::wire::{Level, RepairResponse};
 use causet::core::write::patch::Patch;
 
 use crate::harness::Node;
-use crate::harness::scripted::{LARGE_PAGES, forget_decision, key};
+use crate::harness::scripted::{LARGE_PAGES, key};
 use crate::testing::{
-    batch, bootstrapped, heartbeat, increment, member, members, patch_write, replica, text_at,
-    write_after, write_id,
+    batch, heartbeat, increment, member, members, patch_write, text_at, wall, write_after, write_id,
 };
 
 impl Node {
     fn patch(&mut self, patch: &Patch, now: Millis) -> WriteId {
-        self.write_patch(&key("x"), patch, now).unwrap().writes[0].id()
+        let push = self.at(now).write_patch(&key("x"), patch);
+        push.unwrap().writes[0].id()
     }
 
     fn text(&self) -> String {
@@ -44,11 +42,16 @@ fn pair() -> (Node, Node) {
 fn a_repair_brings_only_the_missing_cells_and_the_level() {
     let (mut one, mut two) = pair();
     one.patch(&members(&["a", "b"]), 15);
-    two.repair_from(&mut one, 20);
+    // A heartbeat lacks the level until the sender's disk has it.
+    let mut report = one.heartbeat(wall(20));
+    report.level = Level::Plain;
+    two.hear(Arc::new(report), 20);
+    assert_eq!(two.replica.level(), Level::Plain);
+    two.request_repair(&mut one, LARGE_PAGES, 20);
     assert_eq!(two.replica.level(), Level::Mergeable);
     one.patch(&members(&["c"]), 25);
     two.notice_missing_writes(&mut one, 30);
-    let (_, request) = two.replica.next_repair(30).unwrap();
+    let (_, request) = two.next_repair().unwrap();
     let response = one.respond(&request, LARGE_PAGES, 30);
     let RepairResponse::Page(page) = &response else {
         panic!("expected a page, got {response:?}");
@@ -107,10 +110,11 @@ fn an_increment_after_a_merge_survives_the_erasure_of_the_writers_old_total() {
     two.delete("x", 20);
     one.repair_from(&mut two, 25);
     one.store.collect_tombstones(Timestamp::from_ms(20));
-    two.repair_from(&mut three, 1_000);
-    three.repair_from(&mut one, 1_000);
-    three.patch(&increment(10), 1_010);
-    two.repair_from(&mut three, 1_020);
+    // After a second of silence, the writer would begin a new total even without the merge.
+    two.repair_from(&mut three, 100);
+    three.repair_from(&mut one, 100);
+    three.patch(&increment(10), 110);
+    two.repair_from(&mut three, 120);
     assert_eq!(two.text(), "10");
 }
 
@@ -126,26 +130,24 @@ fn a_pushed_patch_waits_for_its_causes_from_before_a_reshard_and_for_its_base() 
         let mut write =
             patch_write(&Store::default(), &key("x"), &patch, write_id(2, 6), None).unwrap();
         Arc::make_mut(&mut write.version).deps = deps;
-        let delivery = replica(1, &[2, 3]).deliver(batch(0, vec![write]));
-        assert_eq!((delivery.ready.len(), delivery.waiting), (0, 1));
+        let delivery = Node::newcomer(&[2, 3]).deliver(batch(0, vec![write]));
+        assert_eq!((delivery.stored, delivery.waiting), (0, 1));
     }
 }
 
 #[test]
 fn the_level_rises_only_while_every_member_has_a_link_in_a_new_version() {
-    let mut replica = bootstrapped(1, &[2, 3, 4]);
-    let mut cluster = ClusterState::clone(replica.cluster());
-    cluster.forget(member(4), forget_decision());
-    replica.set_cluster(Arc::new(cluster), BTreeSet::new(), 20);
+    let mut node = Node::empty(1, &[2, 3, 4]);
+    node.forget(4, false);
     let mut raise_with = |versions: [Option<u8>; 3]| {
         for (n, version) in (2..).zip(versions) {
             let status = LinkStatus {
                 version,
                 ..LinkStatus::default()
             };
-            replica.set_link(member(n), Some(status));
+            node.set_link(member(n), Some(status));
         }
-        replica.raise_level(Level::Mergeable)
+        node.raise_level(Level::Mergeable)
     };
     assert_eq!(
         raise_with([Some(8), Some(7), None]),
@@ -153,7 +155,7 @@ fn the_level_rises_only_while_every_member_has_a_link_in_a_new_version() {
     );
     assert_eq!(raise_with([Some(8); 3]), Ok(()));
     assert_eq!(raise_with([None; 3]), Ok(()));
-    let mut peer = bootstrapped(2, &[1, 3, 4]);
-    peer.receive_heartbeat(heartbeat(&replica, 30), 30);
-    assert_eq!(peer.level(), Level::Mergeable);
+    let mut peer = Node::empty(2, &[1, 3, 4]);
+    peer.hear(heartbeat(&node.replica, 30), 30);
+    assert_eq!(peer.replica.level(), Level::Mergeable);
 }

@@ -23,7 +23,7 @@ use crate::testing::{CONFIG, batch, member, replica, wall, write_after, write_id
 fn repairing() -> (Node, u64) {
     let mut newcomer = Node::newcomer(&[2]);
     newcomer.receive_heartbeat(&mut Node::empty(2, &[1]), 20);
-    let (_, request) = newcomer.replica.next_repair(20).unwrap();
+    let (_, request) = newcomer.next_repair().unwrap();
     (newcomer, request.number)
 }
 
@@ -42,7 +42,7 @@ fn a_replica_is_bootstrapped_once_it_has_copied_a_peers_writes() {
 fn only_the_response_to_the_latest_repair_request_is_used() {
     let (mut newcomer, first) = repairing();
     newcomer.fail_repair(first, 21);
-    let (_, second) = newcomer.replica.next_repair(22).unwrap();
+    let (_, second) = newcomer.repair_at_tick(22).unwrap();
     assert!(!newcomer.uses_response(first, 23));
     assert!(newcomer.uses_response(second.number, 23));
 }
@@ -69,7 +69,7 @@ fn writes_are_reported_as_lost_if_their_only_source_dies_during_a_bootstrap() {
 
     let alone = ClusterState::clone(replica(1, &[]).cluster());
     newcomer.set_cluster(alone, BTreeSet::new(), 40);
-    assert_eq!(newcomer.replica.next_repair(60), None);
+    assert_eq!(newcomer.repair_at_tick(60), None);
     newcomer.tick(60);
     newcomer.tick(70);
     let mut metadata = Metadata::default();
@@ -184,14 +184,10 @@ fn a_missing_write_starts_a_repair_only_after_a_second_heartbeat_reports_it() {
     node.receive_heartbeat(&mut peer, 12);
     peer.put("x", 15);
     node.receive_heartbeat(&mut peer, 20);
-    assert_eq!(
-        node.replica.next_repair(20),
-        None,
-        "the push may be in flight"
-    );
+    assert_eq!(node.repair_at_tick(20), None, "the push may be in flight");
     node.receive_heartbeat(&mut peer, 21);
-    assert!(node.replica.next_repair(21).is_some() && node.replica.is_repairing());
-    assert_eq!(node.replica.next_repair(22), None, "one request at a time");
+    assert!(node.next_repair().is_some() && node.replica.is_repairing());
+    assert_eq!(node.repair_at_tick(22), None, "one request at a time");
 }
 
 #[test]
@@ -209,7 +205,7 @@ fn a_repair_releases_the_buffered_writes_that_waited_for_it() {
 #[test]
 fn a_repair_has_no_time_limit() {
     let (mut newcomer, number) = repairing();
-    assert_eq!(newcomer.replica.next_repair(30_000), None);
+    assert_eq!(newcomer.repair_at_tick(30_000), None);
     assert!(!newcomer.replica.is_bootstrapped());
     assert!(newcomer.uses_response(number, 30_000));
 }
@@ -219,9 +215,9 @@ fn a_peer_that_is_still_bootstrapping_is_no_source_and_the_slots_start_empty() {
     let mut node = Node::newcomer(&[2]);
     let peer = replica(2, &[1]);
     let starting = peer.heartbeat(ServingStatus::Starting, wall(5));
-    node.replica.receive_heartbeat(Arc::new(starting), 5);
+    node.hear(Arc::new(starting), 5);
     for (now, is_bootstrapped) in [(9, false), (CONFIG.bootstrap_ms, true)] {
-        assert_eq!(node.replica.next_repair(now), None);
+        assert_eq!(node.repair_at_tick(now), None);
         assert_eq!(node.replica.is_bootstrapped(), is_bootstrapped);
     }
 }

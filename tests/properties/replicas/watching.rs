@@ -104,7 +104,7 @@ fn a_cursor_is_reset_if_its_witnesses_ended_during_a_copy() {
     assert_eq!(node.keys().len(), 1);
     node.forget(2, true);
     let now = early + SOURCE_PATIENCE_MS;
-    assert_eq!(node.replica.next_repair(now), None);
+    assert_eq!(node.repair_at_tick(now), None);
     node.tick(now);
     assert_eq!(node.check(&cursor), Ok(Some(ResetReason::OtherHistory)));
 }

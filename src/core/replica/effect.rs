@@ -1,0 +1,183 @@
+//! The effects that a replica returns.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::checkpoint::ReplicaCheckpoint;
+use super::event::{Continuation, Replies};
+use crate::core::Millis;
+use crate::core::clock::wall_time::WallTime;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Member, Writer};
+use crate::core::sharding::map::MapId;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{DeleteRetention, PageQuery};
+use crate::core::watch::FeedProgress;
+use crate::core::wire::{
+    DigestScope, Heartbeat, Level, PushRefusal, RepairPage, RepairRequest, RepairResponse,
+};
+use crate::core::write::Write;
+
+/// An action for the caller. Large contents are boxed, so that the effects of a push stay cheap.
+#[derive(Debug)]
+pub enum ReplicaEffect<R: Replies> {
+    /// Passes a notice to the gate, performs the gate's effects, and then returns the continuation
+    /// as `GateNotified`, before any other event. No effect follows this one.
+    NotifyGate(GateNotice, Continuation<R>),
+    /// Sets the timer for the next `Tick`.
+    ScheduleTick(Millis),
+    /// Sends a heartbeat to all peers.
+    SendHeartbeat(Box<Heartbeat>),
+    /// Sends a request to a peer. Its end must come back as `RepairEnded`.
+    FetchRepair(Member, Box<RepairRequest>),
+    /// Refuses a push. Nothing was applied.
+    RefusePush(PushRefusal, R::Push),
+    /// Has the store acknowledge a writer's writes up to this timestamp, once they are persisted.
+    AcknowledgePush(Timestamp, R::Push),
+    /// Answers a repair request that needs nothing from the store.
+    AnswerRepair(Box<RepairResponse>, R::Repair),
+    /// Has the store answer a repair request with a page.
+    ReadPage {
+        /// The slots to read, with the clocks of both replicas.
+        ranges: Vec<PageQuery>,
+        /// The mark of the pending merge, or zero.
+        merge_mark: Timestamp,
+        /// The page size that the peer wants; `None` for the default.
+        page_bytes: Option<usize>,
+        /// Receives the page.
+        reply: R::Repair,
+    },
+    /// Answers an operator with the level from before, or with the members that block the rise.
+    AnswerLevel(Result<Level, Vec<Member>>, R::Level),
+    /// Has the store answer an export, without the values that have expired by this time.
+    ReadSnapshot(Timestamp, R::Export),
+    /// Has the store answer with a summary, without the values that have expired by this time.
+    ReadSummary(Timestamp, R::Summary),
+    /// Tells the store's feeds of the replica's progress at this monotonic time.
+    AdvanceFeeds(Box<FeedProgress>, Millis),
+    /// Has the store remove expired values and old tombstones.
+    CollectGarbage(Box<GarbageBounds>),
+    /// Has the store hash the values in these slots. The hash comes back as `DigestComputed`.
+    ComputeDigest(DigestScope, Box<SlotSet>),
+    /// Has the store drop these handoff copies, because their new owners have them.
+    ReleaseSlots(Box<SlotSet>),
+    /// Queues a `CheckpointTick` behind the waiting events, so that one checkpoint covers them all.
+    RequestCheckpoint,
+    /// Sets a timer for `GatheringEnded`.
+    GatherChanges(Millis),
+    /// Has the store write its changes and a checkpoint. `Persisted` must follow.
+    Persist {
+        /// The state that matches the writes which the store has received so far.
+        checkpoint: ReplicaCheckpoint,
+        /// True if the log must be synced.
+        sync: bool,
+    },
+    /// Tells the membership and the links that the disk hangs (true), or responds again.
+    AnnounceDiskHung(bool),
+    /// Tells the membership that the bootstrap has ended (true), or has begun again.
+    AnnounceBootstrapped(bool),
+    /// Has the membership activate a shard map, whose slots all members that are up have copied.
+    ActivateMap(MapId),
+    /// Asks the membership to forget the members that are down. They have kept the tombstones over
+    /// their budget for this long.
+    ForgetDownMembers(Millis),
+    /// Answers the requests whose [`ClusterCondition`](super::ClusterCondition) now holds.
+    ReviewConditions,
+    /// Updates the requests that wait for copies of a write.
+    ReviewCopies,
+    /// Updates the log and the metrics.
+    Report(Observation),
+}
+
+/// A change of the replica that concerns the requests at the gate.
+#[derive(Debug)]
+pub enum GateNotice {
+    /// The replica has applied these pushed writes.
+    Delivered(Vec<Write>),
+    /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
+    Repaired(Box<RepairPage>, Vec<Write>),
+    /// The watermarks may have risen.
+    Tick,
+    /// The deadline of a waiting request may have passed.
+    TimePassed,
+    /// A peer has reported its clock, which may settle the wall time.
+    ClockReported,
+    /// Another shard map has become active.
+    MapChanged,
+    /// The node has been removed, or is stopping.
+    Closed,
+}
+
+/// The limits of the store's garbage collection, as of one tick.
+#[derive(Debug)]
+pub struct GarbageBounds {
+    /// Values whose deadline is at most this time can be removed.
+    pub expire_upto: Timestamp,
+    /// The writers whose latest collected tombstone the store must remember.
+    pub recent_writers: BTreeSet<Writer>,
+    /// Tombstones at or below this timestamp can be collected. It never falls.
+    pub gc_horizon: Timestamp,
+    /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
+    pub delete_retention: DeleteRetention,
+    /// True while a member that is down keeps `gc_horizon` from advancing.
+    pub is_held_back: bool,
+    /// The slots that the active shard map assigns to this node.
+    pub owned_slots: SlotSet,
+    /// Stored versions can drop their dependencies at or below this watermark.
+    pub stable_watermark: Arc<Watermark>,
+    /// The slots that the store must keep until their new owners have them.
+    pub handoff_copies: SlotSet,
+}
+
+/// A fact that only the log and the metrics show.
+#[derive(Debug)]
+pub enum Observation {
+    /// A tick has advanced the watermarks.
+    Ticked(Box<TickReport>),
+    /// The running node has taken a new generation.
+    Rejoined,
+    /// The node has caught up with all members within reach.
+    CaughtUp,
+    /// The level has risen to this one.
+    LevelRose(Level),
+    /// The replica has accepted a push.
+    Delivered {
+        /// The number of applied writes, including those that left the causal buffer.
+        applied: usize,
+        /// The number of writes that wait in the causal buffer for earlier ones.
+        buffered: usize,
+        /// The number of writes that were too late, or found the buffer full.
+        dropped: usize,
+    },
+    /// The replica has applied a page of a repair.
+    Repaired {
+        /// The number of writes that were new to the replica.
+        writes: usize,
+        /// The number of those that another member than the sender has made.
+        relayed: usize,
+    },
+    /// A repair from this peer has failed for this reason.
+    RepairFailed(Member, String),
+    /// The replica has looked for peers to copy from, which updates its bootstrap's blockers.
+    SourcesReviewed,
+}
+
+/// The measurements of one tick.
+#[derive(Debug)]
+pub struct TickReport {
+    /// The wall time of the tick.
+    pub wall: WallTime,
+    /// True if a merge has just completed.
+    pub has_merged: bool,
+    /// The lead of the timestamps over the wall time, if no tolerated clock explains it.
+    pub timestamps_ahead_ms: Option<u64>,
+    /// The timestamp up to which the store may collect tombstones.
+    pub gc_horizon: Timestamp,
+    /// The member that delays that collection the most, among those that are down.
+    pub held_back_by: Option<Member>,
+    /// True if such a member keeps the tombstones over their budget.
+    pub is_at_tombstone_limit: bool,
+    /// For how long each recipient of this node's pushes has lacked a write.
+    pub lags_ms: BTreeMap<Member, Millis>,
+}

@@ -1,0 +1,120 @@
+//! The inputs of a replica: its events, and the clocks.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use super::persistence::WrittenCheckpoint;
+use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Member, Writer};
+use crate::core::membership::liveness::LinkStatus;
+use crate::core::membership::view::MembershipSnapshot;
+use crate::core::wire::{
+    ArrivingWrites, Digest, Heartbeat, Level, RepairRequest, RepairResponse, WriteBatch,
+};
+
+/// The node's two clocks. The replica asks for a reading only when it needs one, because most
+/// events on the path of a write need none.
+pub trait Clocks {
+    /// Returns the monotonic time.
+    fn now(&self) -> Millis;
+    /// Returns the reading of the node's own wall clock, in milliseconds.
+    fn raw_wall_ms(&self) -> u64;
+}
+
+/// The types of the channels on which requests are answered. The replica only carries each channel
+/// from its event to the effect that answers it.
+pub trait Replies {
+    /// The channel of a [`ReplicaEvent::Pushed`].
+    type Push: Debug;
+    /// The channel of a [`ReplicaEvent::RepairRequested`].
+    type Repair: Debug;
+    /// The channel of a [`ReplicaEvent::LevelRequested`].
+    type Level: Debug;
+    /// The channel of a [`ReplicaEvent::ExportRequested`].
+    type Export: Debug;
+    /// The channel of a [`ReplicaEvent::SummaryRequested`].
+    type Summary: Debug;
+}
+
+/// An input of the replica.
+#[derive(Debug)]
+pub enum ReplicaEvent<R: Replies> {
+    /// The node has started, or the delay of the last `ScheduleTick` has passed.
+    Tick,
+    /// The members, their liveness, the shard maps or this node's generation have changed.
+    MembershipChanged(Box<MembershipSnapshot>),
+    /// The node has begun to shut down. It makes no more writes.
+    Stopping,
+    /// The link to a peer has a new status. `None` means that the link has stopped.
+    LinkChanged(Member, Option<LinkStatus>),
+    /// These writes of a peer are delayed on its link. `None` means that none is.
+    PushesDelayed(Member, Option<ArrivingWrites>),
+    /// A heartbeat has arrived from the current generation of a member.
+    PeerReported(Arc<Heartbeat>),
+    /// A peer has pushed writes.
+    Pushed {
+        /// The writes, all of one writer.
+        batch: WriteBatch,
+        /// False if the store or the links take no more work.
+        has_room: bool,
+        /// Receives the acknowledgement or the refusal.
+        reply: R::Push,
+    },
+    /// A peer has acknowledged the writes of one of this node's writers, up to a timestamp.
+    PushAcknowledged(Member, Writer, Timestamp),
+    /// A peer asks for the writes that it lacks.
+    RepairRequested(Box<RepairRequest>, R::Repair),
+    /// A request of `FetchRepair` has ended.
+    RepairEnded(Box<EndedRepair>),
+    /// An operator asks for at least this level.
+    LevelRequested(Level, R::Level),
+    /// The gate has passed on writes that have raised the level.
+    LevelRaised,
+    /// An export asks for all owned keys. The channel is dropped unless the node is serving and
+    /// its slots are consistent with each other.
+    ExportRequested(R::Export),
+    /// A tool asks for a summary of the data.
+    SummaryRequested(R::Summary),
+    /// A requested checkpoint has its turn, or a sync may be due.
+    CheckpointTick,
+    /// The delay of a `GatherChanges` has passed, or a peer waits for its acknowledgements.
+    GatheringEnded,
+    /// The checkpoint of a `Persist` is on the disk.
+    Persisted(WrittenCheckpoint),
+    /// The store has answered a `ComputeDigest`.
+    DigestComputed(Digest),
+    /// The store has this many keys, tombstones and cells in the owned slots.
+    StoreCounted(u64),
+    /// The tombstones have used up their budget (true), or are within it again.
+    TombstonesFull(bool),
+    /// The gate has handled the notice of a `NotifyGate`.
+    GateNotified(Continuation<R>),
+}
+
+/// The end of a repair request.
+#[derive(Debug)]
+pub struct EndedRepair {
+    /// The peer that was asked.
+    pub peer: Member,
+    /// This node's generation at the time of the request, and the request's number.
+    pub request_id: (Generation, u64),
+    /// The response, or a description of the failure. `Ok(None)` if the request was never sent.
+    pub result: Result<Option<RepairResponse>, String>,
+}
+
+/// The rest of an event's work, which must see the writes that the gate makes in between.
+#[derive(Debug)]
+pub struct Continuation<R: Replies>(pub(super) Remainder<R>);
+
+#[derive(Debug)]
+pub(super) enum Remainder<R: Replies> {
+    EndWaits,
+    FinishTick,
+    AdoptCluster(Box<MembershipSnapshot>),
+    AnnounceCluster { has_changed: bool },
+    AnnounceStop,
+    FollowReport { shares_slots: bool },
+    AcknowledgePush(Writer, R::Push),
+    FinishPage,
+}

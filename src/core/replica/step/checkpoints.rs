@@ -1,0 +1,98 @@
+//! Begins and ends checkpoints, and watches the disk (protocol §14). Without a data directory
+//! nothing here has any effect.
+
+use super::Step;
+use crate::core::Millis;
+use crate::core::replica::effect::ReplicaEffect;
+use crate::core::replica::event::Replies;
+use crate::core::replica::persistence::{PersistSchedule, WrittenCheckpoint};
+
+impl<R: Replies> Step<'_, R> {
+    /// Requests a checkpoint for a change, unless one is already requested or in progress.
+    pub(super) fn request_checkpoint(&mut self) {
+        if self.replica.mark_dirty() {
+            self.emit(ReplicaEffect::RequestCheckpoint);
+        }
+    }
+
+    /// Like [`Self::request_checkpoint`], for changes that no client waits for.
+    pub(super) fn gather_changes(&mut self) {
+        let disk = self.replica.disk.as_mut();
+        match disk.and_then(|disk| disk.gather(self.clocks.now())) {
+            None => {}
+            Some(0) => self.end_gathering(),
+            Some(delay_ms) => self.emit(ReplicaEffect::GatherChanges(delay_ms)),
+        }
+    }
+
+    pub(super) fn end_gathering(&mut self) {
+        let disk = self.replica.disk.as_mut();
+        if disk.is_some_and(PersistSchedule::end_gathering) {
+            self.emit(ReplicaEffect::RequestCheckpoint);
+        }
+    }
+
+    /// Persists the clocks and watermarks of a tick.
+    ///
+    /// Peers wait for these values, and heartbeats report them only once they are on disk. So while
+    /// some member may still lack a write, every tick requests a checkpoint. Otherwise a checkpoint
+    /// is written about once a second.
+    pub(super) fn persist_progress(&mut self) {
+        if self.replica.is_fully_stable() {
+            self.persist_if_due();
+        } else {
+            self.request_checkpoint();
+        }
+    }
+
+    pub(super) fn persist_if_due(&mut self) {
+        let disk = self.replica.disk.as_mut();
+        let Some(sync) = disk.and_then(|disk| disk.begin(self.clocks.now())) else {
+            return;
+        };
+        let wall_ms = self.wall_time().ms;
+        let checkpoint = self.replica.checkpoint(self.replica.status(), wall_ms);
+        self.emit(ReplicaEffect::Persist { checkpoint, sync });
+    }
+
+    pub(super) fn finish_checkpoint(&mut self, written: WrittenCheckpoint) {
+        let Some(disk) = &mut self.replica.disk else {
+            return;
+        };
+        let was_hung = disk.is_hung();
+        let held_repairs = disk.holds_repairs();
+        disk.set_room(written.room);
+        let (is_durable, is_dirty) = disk.finish();
+        self.announce_disk_state(was_hung);
+        if is_durable {
+            self.replica.mark_persisted(written.report);
+        }
+        if written.level > self.replica.announced_level() {
+            self.replica.mark_level_persisted(written.level);
+            self.send_heartbeat();
+            self.emit(ReplicaEffect::ReviewConditions);
+        }
+        if is_dirty || written.is_compacting {
+            self.request_checkpoint();
+        }
+        if held_repairs {
+            self.start_repairs();
+        }
+    }
+
+    /// Counts a tick of `period_ms` against the checkpoint in progress.
+    pub(super) fn check_disk(&mut self, period_ms: Millis) {
+        if let Some(disk) = &mut self.replica.disk {
+            let was_hung = disk.is_hung();
+            disk.tick(period_ms, self.clocks.now());
+            self.announce_disk_state(was_hung);
+        }
+    }
+
+    fn announce_disk_state(&mut self, was_hung: bool) {
+        let is_hung = self.replica.is_disk_hung();
+        if is_hung != was_hung {
+            self.emit(ReplicaEffect::AnnounceDiskHung(is_hung));
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Changes of the membership, of the node's own status, and of the level.
+
+use super::Step;
+use crate::core::id::writer::Member;
+use crate::core::membership::view::MembershipSnapshot;
+use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect};
+use crate::core::replica::event::{Remainder, Replies};
+use crate::core::wire::Level;
+
+impl<R: Replies> Step<'_, R> {
+    pub(super) fn change_membership(&mut self, mut membership: Box<MembershipSnapshot>) {
+        self.replica.lifecycle.set_removed(membership.removed);
+        let recipients = std::mem::take(&mut membership.shard_peers);
+        self.replica.copies.set_recipients(recipients);
+        if membership.generation != self.replica.identity().generation {
+            self.replica.renew(membership.generation);
+            self.report(Observation::Rejoined);
+        }
+        if membership.removed {
+            self.notify_gate(GateNotice::Closed, Remainder::AdoptCluster(membership));
+        } else {
+            self.adopt_cluster(*membership);
+        }
+    }
+
+    pub(super) fn adopt_cluster(&mut self, membership: MembershipSnapshot) {
+        let has_changed = *membership.cluster != **self.replica.cluster();
+        let previous_map = self.replica.cluster().active_map().id();
+        let up = membership.view.into_iter().map(Member::new).collect();
+        self.replica
+            .set_cluster(membership.cluster, up, self.clocks.now());
+        if self.replica.cluster().active_map().id() == previous_map {
+            self.announce_cluster(has_changed);
+        } else {
+            self.notify_gate(
+                GateNotice::MapChanged,
+                Remainder::AnnounceCluster { has_changed },
+            );
+        }
+    }
+
+    pub(super) fn announce_cluster(&mut self, has_changed: bool) {
+        self.announce_bootstrap();
+        self.emit(ReplicaEffect::ReviewConditions);
+        if has_changed {
+            self.request_checkpoint();
+            // Watermarks stand still until the members agree on the cluster state, so the new state
+            // is sent without waiting for the next tick.
+            self.send_heartbeat();
+        }
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.replica.lifecycle.stop();
+        self.notify_gate(GateNotice::Closed, Remainder::AnnounceStop);
+    }
+
+    /// Tells the membership and the peers if the bootstrap has ended, or has begun again.
+    pub(super) fn announce_bootstrap(&mut self) {
+        let is_bootstrapped = self.replica.is_bootstrapped();
+        if self.replica.lifecycle.announce_bootstrap(is_bootstrapped) {
+            self.emit(ReplicaEffect::AnnounceBootstrapped(is_bootstrapped));
+            if is_bootstrapped {
+                self.review_level();
+            }
+            self.send_heartbeat();
+        }
+    }
+
+    pub(super) fn raise_level(&mut self, level: Level, reply: R::Level) {
+        let before = self.replica.offered_level();
+        let raised = self.replica.raise_level(level);
+        self.publish_level();
+        self.emit(ReplicaEffect::AnswerLevel(raised.map(|()| before), reply));
+    }
+
+    /// Takes the highest level in a new cluster, or that of the settings, if that is due.
+    pub(super) fn review_level(&mut self) {
+        self.replica.review_level();
+        self.publish_level();
+    }
+
+    /// Passes a rise of the level on to the disk or, without one, to the peers.
+    pub(super) fn publish_level(&mut self) {
+        let Some(level) = self.replica.levels.take_rise() else {
+            return;
+        };
+        self.report(Observation::LevelRose(level));
+        self.request_checkpoint();
+        if self.replica.announced_level() == level {
+            self.send_heartbeat();
+        }
+    }
+}

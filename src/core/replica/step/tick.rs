@@ -1,0 +1,105 @@
+//! The periodic work, once per heartbeat interval (protocol §6).
+
+use super::Step;
+use crate::core::Millis;
+use crate::core::id::writer::Member;
+use crate::core::replica::catch_up::{CatchUp, CatchUpStatus};
+use crate::core::replica::effect::{
+    GarbageBounds, GateNotice, Observation, ReplicaEffect, TickReport,
+};
+use crate::core::replica::event::{Remainder, Replies};
+use crate::core::wire::ServingStatus;
+
+impl<R: Replies> Step<'_, R> {
+    /// Advances the watermarks, and starts the work that this makes possible.
+    pub(super) fn tick(&mut self) {
+        let wall = self.wall_time();
+        let now = self.clocks.now();
+        let due = self.replica.tick(now, wall);
+        let is_serving = self.replica.status() == ServingStatus::Serving;
+        let progress = self.replica.feed_progress(is_serving, wall, now);
+        self.emit(ReplicaEffect::AdvanceFeeds(Box::new(progress), now));
+
+        let gc_horizon = self.replica.garbage.raise_horizon(due.collect_upto);
+        let held_back_by = self.replica.peers.held_back_by();
+        let is_held_back = held_back_by.is_some();
+        self.emit(ReplicaEffect::CollectGarbage(Box::new(GarbageBounds {
+            expire_upto: due.expire_upto,
+            recent_writers: due.recent_writers,
+            gc_horizon,
+            delete_retention: due.delete_retention,
+            is_held_back,
+            owned_slots: self.replica.owned_slots(),
+            stable_watermark: self.replica.stable().clone(),
+            handoff_copies: due.handoff_copies,
+        })));
+        if let Some((scope, slots)) = due.digest {
+            self.emit(ReplicaEffect::ComputeDigest(scope, Box::new(slots)));
+        }
+        if !due.released_slots.is_empty() {
+            self.emit(ReplicaEffect::ReleaseSlots(Box::new(due.released_slots)));
+        }
+        if let Some(map) = due.activate_map {
+            self.emit(ReplicaEffect::ActivateMap(map));
+        }
+        if due.has_merged {
+            self.request_checkpoint();
+        }
+        let blocked_ms = self.replica.garbage.measure_blockage(is_held_back, now);
+        if let Some(blocked_ms) = blocked_ms {
+            self.emit(ReplicaEffect::ForgetDownMembers(blocked_ms));
+        }
+
+        let recipients = self.replica.push_recipients().clone();
+        let recipients = recipients.iter().copied().map(Member::new);
+        let report = TickReport {
+            wall,
+            has_merged: due.has_merged,
+            timestamps_ahead_ms: self.replica.time.excessive_lead_ms(wall.ms),
+            gc_horizon,
+            held_back_by,
+            is_at_tombstone_limit: blocked_ms.is_some(),
+            lags_ms: self.replica.measure_lags(recipients, wall.ms, now),
+        };
+        self.report(Observation::Ticked(Box::new(report)));
+        self.notify_gate(GateNotice::Tick, Remainder::EndWaits);
+    }
+
+    pub(super) fn end_waits(&mut self) {
+        self.emit(ReplicaEffect::ReviewConditions);
+        self.notify_gate(GateNotice::TimePassed, Remainder::FinishTick);
+    }
+
+    pub(super) fn finish_tick(&mut self) {
+        self.persist_progress();
+        self.start_repairs();
+        self.review_level();
+        self.update_catch_up();
+        self.send_heartbeat();
+        let period_ms = self.period_ms();
+        self.check_disk(period_ms);
+        self.emit(ReplicaEffect::ScheduleTick(period_ms.max(1)));
+    }
+
+    /// Follows the catch-up at every tick, so that its result does not depend on when a probe asks.
+    fn update_catch_up(&mut self) {
+        if *self.replica.catch_up_status() == CatchUpStatus::CaughtUp {
+            return;
+        }
+        let now = self.clocks.now();
+        // The update reads the rest of the replica, so it cannot borrow its own part in place.
+        let mut catch_up = std::mem::replace(&mut self.replica.catch_up, CatchUp::new(now));
+        catch_up.update(self.replica, now);
+        self.replica.catch_up = catch_up;
+        if *self.replica.catch_up_status() == CatchUpStatus::CaughtUp {
+            self.report(Observation::CaughtUp);
+        }
+    }
+
+    fn period_ms(&self) -> Millis {
+        match self.replica.status() {
+            ServingStatus::Starting => self.replica.options.heartbeat_ms / 2,
+            _ => self.replica.options.heartbeat_ms,
+        }
+    }
+}
