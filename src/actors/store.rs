@@ -9,22 +9,23 @@
 //! tells the feeds of watches about the changes. Work that grows with the store runs as `jobs`.
 
 mod clients;
-mod eviction;
 mod jobs;
 mod persistence;
 mod watching;
 
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::sync::oneshot;
 
-use self::jobs::{Job, Jobs};
+use self::jobs::PendingCount;
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
 use crate::core::gate::{ClientOutcome, RoomReporter};
 use crate::core::store::{
-    EvictablePrefixes, EvictionTrigger, JobPace, PageLimits, Store as VersionStore, StoreLimits,
+    EvictablePrefixes, EvictionTrigger, Job, JobPace, Jobs, LimitReporter, PageLimits,
+    Store as VersionStore, StoreLimits, StoreSnapshot,
 };
 use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::RepairResponse;
@@ -36,7 +37,8 @@ use crate::messages::causality::{
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
-    ApplyPage, ApplyWrites, ReadPage, ReadPart, ReadSnapshot, ReleaseSlots, WriteChecked,
+    ApplyEvictions, ApplyPage, ApplyWrites, ReadPage, ReadPart, ReadSnapshot, ReleaseSlots,
+    WriteChecked,
 };
 use crate::metrics::{Metrics, as_gauge};
 
@@ -86,16 +88,12 @@ pub struct StoreParts {
 #[derive(Debug)]
 pub struct Store {
     versions: VersionStore,
-    /// True if `Causality` was last told that the store is full.
-    full: bool,
-    /// True if `Causality` was last told that the tombstone limit is reached.
-    tombstones_full: bool,
+    limits: LimitReporter,
     room: RoomReporter,
     /// The number of entries that `Causality` was last told of.
     reported_entries: u64,
-    /// True from an [`EvictKeys`] until its response.
-    awaits_evictions: bool,
     jobs: Jobs,
+    counts: VecDeque<PendingCount>,
     awaiting_persist: AwaitingPersist,
     watching: Watching,
     parts: StoreParts,
@@ -105,8 +103,7 @@ impl Store {
     /// Creates the actor with the versions in `parts`.
     pub fn new(mut parts: StoreParts) -> Self {
         let mut versions = std::mem::take(&mut parts.versions);
-        versions.enable_eviction(parts.evictable.clone(), parts.limits);
-        let cache_bytes = versions.fit_merge_cache(parts.limits.bytes);
+        let cache_bytes = versions.configure(parts.evictable.clone(), parts.limits);
         parts
             .metrics
             .set_limit("merge-cache-max-bytes", cache_bytes);
@@ -114,12 +111,11 @@ impl Store {
             versions,
             room: RoomReporter::default(),
             reported_entries: 0,
-            awaits_evictions: false,
-            jobs: Jobs::default(),
+            jobs: Jobs::new(parts.pace, parts.limits),
+            counts: VecDeque::new(),
             awaiting_persist: AwaitingPersist::default(),
             watching: Watching::new(Feeds::new(parts.feed_limits, parts.first_feed_id)),
-            full: false,
-            tombstones_full: false,
+            limits: LimitReporter::default(),
             parts,
         }
     }
@@ -154,14 +150,15 @@ impl Store {
     fn finish_writes(&mut self, ctx: &mut Context<Self>) {
         self.serve_feeds();
         self.report_sizes();
-        self.review_eviction(EvictionTrigger::OtherWrites);
+        self.jobs
+            .review_eviction(&self.versions, EvictionTrigger::OtherWrites);
         self.end_message(ctx);
     }
 
     fn report_usage(&mut self) {
-        self.reported_entries = self.versions.owned_summary().entries();
+        self.reported_entries = self.versions.usage().owned_summary().entries();
         self.parts.usage_changed.tell(StoreUsageChanged {
-            room: (self.room).report(self.versions.free_bytes(self.parts.limits)),
+            room: (self.room).report(self.versions.usage().free_bytes(self.parts.limits)),
             entries: self.reported_entries,
         });
     }
@@ -169,35 +166,32 @@ impl Store {
     /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
     /// or tombstone limit, or has just fallen below one, and if its room has changed notably.
     fn report_sizes(&mut self) {
-        let free_bytes = self.versions.free_bytes(self.parts.limits);
+        let free_bytes = self.versions.usage().free_bytes(self.parts.limits);
         if self.room.is_due(free_bytes) {
             self.report_usage();
         }
         let metrics = &self.parts.metrics;
-        let versions = &self.versions;
+        let usage = self.versions.usage();
         let store_full = free_bytes.lasting == 0;
         let disk_full = self.parts.disk.as_ref().is_some_and(|disk| disk.is_full());
-        metrics.set_store(versions.summary());
-        metrics.owned_bytes.set(as_gauge(versions.owned_bytes()));
+        metrics.set_store(self.versions.summary());
+        metrics.owned_bytes.set(as_gauge(usage.owned_bytes()));
         metrics
             .evictable_bytes
-            .set(as_gauge(versions.reclaimable_bytes()));
+            .set(as_gauge(usage.reclaimable_bytes()));
         metrics
             .tombstone_bytes
-            .set(as_gauge(versions.tombstone_bytes()));
+            .set(as_gauge(usage.tombstone_bytes()));
         metrics.store_full.set(i64::from(store_full));
         metrics.disk_full.set(i64::from(disk_full));
-        let full = disk_full || store_full;
-        if full != self.full {
-            self.full = full;
+        if let Some(full) = self.limits.report_full(free_bytes, disk_full) {
             self.parts.store_full.tell(StoreLimitCrossed { full });
         }
-        let tombstones_full = versions.is_crowded(self.parts.limits);
-        if tombstones_full != self.tombstones_full {
-            self.tombstones_full = tombstones_full;
-            self.parts.tombstones_full.tell(TombstoneLimitCrossed {
-                full: tombstones_full,
-            });
+        let is_crowded = usage.is_crowded(self.parts.limits);
+        if let Some(full) = self.limits.report_crowded(is_crowded) {
+            self.parts
+                .tombstones_full
+                .tell(TombstoneLimitCrossed { full });
         }
     }
 }
@@ -218,6 +212,20 @@ impl Handler<Mail<ApplyWrites>> for Store {
         let writes = self.open_mutation(mail).writes;
         self.versions.apply_all(writes);
         self.finish_writes(ctx);
+    }
+}
+
+impl Handler<Mail<ApplyEvictions>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ApplyEvictions>, ctx: &mut Context<Self>) {
+        let writes = self.open_mutation(mail).writes;
+        self.jobs.note_evicted();
+        // After a refusal, the next write or tick tries again.
+        if !writes.is_empty() {
+            self.versions.apply_all(writes);
+            self.finish_writes(ctx);
+        }
     }
 }
 
@@ -270,7 +278,7 @@ impl Handler<Mail<ReadSnapshot>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadSnapshot>, _: &mut Context<Self>) {
         let read = mail.open();
-        let snapshot = self.versions.snapshot_of(&read.slots, read.now);
+        let snapshot = StoreSnapshot::of(&self.versions, &read.slots, read.now);
         let _ = read.reply.send((snapshot, read.coverage));
     }
 }

@@ -14,16 +14,28 @@
 //!
 //! The store does not check causal dependencies and performs no I/O. The replica decides which
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
+//!
+//! This file has all methods of [`Store`]. The modules below it have three roles:
+//!
+//! - `keyspace` alone changes keys, and updates the ledger, index, journal and change log.
+//! - `clients`, `page`, `expiry`, `tombstones`, `pruning` and `eviction` read the `contents`, and
+//!   decide which keys change. `jobs` decides when the background work runs.
+//! - Work with a state of its own has its own type: [`PartReader`], [`Resume`], [`KeyCensus`],
+//!   [`StoreSnapshot`] and [`StoreReplay`].
 
 mod cells;
+mod changed_keys;
 mod changes;
 mod chunked;
 mod clients;
+mod contents;
 mod digest;
 mod evictable;
 mod eviction;
 mod expiry;
+mod jobs;
 mod journal;
+mod keyspace;
 mod ledger;
 mod limits;
 mod list;
@@ -31,11 +43,14 @@ mod merge_cache;
 mod meter;
 mod page;
 mod part;
-mod patched;
+mod patched_key;
 mod patched_keys;
 mod pruning;
 mod recent_deletes;
+mod recent_use;
+mod replay;
 mod schedule;
+mod slot;
 mod snapshot;
 mod sorted_keys;
 mod stored_deps;
@@ -44,50 +59,49 @@ mod table;
 mod tombstones;
 mod weights;
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
-use std::hint::black_box;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use self::cells::KeyCells;
 pub use self::cells::{Detail, PatchContext, PatchQuery};
-use self::changes::ChangeLog;
+pub use self::changed_keys::{ChangedKey, ChangedKeys};
+pub use self::changes::StoreChanges;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
-pub use self::changes::{MalformedChanges, StoreChanges};
 pub use self::clients::WritePlan;
+use self::contents::Contents;
 pub use self::evictable::EvictablePrefixes;
-use self::eviction::Eviction;
 pub use self::eviction::EvictionTrigger;
+pub(crate) use self::expiry::ExpiryScan;
 pub use self::expiry::KeyCensus;
+pub(crate) use self::jobs::{GarbageBounds, Job, JobEffect, Jobs};
 pub use self::journal::{Journal, JournalPosition, Resume};
-use self::ledger::Ledger;
-pub use self::limits::{FreeBytes, StoreLimits};
-use self::list::KeyIndex;
+use self::keyspace::Keyspace;
+pub use self::limits::{FreeBytes, LimitReporter, StoreLimits, StoreUsage};
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
-use self::merge_cache::MergeCache;
+pub use self::merge_cache::MergeStats;
 pub use self::meter::{JobPace, WorkMeter};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
 pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
-use self::patched_keys::PatchedKeys;
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
+pub use self::replay::{MalformedChanges, StoreReplay};
 use self::schedule::Cleanup;
+pub use self::slot::ReleasedSlots;
 pub use self::snapshot::{SnapshotSurvey, StoreSnapshot};
 pub use self::sorted_keys::SortedKeys;
 pub use self::summary::StoreSummary;
-use self::table::{KeyHash, Row, SharedParts, VersionTable};
 pub use self::tombstones::{Collection, DeleteRetention};
 pub use self::weights::{put_weight_max, version_weight};
 use crate::core::clock::Clock;
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{WriteId, Writer};
-use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::id::writer::Writer;
+use crate::core::request::{ClientWrite, KeyOutcome, KeyResult};
+use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::{Content, Version, Write};
-
-/// The number of writes whose keys [`Store::apply_all`] loads into the CPU's cache together.
-const PRELOAD_COUNT: usize = 32;
+use crate::core::write::patch::PatchError;
+use crate::core::write::plan::PatchPlan;
+use crate::core::write::{Version, Write};
 
 /// The result of applying a write to the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,416 +118,296 @@ pub enum ApplyOutcome {
     Superseded,
 }
 
-/// A key that a write or a repair has changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangedKey {
-    /// The key.
-    pub key: Key,
-    /// A reader at an earlier time sees the same value as before. After a touch this is the earlier
-    /// of the two deadlines, and otherwise zero.
-    pub visible_from: Timestamp,
-}
-
-/// The current versions of the keys in one slot.
-#[derive(Debug, Clone, Default)]
-struct SlotData {
-    versions: VersionTable,
-    cells: PatchedKeys,
-    /// False if pruning has nothing left to drop from the clocks of `cells`.
-    has_unpruned_cells: bool,
-    /// An upper bound of the timestamps of the slot's versions and cells.
-    newest: Timestamp,
-    summary: StoreSummary,
-}
-
-impl SlotData {
-    fn is_empty(&self) -> bool {
-        self.versions.is_empty() && self.cells.is_empty()
-    }
-
-    /// True if the key has a version or cells.
-    fn contains(&self, key: &Key) -> bool {
-        self.versions.contains(key) || self.cells.get(key).is_some()
-    }
-
-    /// True if the key has no cells.
-    fn is_plain(&self, key: &Key) -> bool {
-        self.cells.is_empty() || self.cells.get(key).is_none()
-    }
-
-    /// Returns the time of the first `cleanup`. A key's cells decide that of its version too.
-    fn next_due(&self, cleanup: Cleanup) -> Timestamp {
-        let plain = self.versions.next_due(cleanup, |key| self.is_plain(key));
-        plain.min(self.cells.next_due(cleanup))
-    }
-
-    /// Returns the writes that recreate all cells.
-    fn cell_writes(&self) -> impl Iterator<Item = Write> {
-        self.cells
-            .iter()
-            .flat_map(|(key, cells)| cells.to_writes(key))
-    }
-}
-
-/// The contents of slots that were removed from the store. Dropping many keys is slow, so the
-/// caller may drop this value on another thread.
-#[derive(Debug)]
-pub struct ReleasedSlots(Vec<Arc<SlotData>>);
-
-impl ReleasedSlots {
-    /// Returns the summary of the slots at the time of their removal.
-    pub fn summary(&self) -> StoreSummary {
-        let mut summary = StoreSummary::default();
-        for data in &self.0 {
-            summary.add(data.summary);
-        }
-        summary
-    }
-}
-
 /// A last-writer-wins map from each key to its current version.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Store {
-    slots: Vec<Arc<SlotData>>,
-    shared: SharedParts,
-    ledger: Ledger,
+    keyspace: Keyspace,
     pruning: PruningPass,
-    /// For each writer, the timestamp of its latest garbage-collected tombstone. Includes
-    /// tombstones that a peer collected before it repaired this store. A replica that has missed
-    /// one of these deletes needs a full repair.
-    collected: Clock,
-    recent_deletes: RecentDeletes,
-    journal: Journal,
-    /// The changed keys that the caller has not taken yet; `None` unless it tracks them.
-    changed_keys: Option<VecDeque<ChangedKey>>,
-    /// The sorted key index for lists and watches. `None` until the store starts to build it.
-    index: Option<KeyIndex>,
-    /// The changes that are not persisted yet; `None` unless persistence is enabled.
-    change_log: Option<ChangeLog>,
-    /// `None` if no key is evictable.
-    eviction: Option<Eviction>,
     /// True while a member that is down keeps the store from collecting tombstones.
     is_collection_held_back: bool,
-    merge_cache: RefCell<MergeCache>,
-    merges: Cell<u64>,
-    meter: WorkMeter,
 }
 
-impl Default for Store {
-    fn default() -> Self {
-        Self {
-            slots: std::iter::repeat_n(Arc::default(), SLOTS.into()).collect(),
-            shared: SharedParts::default(),
-            ledger: Ledger::default(),
-            pruning: PruningPass::default(),
-            collected: Clock::default(),
-            recent_deletes: RecentDeletes::default(),
-            journal: Journal::default(),
-            changed_keys: None,
-            index: None,
-            change_log: None,
-            eviction: None,
-            is_collection_held_back: false,
-            merge_cache: RefCell::default(),
-            merges: Cell::new(0),
-            meter: WorkMeter::default(),
-        }
+/// Clients' requests.
+impl Store {
+    /// Answers a GET at the time `now`.
+    pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
+        clients::read_key(self.contents(), key, now)
+    }
+
+    /// Checks a write against the state of its key at `now`.
+    ///
+    /// # Errors
+    /// The result for the client, if the write must not be made.
+    pub fn check_write(
+        &self,
+        write: &ClientWrite,
+        context: PatchContext,
+        now: Timestamp,
+    ) -> Result<WritePlan, KeyResult> {
+        clients::check_write(self.contents(), write, context, now)
+    }
+
+    /// Checks a patch against the key's state, and returns what the replica needs to write it.
+    ///
+    /// # Errors
+    /// [`PatchError`] if the key does not take the patch.
+    pub fn plan_patch(&self, key: &Key, query: PatchQuery) -> Result<PatchPlan, PatchError> {
+        Ok(self.contents().cells_or_none(key).plan(query)?.0)
+    }
+
+    /// Applies a write that a client has made at this replica. Unless its check has `decided` the
+    /// outcome, that depends on whether the key had a value at `now`.
+    pub fn apply_local(
+        &mut self,
+        write: Write,
+        decided: Option<KeyOutcome>,
+        now: Timestamp,
+    ) -> KeyResult {
+        clients::apply_local(&mut self.keyspace, write, decided, now)
     }
 }
 
+/// Replication.
 impl Store {
     /// Makes `write` the current version of its key, unless the key has that version or a later
     /// one. A patch changes the key's cells instead.
     pub fn apply(&mut self, write: Write) -> ApplyOutcome {
-        self.apply_hashed(KeyHash::of(&write.key), write)
+        self.keyspace.apply(write)
     }
 
     /// Applies the writes in order. In a large store, this is faster than one call for each write.
     pub fn apply_all(&mut self, writes: Vec<Write>) {
-        let mut writes = writes.into_iter();
-        while writes.len() > 0 {
-            let mut hashes = [KeyHash::default(); PRELOAD_COUNT];
-            let hashes = &mut hashes[..writes.len().min(PRELOAD_COUNT)];
-            for (hash, write) in hashes.iter_mut().zip(writes.as_slice()) {
-                *hash = KeyHash::of(&write.key);
-            }
-            self.preload(hashes);
-            for (hash, write) in hashes.iter().zip(&mut writes) {
-                self.apply_hashed(*hash, write);
-            }
-        }
+        self.keyspace.apply_all(writes);
     }
 
-    /// Reads the memory that writes to these keys will need. The reads of each loop are independent
-    /// of each other, so the CPU overlaps their cache misses.
-    fn preload(&self, hashes: &[KeyHash]) {
-        for hash in hashes {
-            self.table(*hash).preload(*hash);
-        }
-        let mut rows = [None; PRELOAD_COUNT];
-        for (row, hash) in rows.iter_mut().zip(hashes) {
-            *row = self.table(*hash).candidates(*hash).next();
-        }
-        for row in rows.into_iter().flatten() {
-            black_box(row.key().as_bytes().first().copied());
-            if let Some(value) = row.value() {
-                value.preload();
-            }
-        }
+    /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
+    /// `limits` allows.
+    pub fn read_page(&self, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
+        page::read(self.contents(), queries, limits)
     }
 
-    fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
-        self.note_use(&write.key);
-        if let Content::Patch(changes) = &write.version.content {
-            return self.apply_patch(&write, changes);
-        }
-        let cells = self.slots[usize::from(hash.slot())].cells.get(&write.key);
-        self.journal.record(&write, cells.is_some());
-        let Some(until) = cells.map(KeyCells::live_until) else {
-            return self.apply_version(hash, write);
-        };
-        let key = write.key.clone();
-        if self.apply_version(hash, write) == ApplyOutcome::Superseded {
-            return ApplyOutcome::Superseded;
-        }
-        self.rebase_cells(&key);
-        ApplyOutcome::Stored {
-            previous_until: until,
-        }
+    /// Applies a repair page from a peer. In slots that get a full repair, also removes each
+    /// version and cell that the peer has applied and does not store. The caller must first
+    /// [adapt](RepairPage::adapt) the page to this replica's clock.
+    pub fn apply_page(&mut self, page: RepairPage) {
+        page::apply(&mut self.keyspace, page);
     }
 
-    fn apply_version(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
-        self.meter.count_keys(1);
-        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-        let found = data.versions.find(hash, &write.key);
-        if found.is_some_and(|old| old.id() >= write.id()) {
-            return ApplyOutcome::Superseded;
-        }
-        if let Some(change_log) = &mut self.change_log {
-            self.meter.count_bytes(write.version.content.bytes());
-            change_log.record_put(&write);
-        }
-        if let Some(keys) = &mut self.changed_keys {
-            keys.push_back(ChangedKey {
-                key: write.key.clone(),
-                visible_from: Timestamp::ZERO,
-            });
-        }
-        let position = found.map(|old| old.position);
-        let mut previous_until = Timestamp::ZERO;
-        if let Some(old) = found {
-            if let Some(value) = old.value() {
-                value.preload();
-                previous_until = old.deadline().unwrap_or(Timestamp::MAX);
-            }
-            let position = old.position;
-            self.ledger.untrack(hash, data, position);
-        }
-        let new_key = position.is_none().then(|| write.key.clone());
-        let version = Arc::unwrap_or_clone(write.version);
-        data.newest = data.newest.max(version.id.timestamp);
-        let position = (data.versions).set(hash, position, write.key, version, &mut self.shared);
-        self.ledger.track(hash, data, position);
-        if let Some(key) = new_key {
-            self.update_index(&key);
-        }
-        ApplyOutcome::Stored { previous_until }
+    /// Removes all keys of `slots` from the store, and returns them.
+    pub fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
+        self.keyspace.release(slots)
+    }
+
+    /// Returns a hash of the values and cells in `slots`. Omits those whose deadline is before
+    /// `cutoff`. Takes time in proportion to their number, unless the store
+    /// has moved its summaries to that cutoff.
+    pub fn digest(&self, slots: &SlotSet, cutoff: Timestamp) -> u64 {
+        digest::of(self.contents(), slots, cutoff)
+    }
+}
+
+/// Queries.
+impl Store {
+    /// Returns the state of a key at `now`: its version, merged with its cells if it has any. The
+    /// result may be a tombstone or an expired value.
+    pub fn read(&self, key: &Key, now: Timestamp, detail: Detail) -> Option<Version> {
+        self.contents().read(key, now, detail)
     }
 
     /// Returns the key's current version, which may be a tombstone or an expired value. The version
     /// shares its value with the store. Unlike [`Store::read`], this ignores the key's patches.
     pub fn get(&self, key: &Key) -> Option<Arc<Version>> {
-        self.version(key).map(Arc::new)
+        self.contents().version(key).map(Arc::new)
     }
 
-    /// Like [`Store::get`], but without an allocation.
-    pub fn version(&self, key: &Key) -> Option<Version> {
-        self.meter.count_keys(1);
-        let hash = KeyHash::of(key);
-        let table = self.table(hash);
-        Some(table.version(hash, table.find(hash, key)?, &self.shared))
+    /// Returns all current versions and cells, including tombstones, in slot order.
+    pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
+        self.contents().writes()
     }
 
-    /// Returns the version of one of this store's rows, as it was before any touch.
-    fn version_of(&self, row: Row<'_>) -> Version {
-        self.meter.count_keys(1);
-        let hash = KeyHash::of(row.key());
-        let mut version = self.table(hash).version(hash, row, &self.shared);
-        let cells = self.slots[usize::from(hash.slot())].cells.get(row.key());
-        if let Some(content) = cells.and_then(KeyCells::unleased_content) {
-            version.content = content;
-        }
-        version
+    /// Returns the summary of the whole store.
+    pub fn summary(&self) -> StoreSummary {
+        self.contents().ledger.summary
     }
 
-    /// Returns the write that one of this store's rows stands for.
-    fn write_of(&self, row: Row<'_>) -> Write {
-        Write {
-            key: row.key().clone(),
-            version: Arc::new(self.version_of(row)),
+    /// Returns the summary of the keys in `slots`.
+    pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
+        self.contents().summary_of(slots)
+    }
+
+    /// Returns the sizes that count against the store's limits.
+    pub fn usage(&self) -> StoreUsage<'_> {
+        StoreUsage {
+            ledger: &self.contents().ledger,
+            is_collection_held_back: self.is_collection_held_back,
         }
     }
 
-    /// Returns a slot whose times the caller is about to scan, and counts that work.
-    fn scan(&self, slot: Slot) -> &SlotData {
-        let data = &self.slots[usize::from(slot)];
-        self.meter
-            .count_scan(8 + data.versions.len() + 2 * data.cells.len());
-        data
-    }
-
-    /// Returns the slot with the earliest `cleanup`, if that may be due at or before `upto`.
-    fn first_due(&self, cleanup: Cleanup, upto: Timestamp) -> Option<Slot> {
-        let first = self.ledger.queues[cleanup].due(upto).next();
-        first.map(|(_, slot)| slot)
-    }
-
-    /// Queues a slot for its next `cleanup`.
-    fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
-        let time = self.scan(slot).next_due(cleanup);
-        self.ledger.queues[cleanup].set(slot, time);
+    /// Returns the cost of merging patched values for readers.
+    pub fn merge_stats(&self) -> MergeStats {
+        MergeStats {
+            merges: self.contents().merges.get(),
+            cached_bytes: self.contents().merge_cache.borrow().bytes(),
+        }
     }
 
     /// Returns the meter that counts the store's work.
     pub fn meter(&self) -> &WorkMeter {
-        &self.meter
+        &self.contents().meter
     }
 
-    fn table(&self, hash: KeyHash) -> &VersionTable {
-        &self.slots[usize::from(hash.slot())].versions
+    fn contents(&self) -> &Contents {
+        self.keyspace.contents()
+    }
+}
+
+/// Memory and garbage.
+impl Store {
+    /// Declares the evictable keys, and sizes the cache of merged values. Returns the cache's
+    /// limit. A store is configured at most once.
+    pub fn configure(&mut self, evictable: EvictablePrefixes, limits: StoreLimits) -> usize {
+        self.keyspace.declare_evictable(evictable, limits.bytes);
+        let mut cache = self.contents().merge_cache.borrow_mut();
+        cache.fit_to(limits.bytes)
     }
 
-    /// Returns the keys of recently collected tombstones.
-    pub fn recent_deletes(&self) -> &RecentDeletes {
-        &self.recent_deletes
+    /// Removes the values whose deadline is at most `upto`, as far as the step's budget allows.
+    pub fn expire(&mut self, upto: Timestamp) {
+        expiry::expire(&mut self.keyspace, upto);
     }
 
-    /// Like [`Store::recent_deletes`], for a caller that passes on the time.
-    pub fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
-        &mut self.recent_deletes
+    /// Removes the tombstones whose timestamp is at most `upto`, as far as the step's budget
+    /// allows, and returns how many it removed. Keeps the tombstone of an expired value if the
+    /// value's deadline is after `upto`.
+    pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
+        tombstones::collect(&mut self.keyspace, Cleanup::CollectExpired, upto)
+            + tombstones::collect(&mut self.keyspace, Cleanup::CollectDeleted, upto)
     }
 
-    /// Returns the journal of recent writes, for snapshot reads.
-    pub fn journal_mut(&mut self) -> &mut Journal {
-        &mut self.journal
-    }
-
-    /// Starts or stops recording the keys that a write or a repair changes. The expiry of a value,
-    /// the collection of a tombstone and the release of a slot do not count.
-    pub fn track_changed_keys(&mut self, is_enabled: bool) {
-        self.changed_keys = is_enabled.then(|| self.changed_keys.take().unwrap_or_default());
-    }
-
-    /// Returns the number of recorded changes that the caller has not taken yet.
-    pub fn changed_key_count(&self) -> usize {
-        self.changed_keys.as_ref().map_or(0, VecDeque::len)
-    }
-
-    /// Takes the oldest recorded change.
-    pub fn next_changed_key(&mut self) -> Option<ChangedKey> {
-        let keys = self.changed_keys.as_mut()?;
-        if keys.is_empty() {
-            // A burst must not leave a large queue behind.
-            keys.shrink_to(16);
+    /// Like [`Store::collect_tombstones`], but keeps the latest DELETEs if `retention` says so.
+    pub fn collect_garbage(
+        &mut self,
+        upto: Timestamp,
+        retention: DeleteRetention,
+        limits: StoreLimits,
+    ) -> Collection {
+        let expired = tombstones::collect(&mut self.keyspace, Cleanup::CollectExpired, upto);
+        let deleted = match retention {
+            DeleteRetention::Unneeded => {
+                tombstones::collect(&mut self.keyspace, Cleanup::CollectDeleted, upto)
+            }
+            DeleteRetention::MemberAway => {
+                let kept = self.usage().tombstone_budget(limits) / 2;
+                tombstones::drop_oldest_deletes(&mut self.keyspace, upto, kept)
+            }
+            DeleteRetention::AwaitingWatermark => 0,
+        };
+        Collection {
+            tombstones: expired + deleted,
+            has_dropped_deletes: deleted > 0 && retention == DeleteRetention::MemberAway,
         }
-        keys.pop_front()
-    }
-
-    /// Drops the recorded changes.
-    pub fn discard_changed_keys(&mut self) {
-        self.changed_keys.iter_mut().for_each(VecDeque::clear);
-    }
-
-    fn note_changed(&mut self, key: &Key, visible_from: Timestamp) {
-        if let Some(keys) = &mut self.changed_keys {
-            let key = key.clone();
-            keys.push_back(ChangedKey { key, visible_from });
-        }
-    }
-
-    /// Restores the record of garbage-collected tombstones after a restart. `collected` holds the
-    /// timestamp of each writer's latest collected tombstone.
-    pub fn record_collected(&mut self, collected: &Clock) {
-        self.collected.merge(collected);
     }
 
     /// Drops the record of garbage-collected tombstones for all writers except `recent_writers`.
     /// The other writers have ended. A repair assumes that any of their writes may have been a
     /// collected tombstone, so it needs no record for them.
     pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
-        self.collected
-            .retain(|writer, _| recent_writers.contains(writer));
+        self.keyspace.retain_collected(recent_writers);
     }
 
-    /// Removes all keys of `slots` from the store, and returns them.
-    pub fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
-        if let Some(change_log) = &mut self.change_log {
-            change_log.record_clear(slots);
-        }
-        if let Some(index) = &mut self.index {
-            index.note_release();
-        }
-        let empty = Arc::<SlotData>::default();
-        let mut released = Vec::new();
-        for slot in slots.iter() {
-            let data = std::mem::replace(&mut self.slots[usize::from(slot)], empty.clone());
-            self.ledger.release(slot, data.summary);
-            released.push(data);
-        }
-        ReleasedSlots(released)
+    /// Replaces the dependencies of the versions up to `gc_horizon` with a `base`, if all of them
+    /// are at or below the `stable` watermark. A call stops at the step's budget, and the next call
+    /// continues it.
+    pub fn prune_dependencies(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
+        self.pruning.advance(&mut self.keyspace, gc_horizon, stable);
+    }
+}
+
+/// The key index.
+impl Store {
+    /// Returns the snapshot from which to build the key index. The store cannot list keys until
+    /// that index is [installed](Store::install_index).
+    pub fn begin_index(&mut self) -> StoreSnapshot {
+        self.keyspace.begin_index();
+        StoreSnapshot::of(self, &SlotSet::all(), Timestamp::ZERO)
     }
 
-    /// Returns the summary of the whole store.
-    pub fn summary(&self) -> StoreSummary {
-        self.ledger.summary
+    /// Adopts the index that was built from the snapshot of [`Store::begin_index`], and begins to
+    /// bring it up to date.
+    pub fn install_index(&mut self, keys: SortedKeys) {
+        self.keyspace.install_index(keys);
     }
 
-    /// Returns the summary of the keys in `slots`.
-    pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
-        if slots.is_empty() {
-            return StoreSummary::default();
-        }
-        let mut summary = self.ledger.summary;
-        let exempt = &self.ledger.exempt;
-        // Most callers ask for the owned slots, which leaves nothing for the loops.
-        summary.subtract(self.ledger.exempt_summary);
-        for slot in slots.intersection(exempt).iter() {
-            summary.add(self.slots[usize::from(slot)].summary);
-        }
-        for slot in SlotSet::all().difference(&slots.union(exempt)).iter() {
-            summary.subtract(self.slots[usize::from(slot)].summary);
-        }
-        summary
+    /// True once the key index is installed and up to date.
+    pub fn has_index(&self) -> bool {
+        self.contents().listing().is_some()
     }
 
-    /// Returns all current versions and cells, including tombstones, in slot order.
-    pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
-        let occupied = self.slots.iter().filter(|data| !data.is_empty());
-        occupied.flat_map(|data| {
-            let rows = data.versions.sorted_rows().into_iter();
-            rows.map(|row| self.write_of(row)).chain(data.cell_writes())
-        })
+    /// Iterates in byte order over the keys that start with `prefix` and sort after `after`. These
+    /// include keys with a tombstone. There are none until the store has its index.
+    pub fn keys_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> impl Iterator<Item = &'a Key> {
+        let listing = self.contents().listing().into_iter();
+        listing.flat_map(move |it| it.after(prefix, after))
+    }
+}
+
+/// The write-ahead log.
+impl Store {
+    /// Restores the record of garbage-collected tombstones after a restart. `collected` holds the
+    /// timestamp of each writer's latest collected tombstone.
+    pub fn record_collected(&mut self, collected: &Clock) {
+        self.keyspace.record_collected(collected);
     }
 
-    /// Removes a key's version without leaving a tombstone, and returns its ID. Its cells stay.
-    fn remove(&mut self, key: &Key) -> Option<WriteId> {
-        let hash = KeyHash::of(key);
-        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-        self.meter.count_keys(1);
-        let row = data.versions.find(hash, key)?;
-        let id = row.id();
-        let position = row.position;
-        if let Some(change_log) = &mut self.change_log {
-            change_log.record_remove(key);
-        }
-        self.ledger.untrack(hash, data, position);
-        data.versions.remove(hash, position);
-        if data.is_plain(key) {
-            self.update_index(key);
-        } else {
-            self.rebase_cells(key);
-        }
-        Some(id)
+    /// Starts to record changes for [`Store::take_changes`]. `from` is the first slot that log
+    /// compaction will rewrite.
+    pub fn start_change_log(&mut self, from: Slot) {
+        self.keyspace.start_change_log(from);
+    }
+
+    /// Returns the changes since the last call, followed by full copies of the slots that log
+    /// compaction rewrites next. Returns an empty batch unless [`Store::start_change_log`] was
+    /// called.
+    pub fn take_changes(&mut self) -> StoreChanges {
+        self.keyspace.take_changes()
+    }
+
+    /// Makes the next batch of changes compact the log as far as `usage` allows, instead of at the
+    /// pace of the writes. Returns true if that batch has slots to rewrite.
+    pub fn plan_compaction(&mut self, usage: &LogUsage) -> bool {
+        self.keyspace.plan_compaction(usage)
+    }
+}
+
+/// The records of recent changes, for watches and snapshot reads.
+impl Store {
+    /// Returns the changed keys that the feeds have not taken yet.
+    pub fn changed_keys(&self) -> &ChangedKeys {
+        self.keyspace.changed_keys()
+    }
+
+    /// Like [`Store::changed_keys`], for the caller that takes them.
+    pub fn changed_keys_mut(&mut self) -> &mut ChangedKeys {
+        self.keyspace.changed_keys_mut()
+    }
+
+    /// Returns the keys of recently collected tombstones.
+    pub fn recent_deletes(&self) -> &RecentDeletes {
+        &self.contents().recent_deletes
+    }
+
+    /// Like [`Store::recent_deletes`], for a caller that passes on the time.
+    pub fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
+        self.keyspace.recent_deletes_mut()
+    }
+
+    /// Returns the journal of recent writes, for snapshot reads.
+    pub fn journal_mut(&mut self) -> &mut Journal {
+        self.keyspace.journal_mut()
     }
 }
 
@@ -523,6 +417,7 @@ mod tests {
     mod cells;
     mod changes;
     mod eviction;
+    mod jobs;
     mod limits;
     mod list;
     mod lives;
@@ -533,9 +428,8 @@ mod tests {
     use super::*;
     use crate::core::clock::range_state::RangeState;
     use crate::core::clock::vector_clock::VectorClock;
-    use crate::core::clock::watermark::Watermark;
     use crate::core::id::writer::{ShardRange, WriteId};
-    use crate::core::sharding::placement::{Slot, slot_of};
+    use crate::core::sharding::placement::{SLOTS, slot_of};
     use crate::core::testing::{member, write_after, write_id};
     use crate::core::write::{Content, Value};
 
@@ -574,7 +468,7 @@ mod tests {
 
     /// Returns the number of keys that a reader at `now` finds.
     fn live_keys(store: &Store, now: Timestamp) -> u64 {
-        let mut census = store.begin_census(&SlotSet::all(), now);
+        let mut census = KeyCensus::begin(store, &SlotSet::all(), now);
         census.advance(store).unwrap().keys
     }
 
@@ -727,7 +621,7 @@ mod tests {
             behind.apply_page(page);
         }
         assert_eq!(current_id(&behind, 4), Some(write_id(1, 4)));
-        assert_eq!(behind.collected, store.collected);
+        assert_eq!(behind.contents().collected, store.contents().collected);
         assert_eq!(current_id(&behind, 1), None);
         assert_eq!(
             current_id(&behind, 2),
@@ -779,12 +673,13 @@ mod tests {
         };
         for stable in [0, 6, 30] {
             let stable: Watermark = watermark(stable).into_iter().collect();
-            let page = store.read_part(PartReader {
+            let reader = PartReader {
                 selection: &Selection::Page(query.clone(), KeyOrder::Ascending),
                 range: ShardRange::ALL,
                 now: Timestamp::from_ms(30),
                 stable: &stable,
-            });
+            };
+            let page = reader.read(&store);
             let page = page.unwrap();
             let existing = page.entries.iter().filter(|it| it.exists);
             let keys: Vec<&str> = existing.map(|it| it.key.as_str()).collect();
@@ -807,7 +702,7 @@ mod tests {
         for write in [put(1, 1, 5), expiring(2, 6, 20), expiring(3, 7, 40)] {
             store.apply(write);
         }
-        let snapshot = store.snapshot_of(&SlotSet::all(), Timestamp::from_ms(20));
+        let snapshot = StoreSnapshot::of(&store, &SlotSet::all(), Timestamp::from_ms(20));
         assert_eq!((store.summary().keys, exported_keys(&snapshot)), (3, 2));
         let lines: String = snapshot.lines(1).collect();
         assert!(lines.contains("k3") && !lines.contains("k2"), "{lines}");
@@ -863,7 +758,7 @@ mod tests {
     #[test]
     fn a_snapshot_does_not_see_later_writes() {
         let mut store = store_with([expiring(1, 5, 1_020)]);
-        let snapshot = store.snapshot();
+        let snapshot = StoreSnapshot::of(&store, &SlotSet::all(), Timestamp::ZERO);
         store.apply(delete(1, 1, 6));
         store.apply(put(2, 1, 7));
         let lines: String = snapshot.lines(1).collect();

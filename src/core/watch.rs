@@ -18,7 +18,6 @@
 //! `replication::replica::watching`.
 
 mod cursor;
-mod expiries;
 mod feed;
 mod feeds;
 mod merge;
@@ -128,7 +127,7 @@ mod tests {
             let mut store = Store::default();
             let snapshot = store.begin_index();
             store.install_index(snapshot.build_index());
-            store.track_changed_keys(true);
+            store.changed_keys_mut().set_enabled(true);
             let progress = FeedProgress {
                 writer: Some(writer(1)),
                 now: at(1),

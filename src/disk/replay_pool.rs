@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{MalformedChanges, Store};
+use crate::core::store::{MalformedChanges, Store, StoreReplay};
 
 /// The maximum number of worker threads. More workers would not help, because the thread that reads
 /// the log is then the bottleneck.
@@ -34,7 +34,7 @@ pub(super) struct ReplayPool {
     bytes: usize,
 }
 
-type Worker = JoinHandle<Result<Store, MalformedChanges>>;
+type Worker = JoinHandle<Result<StoreReplay, MalformedChanges>>;
 
 type Chunk = Arc<Vec<RecordChanges>>;
 
@@ -47,13 +47,13 @@ impl ReplayPool {
             let (sender, receiver) = mpsc::sync_channel::<Chunk>(QUEUED_CHUNKS_MAX);
             let owns = move |slot: Slot| usize::from(slot) % threads == number;
             let worker = thread::spawn(move || {
-                let mut store = Store::default();
+                let mut replay = StoreReplay::default();
                 for chunk in receiver {
                     for (changes, superseded) in chunk.iter() {
-                        store.replay(changes, |slot| owns(slot) && !superseded.contains(slot))?;
+                        replay.apply(changes, |slot| owns(slot) && !superseded.contains(slot))?;
                     }
                 }
-                Ok(store)
+                Ok(replay)
             });
             (sender, worker)
         };
@@ -88,11 +88,11 @@ impl ReplayPool {
     /// Fails if any of the changes could not be decoded.
     pub(super) fn finish(mut self) -> Result<Store, MalformedChanges> {
         self.flush();
-        let mut merged = Store::default();
+        let mut merged = StoreReplay::default();
         for (sender, worker) in self.threads {
             drop(sender);
             merged.absorb(worker.join().map_err(|_| MalformedChanges)??);
         }
-        Ok(merged)
+        Ok(merged.finish())
     }
 }

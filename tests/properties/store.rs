@@ -11,7 +11,7 @@ use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{PageLimits, PageQuery, Store};
+use causet::core::store::{PageLimits, PageQuery, Store, StoreReplay};
 use causet::core::write::{Content, Value, Version, Write};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -166,13 +166,13 @@ proptest! {
     #[test]
     fn replaying_the_change_log_reproduces_a_store(steps in vec(any_step(), 1..30)) {
         let mut cluster = Cluster::new();
-        let mut copy = Store::default();
+        let mut copy = StoreReplay::default();
         for step in steps {
             cluster.run(step);
             let store = &mut cluster.nodes[0].store;
-            copy.replay(&store.take_changes().bytes, |_| true).unwrap();
-            prop_assert_eq!(copy.summary(), store.summary());
+            copy.apply(&store.take_changes().bytes, |_| true).unwrap();
+            prop_assert_eq!(copy.store().summary(), store.summary());
         }
-        prop_assert!(copy.writes().eq(cluster.nodes[0].store.writes()));
+        prop_assert!(copy.store().writes().eq(cluster.nodes[0].store.writes()));
     }
 }

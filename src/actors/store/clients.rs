@@ -20,7 +20,8 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
         let result = self.versions.apply_local(write, outcome, reply.now());
         self.room.release(reserved_bytes);
         self.report_sizes();
-        self.review_eviction(EvictionTrigger::ClientWrite);
+        self.jobs
+            .review_eviction(&self.versions, EvictionTrigger::ClientWrite);
         self.respond_when_persisted(reply, result.into());
         self.serve_feeds();
         self.end_message(ctx);

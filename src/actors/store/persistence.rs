@@ -6,7 +6,6 @@ use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::time::Instant;
 
 use super::Store;
-use super::jobs::Job;
 use crate::core::gate::ClientOutcome;
 use crate::disk::{PersistBatch, PersistOutcome};
 use crate::messages::causality::{ClientReply, Persisted};
@@ -111,9 +110,7 @@ impl Store {
                 }
             });
         ctx.spawn(completion);
-        if self.versions.has_compaction_backlog() {
-            self.jobs.add(Job::CompactLog);
-        }
+        self.jobs.note_batch(&self.versions);
         self.end_message(ctx);
     }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Store;
-use super::jobs::Job;
 use crate::core::gate::ClientOutcome;
 use crate::core::request::ClientRefusal;
+use crate::core::store::Job;
 use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
 use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::store::{AdvanceFeeds, OpenFeed, PollFeeds};
@@ -76,7 +76,7 @@ impl Store {
     fn start_pulse(&mut self, ctx: &mut Context<Self>) {
         if !self.watching.is_active && !self.watching.feeds.is_idle() {
             self.watching.is_active = true;
-            self.versions.track_changed_keys(true);
+            self.versions.changed_keys_mut().set_enabled(true);
             ctx.run_later(Duration::from_millis(PULSE_MS), Self::pulse);
         }
     }
@@ -90,7 +90,9 @@ impl Store {
         metrics.feed_backlog.set(as_gauge(feeds.longest_backlog()));
         self.watching.is_active = false;
         self.start_pulse(ctx);
-        self.versions.track_changed_keys(self.watching.is_active);
+        self.versions
+            .changed_keys_mut()
+            .set_enabled(self.watching.is_active);
         self.end_message(ctx);
     }
 

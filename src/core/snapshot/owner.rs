@@ -7,7 +7,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
-use crate::core::store::{PartEntry, PartReader, ReadError, Store};
+use crate::core::store::{PartEntry, PartReader, ReadError, Resume, Store};
 use crate::core::wire::forward::{PartKind, PartQuery};
 use crate::core::write::Dependencies;
 
@@ -57,11 +57,11 @@ impl AdmittedQuery {
             journal.keep_running();
         }
         let position = journal.position(self.writer);
-        let changes = |resume| store.changes_since(resume, self.writer, &self.cut, reader);
+        let changes = |resume: &Resume| resume.changes(store, self.writer, &self.cut, reader);
         let (kind, versions) = if let Some(changes) = self.query.resume.as_ref().and_then(changes) {
             (PartKind::Changes, changes)
         } else {
-            let current = store.read_part(reader)?;
+            let current = reader.read(store)?;
             let kind = PartKind::Current {
                 coverage: self.coverage,
                 end: current.end.clone(),

@@ -154,7 +154,7 @@ impl KeyCells {
         }
     }
 
-    /// Frees the parts if no cell is left in them. Call it after each change.
+    /// Frees the parts if no cell is left in them.
     pub(super) fn shrink(&mut self) {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }

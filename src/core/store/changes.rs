@@ -1,4 +1,4 @@
-//! Records the store's changes for the write-ahead log, and replays them (protocol §14).
+//! Records the store's changes for the write-ahead log (protocol §14).
 //!
 //! The store encodes each change as it happens. The thread that writes the changes to disk
 //! therefore shares no data with the store, and the store never waits for that thread.
@@ -11,11 +11,11 @@ pub(super) mod compaction;
 
 use serde::{Deserialize, Serialize};
 
-use self::compaction::Compaction;
-use super::Store;
+use self::compaction::{Compaction, LogUsage};
+use super::contents::Contents;
 use crate::core::clock::Clock;
 use crate::core::id::Key;
-use crate::core::sharding::placement::{Slot, slot_of_str};
+use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::CellName;
 use crate::core::write::{BorrowedVersion, Version, Write};
@@ -23,7 +23,7 @@ use crate::core::write::{BorrowedVersion, Version, Write};
 /// One change to the store, as it is read from the log. In the log, each change is preceded by its
 /// length. This encoding is part of the data directory's format.
 #[derive(Debug, Deserialize)]
-enum StoredChange<'a> {
+pub(super) enum StoredChange<'a> {
     /// Applies a version to a key, or from format 3 on a patch.
     Put(Key, #[serde(borrow)] BorrowedVersion<'a>),
     /// Removes a key's version without leaving a tombstone.
@@ -44,10 +44,10 @@ enum ChangeRef<'a> {
 }
 
 /// The encoded tag of [`StoredChange::Clear`], the only variant that does not start with a key.
-const CLEAR_TAG: u32 = 2;
+pub(super) const CLEAR_TAG: u32 = 2;
 
 /// The size of the little-endian length that precedes each change.
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 
 /// A batch of encoded store changes, to be appended to the write-ahead log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -61,15 +61,9 @@ pub struct StoreChanges {
     /// batch.
     pub collected: Clock,
     /// The size beyond which the log holds far more than the store, and should report its
-    /// [`LogUsage`](super::LogUsage).
+    /// [`LogUsage`].
     pub log_bytes_max: u64,
 }
-
-/// The error for bytes that are not a valid sequence of changes. The store has already applied the
-/// changes before the invalid one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("malformed store changes")]
-pub struct MalformedChanges;
 
 impl StoreChanges {
     fn append(&mut self, change: &ChangeRef) {
@@ -99,6 +93,68 @@ pub(super) struct ChangeLog {
 }
 
 impl ChangeLog {
+    /// Returns an empty log whose compaction begins with the slot `from`.
+    pub(super) fn starting_at(from: Slot) -> Self {
+        Self {
+            changes: StoreChanges::default(),
+            compaction: Compaction::starting_at(from),
+        }
+    }
+
+    /// Ends the batch with full copies of the slots that compaction rewrites next, and returns it.
+    pub(super) fn take(&mut self, contents: &Contents) -> StoreChanges {
+        let slots = self.compaction.take_slots(contents);
+        self.rewrite(contents, &slots);
+        // The next batch probably has a similar size.
+        let next = StoreChanges {
+            bytes: Vec::with_capacity(self.changes.bytes.len()),
+            ..StoreChanges::default()
+        };
+        let mut changes = std::mem::replace(&mut self.changes, next);
+        changes.collected = contents.collected.clone();
+        changes.log_bytes_max = compaction::log_bytes_max(contents);
+        changes
+    }
+
+    /// Adds full copies of slots to the next batch, as far as the step's budget allows, if
+    /// compaction has earned more than [`ChangeLog::take`] would rewrite.
+    pub(super) fn compact(&mut self, contents: &Contents) {
+        while !contents.meter.is_spent()
+            && let Some(slots) = self
+                .compaction
+                .take_backlog(contents, &self.changes.complete_slots)
+        {
+            self.rewrite(contents, &slots);
+        }
+    }
+
+    /// True if [`ChangeLog::compact`] may have work to do.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.compaction.has_backlog()
+    }
+
+    pub(super) fn plan_compaction(&mut self, contents: &Contents, usage: &LogUsage) -> bool {
+        self.compaction.plan(contents, usage)
+    }
+
+    fn rewrite(&mut self, contents: &Contents, slots: &SlotSet) {
+        if slots.is_empty() {
+            return;
+        }
+        self.record_clear(slots);
+        let start = self.changes.bytes.len();
+        for data in slots.iter().map(|slot| contents.slot(slot)) {
+            for row in data.versions.rows() {
+                let version = contents.version_of(row);
+                self.changes.append(&ChangeRef::Put(row.key(), &version));
+            }
+            for write in data.cell_writes() {
+                (self.changes).append(&ChangeRef::Put(&write.key, &write.version));
+            }
+        }
+        contents.meter.count_bytes(self.changes.bytes.len() - start);
+    }
+
     pub(super) fn record_put(&mut self, write: &Write) {
         self.compaction.earn(write);
         let put = ChangeRef::Put(&write.key, &write.version);
@@ -116,138 +172,5 @@ impl ChangeLog {
     pub(super) fn record_clear(&mut self, slots: &SlotSet) {
         self.changes.complete_slots = self.changes.complete_slots.union(slots);
         self.changes.append(&ChangeRef::Clear(slots));
-    }
-}
-
-impl Store {
-    /// Starts to record changes for [`Store::take_changes`]. `from` is the first slot that log
-    /// compaction will rewrite.
-    pub fn start_change_log(&mut self, from: Slot) {
-        self.change_log = Some(ChangeLog {
-            changes: StoreChanges::default(),
-            compaction: Compaction::starting_at(from),
-        });
-    }
-
-    /// Returns the changes since the last call, followed by full copies of the slots that log
-    /// compaction rewrites next. Returns an empty batch unless [`Store::start_change_log`] was
-    /// called.
-    pub fn take_changes(&mut self) -> StoreChanges {
-        let Some(mut log) = self.change_log.take() else {
-            return StoreChanges::default();
-        };
-        let slots = log.compaction.take_slots(self);
-        self.rewrite(&slots, &mut log);
-        // The next batch probably has a similar size.
-        let next = StoreChanges {
-            bytes: Vec::with_capacity(log.changes.bytes.len()),
-            ..StoreChanges::default()
-        };
-        let mut changes = std::mem::replace(&mut log.changes, next);
-        changes.collected = self.collected.clone();
-        changes.log_bytes_max = self.log_bytes_max();
-        self.change_log = Some(log);
-        changes
-    }
-
-    /// Adds full copies of slots to the next batch, as far as the step's budget allows, if
-    /// compaction has earned more than [`Store::take_changes`] would rewrite.
-    pub fn compact_log(&mut self) {
-        let Some(mut log) = self.change_log.take() else {
-            return;
-        };
-        while !self.meter.is_spent()
-            && let Some(slots) = log
-                .compaction
-                .take_backlog(self, &log.changes.complete_slots)
-        {
-            self.rewrite(&slots, &mut log);
-        }
-        self.change_log = Some(log);
-    }
-
-    /// True if [`Store::compact_log`] may have work to do.
-    pub fn has_compaction_backlog(&self) -> bool {
-        (self.change_log.as_ref()).is_some_and(|log| log.compaction.has_backlog())
-    }
-
-    fn rewrite(&self, slots: &SlotSet, log: &mut ChangeLog) {
-        if slots.is_empty() {
-            return;
-        }
-        log.record_clear(slots);
-        let start = log.changes.bytes.len();
-        for data in slots.iter().map(|slot| &self.slots[usize::from(slot)]) {
-            for row in data.versions.rows() {
-                let version = self.version_of(row);
-                log.changes.append(&ChangeRef::Put(row.key(), &version));
-            }
-            for write in data.cell_writes() {
-                (log.changes).append(&ChangeRef::Put(&write.key, &write.version));
-            }
-        }
-        self.meter.count_bytes(log.changes.bytes.len() - start);
-    }
-
-    /// Applies encoded changes from the log, skipping the keys in slots for which `includes` is
-    /// false.
-    ///
-    /// # Errors
-    /// [`MalformedChanges`] if the bytes are invalid. The changes before that point were applied.
-    pub fn replay(
-        &mut self,
-        mut bytes: &[u8],
-        includes: impl Fn(Slot) -> bool,
-    ) -> Result<(), MalformedChanges> {
-        while !bytes.is_empty() {
-            let (length, rest) = bytes
-                .split_first_chunk::<LENGTH_BYTES>()
-                .ok_or(MalformedChanges)?;
-            let length =
-                usize::try_from(u32::from_le_bytes(*length)).map_err(|_| MalformedChanges)?;
-            let (change, rest) = rest.split_at_checked(length).ok_or(MalformedChanges)?;
-            if may_affect(change, &includes) {
-                match postcard::from_bytes(change).map_err(|_| MalformedChanges)? {
-                    StoredChange::Put(key, version) => {
-                        let version = version.into_trusted().into();
-                        self.apply(Write { key, version });
-                    }
-                    StoredChange::Remove(key) => drop(self.remove(&key)),
-                    StoredChange::RemoveCell(key, name) => {
-                        self.remove_cells(&key, [&name].into_iter());
-                    }
-                    StoredChange::Clear(slots) => {
-                        let non_empty = |slot: &Slot| !self.slots[usize::from(*slot)].is_empty();
-                        let non_empty: SlotSet = slots.iter().filter(non_empty).collect();
-                        drop(self.release(&non_empty));
-                    }
-                }
-            }
-            bytes = rest;
-        }
-        Ok(())
-    }
-
-    /// Moves the contents of `other` into this store. No slot may have keys in both stores.
-    pub fn absorb(&mut self, other: Self) {
-        for (ours, theirs) in self.slots.iter_mut().zip(other.slots) {
-            if !theirs.is_empty() {
-                *ours = theirs;
-            }
-        }
-        self.shared.raise_base(other.shared.base());
-        self.ledger.absorb(&other.ledger);
-    }
-}
-
-/// True if an encoded change may affect a slot for which `includes` is true. Decodes only the key,
-/// which is faster than decoding the whole change.
-fn may_affect(change: &[u8], includes: impl Fn(Slot) -> bool) -> bool {
-    match postcard::take_from_bytes::<u32>(change) {
-        Ok((CLEAR_TAG, _)) | Err(_) => true,
-        Ok((_, key)) => {
-            let key = postcard::take_from_bytes::<&str>(key);
-            key.map_or(true, |(key, _)| includes(slot_of_str(key)))
-        }
     }
 }

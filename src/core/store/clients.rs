@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use super::cells::{Detail, PatchContext, PatchQuery};
-use super::{ApplyOutcome, Store, weights};
+use super::contents::Contents;
+use super::keyspace::Keyspace;
+use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
 use crate::core::request::{Change, ClientWrite, KeyOutcome, KeyResult};
-use crate::core::write::Write;
 use crate::core::write::patch::Patch;
 use crate::core::write::plan::PatchPlan;
+use crate::core::write::{Version, Write};
 
 /// The facts about a key on which a checked write builds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,123 +27,139 @@ pub struct WritePlan {
     pub added_bytes: usize,
 }
 
-impl Store {
-    /// Answers a GET at the time `now`.
-    pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
-        self.note_use(key);
-        let state = self.read(key, now, Detail::Value).map(Arc::new);
-        let outcome = match &state {
-            Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,
-            _ => KeyOutcome::Absent,
-        };
-        KeyResult { outcome, state }
-    }
+/// Answers a GET at the time `now`.
+pub(super) fn read_key(contents: &Contents, key: &Key, now: Timestamp) -> KeyResult {
+    contents.note_use(key);
+    let state = contents.read(key, now, Detail::Value).map(Arc::new);
+    let outcome = match &state {
+        Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,
+        _ => KeyOutcome::Absent,
+    };
+    KeyResult { outcome, state }
+}
 
-    /// Checks a write against the state of its key at `now`.
-    ///
-    /// # Errors
-    /// The result for the client, if the write must not be made.
-    pub fn check_write(
-        &self,
-        write: &ClientWrite,
-        context: PatchContext,
-        now: Timestamp,
-    ) -> Result<WritePlan, KeyResult> {
-        let key = &write.key;
-        let failure = |outcome, detail| KeyResult {
-            outcome,
-            state: self.read(key, now, detail).map(Arc::new),
-        };
-        let token = || token_at(key, self.read(key, now, Detail::Outline).as_ref(), now);
-        if write
-            .if_unchanged
-            .is_some_and(|expected| expected != token())
-        {
-            return Err(failure(KeyOutcome::Conflict, Detail::Value));
-        }
-        let options = write.options;
-        let exists = || self.has_value(key, now);
-        match &write.change {
-            Change::Put(_) => Ok(WritePlan::default()),
-            Change::Delete if options.force => Ok(self.plan_forced_delete(key, now)),
-            Change::Delete if exists() => Ok(WritePlan::default()),
-            Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
-            Change::Patch(_) | Change::Touch => {
-                let patch = write.change.as_patch().map(Arc::as_ref);
-                let cells = self.cells_or_none(key);
-                let is_absent = cells.live_until() <= now;
-                if is_absent && (options.if_exists || patch.is_none()) {
-                    return Err(failure(KeyOutcome::Absent, Detail::Outline));
-                }
-                let query = PatchQuery {
-                    patch,
-                    ttl_ms: write.ttl_ms,
-                    options,
-                    now,
-                    context,
-                };
-                let rejection = |error| failure(KeyOutcome::Rejected(error), Detail::Outline);
-                self.meter.count_keys(patch.map_or(1, Patch::cell_count));
-                let (plan, added_bytes) = cells.plan(query).map_err(rejection)?;
-                let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
-                Ok(WritePlan {
-                    patch: plan,
-                    added_bytes,
-                    outcome: Some(KeyOutcome::Patched { is_created }),
-                })
+/// Checks a write against the state of its key at `now`.
+///
+/// # Errors
+/// The result for the client, if the write must not be made.
+pub(super) fn check_write(
+    contents: &Contents,
+    write: &ClientWrite,
+    context: PatchContext,
+    now: Timestamp,
+) -> Result<WritePlan, KeyResult> {
+    let key = &write.key;
+    let failure = |outcome, detail| KeyResult {
+        outcome,
+        state: contents.read(key, now, detail).map(Arc::new),
+    };
+    let token = || token_at(key, contents.read(key, now, Detail::Outline).as_ref(), now);
+    if write
+        .if_unchanged
+        .is_some_and(|expected| expected != token())
+    {
+        return Err(failure(KeyOutcome::Conflict, Detail::Value));
+    }
+    let options = write.options;
+    let exists = || contents.has_value(key, now);
+    match &write.change {
+        Change::Put(_) => Ok(WritePlan::default()),
+        Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
+        Change::Delete if exists() => Ok(WritePlan::default()),
+        Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
+        Change::Patch(_) | Change::Touch => {
+            let patch = write.change.as_patch().map(Arc::as_ref);
+            let cells = contents.cells_or_none(key);
+            let is_absent = cells.live_until() <= now;
+            if is_absent && (options.if_exists || patch.is_none()) {
+                return Err(failure(KeyOutcome::Absent, Detail::Outline));
             }
-        }
-    }
-
-    fn plan_forced_delete(&self, key: &Key, now: Timestamp) -> WritePlan {
-        let is_known = self.key_cells(key).is_some() || self.version(key).is_some();
-        WritePlan {
-            outcome: Some(if self.has_value(key, now) {
-                KeyOutcome::Deleted
-            } else {
-                KeyOutcome::DeletedAbsent
-            }),
-            added_bytes: if is_known {
-                0
-            } else {
-                weights::tombstone_max(key)
-            },
-            ..WritePlan::default()
-        }
-    }
-
-    /// Applies a write that a client has made at this replica. Unless its check has `decided` the
-    /// outcome, that depends on whether the key had a value at `now`.
-    pub fn apply_local(
-        &mut self,
-        write: Write,
-        decided: Option<KeyOutcome>,
-        now: Timestamp,
-    ) -> KeyResult {
-        if write.is_patch() {
-            return KeyResult {
-                outcome: decided.unwrap_or(KeyOutcome::Patched { is_created: false }),
-                state: Some(Arc::new(self.apply_local_patch(write, now))),
+            let query = PatchQuery {
+                patch,
+                ttl_ms: write.ttl_ms,
+                options,
+                now,
+                context,
             };
-        }
-        let version = write.version.clone();
-        let applied = self.apply(write);
-        debug_assert!(
-            applied != ApplyOutcome::Superseded,
-            "a local write is later than every applied write"
-        );
-        let was_live =
-            matches!(applied, ApplyOutcome::Stored { previous_until } if now < previous_until);
-        let outcome = match (version.content.value().is_some(), was_live) {
-            (true, true) => KeyOutcome::Replaced,
-            (true, false) => KeyOutcome::Created,
-            (false, true) => KeyOutcome::Deleted,
-            // The value expired between the delete's check and its write.
-            (false, false) => KeyOutcome::Absent,
-        };
-        KeyResult {
-            outcome: decided.unwrap_or(outcome),
-            state: Some(version),
+            let rejection = |error| failure(KeyOutcome::Rejected(error), Detail::Outline);
+            contents
+                .meter
+                .count_keys(patch.map_or(1, Patch::cell_count));
+            let (plan, added_bytes) = cells.plan(query).map_err(rejection)?;
+            let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
+            Ok(WritePlan {
+                patch: plan,
+                added_bytes,
+                outcome: Some(KeyOutcome::Patched { is_created }),
+            })
         }
     }
+}
+
+fn plan_forced_delete(contents: &Contents, key: &Key, now: Timestamp) -> WritePlan {
+    let is_known = contents.patched(key).is_some() || contents.version(key).is_some();
+    WritePlan {
+        outcome: Some(if contents.has_value(key, now) {
+            KeyOutcome::Deleted
+        } else {
+            KeyOutcome::DeletedAbsent
+        }),
+        added_bytes: if is_known {
+            0
+        } else {
+            weights::tombstone_max(key)
+        },
+        ..WritePlan::default()
+    }
+}
+
+/// Applies a write that a client has made at this replica. Unless its check has `decided` the
+/// outcome, that depends on whether the key had a value at `now`.
+pub(super) fn apply_local(
+    keyspace: &mut Keyspace,
+    write: Write,
+    decided: Option<KeyOutcome>,
+    now: Timestamp,
+) -> KeyResult {
+    if write.is_patch() {
+        return KeyResult {
+            outcome: decided.unwrap_or(KeyOutcome::Patched { is_created: false }),
+            state: Some(Arc::new(apply_local_patch(keyspace, write, now))),
+        };
+    }
+    let version = write.version.clone();
+    let applied = keyspace.apply(write);
+    debug_assert!(
+        applied != ApplyOutcome::Superseded,
+        "a local write is later than every applied write"
+    );
+    let was_live =
+        matches!(applied, ApplyOutcome::Stored { previous_until } if now < previous_until);
+    let outcome = match (version.content.value().is_some(), was_live) {
+        (true, true) => KeyOutcome::Replaced,
+        (true, false) => KeyOutcome::Created,
+        (false, true) => KeyOutcome::Deleted,
+        // The value expired between the delete's check and its write.
+        (false, false) => KeyOutcome::Absent,
+    };
+    KeyResult {
+        outcome: decided.unwrap_or(outcome),
+        state: Some(version),
+    }
+}
+
+/// Applies a patch that a client has made at this replica. Returns the key's
+/// [outline](Detail::Outline) afterwards.
+fn apply_local_patch(keyspace: &mut Keyspace, write: Write, now: Timestamp) -> Version {
+    let key = write.key.clone();
+    let id = write.id();
+    keyspace.apply(write);
+    let contents = keyspace.contents();
+    contents.merged(
+        &key,
+        &contents.cells_or_none(&key),
+        id,
+        now,
+        Detail::Outline,
+    )
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use super::contents::Contents;
 use super::part::{PageBudget, PartReader, Versions};
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
@@ -151,28 +152,28 @@ impl Journal {
     }
 }
 
-impl Store {
-    /// Returns the state of each selected key after the writes since `resume` that `cut` covers, if
+impl Resume {
+    /// Returns the state of each selected key after the writes since the part that `cut` covers, if
     /// there are any. Returns `None` if the position is invalid, if those states exceed a page, or
     /// if a key has had both a new version and cells.
-    pub fn changes_since(
+    pub fn changes(
         &self,
-        resume: &Resume,
+        store: &Store,
         writer: Writer,
         cut: &Dependencies,
         reader: PartReader<'_>,
     ) -> Option<Versions> {
-        let position = Some(resume.position).filter(|it| it.writer == writer)?;
+        let position = Some(self.position).filter(|it| it.writer == writer)?;
         let is_covered = |it: &Applied| {
             let id = it.write.id();
             id.timestamp <= cut.clock.get(&id.writer).max(cut.base)
         };
         let is_selected = |key: &Key| {
-            reader.selection.contains(key, resume.end.as_ref())
-                && reader.range.contains(slot_of(key))
+            reader.selection.contains(key, self.end.as_ref()) && reader.range.contains(slot_of(key))
         };
         let mut by_key: BTreeMap<&Key, Vec<&Applied>> = BTreeMap::new();
-        for applied in (self.journal.since(position)?).filter(|it| is_selected(&it.write.key)) {
+        let later = store.keyspace.journal().since(position)?;
+        for applied in later.filter(|it| is_selected(&it.write.key)) {
             by_key.entry(&applied.write.key).or_default().push(applied);
         }
         // A change must keep its ID even if it is stable, to replace the entry of the earlier part.
@@ -191,46 +192,46 @@ impl Store {
             if writes.iter().all(|it| it.replaced.is_none()) {
                 reader.add(&mut changes, key, &newest.version);
             } else {
-                let state = self.replay_patches(newest, &writes, is_covered, reader)?;
+                let state = replay_patches(store.contents(), newest, &writes, is_covered, reader)?;
                 reader.add(&mut changes, key, &state);
             }
             budget.spend(changes.entries.last());
         }
         Some(changes)
     }
+}
 
-    /// Undoes `patches`, which are all writes to one key since a position, and repeats the covered
-    /// ones. The result depends only on those, of which `newest` is the last: the reader has
-    /// observed the rest. Returns `None` if one of the writes is a version.
-    fn replay_patches(
-        &self,
-        newest: &Write,
-        patches: &[&Applied],
-        is_covered: impl Fn(&Applied) -> bool,
-        reader: PartReader<'_>,
-    ) -> Option<Version> {
-        let mut cells = self.cells_or_none(&newest.key).into_owned();
-        self.meter.count_scan(cells.len());
-        for patch in patches.iter().rev() {
-            let changes = patch.write.version.content.cell_changes()?.iter();
-            for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
-                match replaced {
-                    Some(cell) => drop(cells.insert(cell.clone())),
-                    None => cells.remove(change.identity().0),
-                }
+/// Undoes `patches`, which are all writes to one key since a position, and repeats the covered
+/// ones. The result depends only on those, of which `newest` is the last: the reader has
+/// observed the rest. Returns `None` if one of the writes is a version.
+fn replay_patches(
+    contents: &Contents,
+    newest: &Write,
+    patches: &[&Applied],
+    is_covered: impl Fn(&Applied) -> bool,
+    reader: PartReader<'_>,
+) -> Option<Version> {
+    let mut cells = contents.cells_or_none(&newest.key).into_owned();
+    contents.meter.count_scan(cells.len());
+    for patch in patches.iter().rev() {
+        let changes = patch.write.version.content.cell_changes()?.iter();
+        for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
+            match replaced {
+                Some(cell) => drop(cells.insert(cell.clone())),
+                None => cells.remove(change.identity().0),
             }
         }
-        let mut deps = Dependencies::default();
-        for patch in patches.iter().filter(|it| is_covered(it)) {
-            let version = &patch.write.version;
-            cells.apply(version.content.cell_changes()?, &version.deps);
-            deps.merge(&version.deps);
-            deps.clock.raise(version.id.writer, version.id.timestamp);
-        }
-        let id = newest.id();
-        let detail = reader.selection.detail();
-        let content = (self.merged(&newest.key, &cells, id, reader.now, detail)).content;
-        let deps = Arc::new(deps);
-        Some(Version { id, deps, content })
     }
+    let mut deps = Dependencies::default();
+    for patch in patches.iter().filter(|it| is_covered(it)) {
+        let version = &patch.write.version;
+        cells.apply(version.content.cell_changes()?, &version.deps);
+        deps.merge(&version.deps);
+        deps.clock.raise(version.id.writer, version.id.timestamp);
+    }
+    let id = newest.id();
+    let detail = reader.selection.detail();
+    let content = (contents.merged(&newest.key, &cells, id, reader.now, detail)).content;
+    let deps = Arc::new(deps);
+    Some(Version { id, deps, content })
 }

@@ -2,16 +2,69 @@
 
 use std::sync::Arc;
 
-use super::cells::KeyCells;
-use super::digest::DigestCutoff;
+use super::evictable::EvictablePrefixes;
+use super::patched_key::PatchedKey;
 use super::schedule::{ByCleanup, Cleanup, SlotQueue};
-use super::table::{KeyHash, Position};
-use super::{EvictablePrefixes, SlotData, StoreSummary};
+use super::slot::SlotData;
+use super::summary::StoreSummary;
+use super::table::{KeyHash, Position, VersionTable};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::sharding::placement::Slot;
+use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::fingerprint;
+
+/// The deadline from which a value counts in its slot's
+/// [`expiring_hash`](StoreSummary::expiring_hash).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct DigestCutoff {
+    /// The cutoff of the slots below `next_slot`.
+    new: Timestamp,
+    /// The cutoff of the other slots.
+    old: Timestamp,
+    next_slot: Slot,
+}
+
+impl Default for DigestCutoff {
+    fn default() -> Self {
+        Self {
+            new: Timestamp::ZERO,
+            old: Timestamp::ZERO,
+            next_slot: SLOTS,
+        }
+    }
+}
+
+impl DigestCutoff {
+    pub(super) fn of(self, slot: Slot) -> Timestamp {
+        if slot < self.next_slot {
+            self.new
+        } else {
+            self.old
+        }
+    }
+
+    pub(super) fn is_at(self, cutoff: Timestamp) -> bool {
+        self.next_slot == SLOTS && self.new == cutoff
+    }
+
+    /// Returns the next slot to move, and its new cutoff. A pass towards an earlier target ends
+    /// before the pass towards `target` begins.
+    pub(super) fn next_move(&mut self, target: Timestamp) -> (Slot, Timestamp) {
+        if self.next_slot == SLOTS {
+            *self = Self {
+                new: target,
+                old: self.new,
+                next_slot: 0,
+            };
+        }
+        (self.next_slot, self.new)
+    }
+
+    pub(super) fn finish_move(&mut self) {
+        self.next_slot += 1;
+    }
+}
 
 /// The summary and the queues of the whole store.
 #[derive(Debug, Default)]
@@ -26,9 +79,52 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
+    /// Runs `change` on the record of one key, and accounts for the difference. `old` is the
+    /// record's position before, and `change` returns the one after. `None` stands for no record.
+    pub(super) fn change_record(
+        &mut self,
+        hash: KeyHash,
+        data: &mut SlotData,
+        old: Option<Position>,
+        change: impl FnOnce(&mut VersionTable) -> Option<Position>,
+    ) {
+        if let Some(position) = old {
+            self.untrack(hash, data, position);
+        }
+        if let Some(position) = change(&mut data.versions) {
+            self.track(hash, data, position);
+        }
+    }
+
+    /// Runs `change` on a patched key, and accounts for it. `summary` is that of `slot`.
+    pub(super) fn change_cells<T>(
+        &mut self,
+        slot: Slot,
+        summary: &mut StoreSummary,
+        patched: &mut PatchedKey,
+        change: impl FnOnce(&mut PatchedKey) -> T,
+    ) -> T {
+        self.subtract(slot, summary, self.summary_of_cells(slot, patched));
+        let result = change(patched);
+        self.add(slot, summary, self.summary_of_cells(slot, patched));
+        result
+    }
+
+    /// Returns the bytes of the values and tombstones that count against the limit.
+    pub(super) fn owned_bytes(&self) -> u64 {
+        self.summary.bytes - self.exempt_summary.bytes
+    }
+
+    /// Returns the summary of the slots that count against the limit.
+    pub(super) fn owned_summary(&self) -> StoreSummary {
+        let mut summary = self.summary;
+        summary.subtract(self.exempt_summary);
+        summary
+    }
+
     /// Adds a new current version to the summaries and queues. `hash` is that of its key, whose
     /// previous version must have been untracked.
-    pub(super) fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+    fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
         let row = data.versions.row(position);
         if let Some(cleanup) = row.cleanup() {
             self.queues[cleanup].lower(hash.slot(), row.due_at());
@@ -38,7 +134,7 @@ impl Ledger {
     }
 
     /// Takes a version out of the summaries, before it is replaced or removed.
-    pub(super) fn untrack(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+    fn untrack(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
         let sizes = self.summary_of_version(hash, data, position);
         self.subtract(hash.slot(), &mut data.summary, sizes);
     }
@@ -75,8 +171,8 @@ impl Ledger {
         self.classified(row.key(), sizes)
     }
 
-    fn summary_of_cells(&self, slot: Slot, key: &Key, cells: &KeyCells) -> StoreSummary {
-        self.classified(key, cells.summary(key, self.cutoff.of(slot)))
+    fn summary_of_cells(&self, slot: Slot, patched: &PatchedKey) -> StoreSummary {
+        self.classified(patched.key(), patched.summary(self.cutoff.of(slot)))
     }
 
     /// Completes the sizes of a key's version or cells with the counts of evictable keys.
@@ -94,7 +190,7 @@ impl Ledger {
             sizes.add(self.summary_of_version(hash, data, row.position));
         }
         if let Some(cells) = data.cells.get(key) {
-            sizes.add(self.summary_of_cells(hash.slot(), key, cells));
+            sizes.add(self.summary_of_cells(hash.slot(), cells));
         }
         sizes
     }
@@ -110,34 +206,12 @@ impl Ledger {
             for row in (data.versions.rows()).filter(|row| prefixes.contains(row.key())) {
                 sizes.add(self.summary_of_version(KeyHash::of(row.key()), data, row.position));
             }
-            for (key, cells) in data.cells.iter().filter(|(key, _)| prefixes.contains(key)) {
-                sizes.add(self.summary_of_cells(slot, key, cells));
+            for (_, cells) in data.cells.iter().filter(|(key, _)| prefixes.contains(key)) {
+                sizes.add(self.summary_of_cells(slot, cells));
             }
             self.add(slot, &mut Arc::make_mut(data).summary, sizes.as_evictable());
         }
         self.evictable = prefixes;
-    }
-
-    /// Takes a key's cells out of the summaries, before they change. `summary` is that of `slot`.
-    pub(super) fn untrack_cells(
-        &mut self,
-        slot: Slot,
-        summary: &mut StoreSummary,
-        key: &Key,
-        cells: &KeyCells,
-    ) {
-        self.subtract(slot, summary, self.summary_of_cells(slot, key, cells));
-    }
-
-    /// Reverses [`untrack_cells`](Self::untrack_cells).
-    pub(super) fn track_cells(
-        &mut self,
-        slot: Slot,
-        summary: &mut StoreSummary,
-        key: &Key,
-        cells: &KeyCells,
-    ) {
-        self.add(slot, summary, self.summary_of_cells(slot, key, cells));
     }
 
     /// Makes `slot` due at these times, unless it is due earlier.

@@ -10,8 +10,12 @@
 //! tombstones count only while they cannot be collected. A heal, which unites two full caches,
 //! therefore refuses no other write.
 
-use super::{Store, StoreSummary};
-use crate::core::sharding::slots::SlotSet;
+use super::ledger::Ledger;
+use super::summary::StoreSummary;
+
+/// A round ends a 256th of the limit below the threshold, so that not every write starts one. The
+/// bound keeps the writes of one round from filling a peer's outbox.
+const SLACK_MAX_BYTES: u64 = 256 << 10;
 
 /// The settings that bound a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,31 +45,39 @@ impl FreeBytes {
     }
 }
 
-impl Store {
-    /// Sets whether a member that is down keeps the store from collecting tombstones.
-    pub fn set_collection_held_back(&mut self, is_held_back: bool) {
-        self.is_collection_held_back = is_held_back;
+impl StoreLimits {
+    /// Above this size, a store evicts.
+    pub fn eviction_threshold(self) -> u64 {
+        self.bytes - self.bytes / 10
     }
 
-    /// Sets the slots that count against the limit. Until the first call, all do.
-    pub fn set_owned_slots(&mut self, owned: &SlotSet) {
-        let exempt = SlotSet::all().difference(owned);
-        if exempt != self.ledger.exempt {
-            self.ledger.exempt_summary = self.summary_of(&exempt);
-            self.ledger.exempt = exempt;
-        }
+    /// A round of evictions ends at this size.
+    pub fn eviction_target(self) -> u64 {
+        self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
     }
 
+    /// The writes of evictable keys take a store up to this size.
+    pub fn evictable_ceiling(self) -> u64 {
+        self.bytes - self.bytes / 20
+    }
+}
+
+/// The sizes of a store, and the room that they leave under given limits.
+#[derive(Debug)]
+pub struct StoreUsage<'a> {
+    pub(super) ledger: &'a Ledger,
+    pub(super) is_collection_held_back: bool,
+}
+
+impl StoreUsage<'_> {
     /// Returns the bytes of the values and tombstones that count against the limit.
     pub fn owned_bytes(&self) -> u64 {
-        self.ledger.summary.bytes - self.ledger.exempt_summary.bytes
+        self.ledger.owned_bytes()
     }
 
     /// Returns the summary of the slots that count against the limit.
     pub fn owned_summary(&self) -> StoreSummary {
-        let mut summary = self.ledger.summary;
-        summary.subtract(self.ledger.exempt_summary);
-        summary
+        self.ledger.owned_summary()
     }
 
     /// Returns the bytes of all tombstones.
@@ -73,7 +85,7 @@ impl Store {
         self.ledger.summary.tombstone_bytes
     }
 
-    /// Returns the part of the [owned bytes](Store::owned_bytes) that yields to other keys.
+    /// Returns the part of the [owned bytes](Self::owned_bytes) that yields to other keys.
     pub fn reclaimable_bytes(&self) -> u64 {
         if self.is_collection_held_back {
             return self.evictable_value_bytes();
@@ -89,7 +101,7 @@ impl Store {
     /// Returns the room that is left for writes.
     pub fn free_bytes(&self, limits: StoreLimits) -> FreeBytes {
         let owned = self.owned_bytes();
-        if self.eviction.is_none() {
+        if self.ledger.evictable.is_empty() {
             return FreeBytes::of(limits.bytes.saturating_sub(owned));
         }
         // Each further evictable key would become a tombstone that takes the room of other keys.
@@ -127,5 +139,25 @@ impl Store {
         let others = self.tombstone_bytes() + self.evictable_value_bytes();
         let values = self.owned_bytes().saturating_sub(others);
         (limits.bytes.saturating_sub(values) / 2).max(limits.bytes.div_ceil(16))
+    }
+}
+
+/// The limits that the store was last reported to have reached. Only changes are reported.
+#[derive(Debug, Default)]
+pub struct LimitReporter {
+    is_full: bool,
+    is_crowded: bool,
+}
+
+impl LimitReporter {
+    /// Returns whether the store or its disk is full, if that has changed.
+    pub fn report_full(&mut self, free: FreeBytes, is_disk_full: bool) -> Option<bool> {
+        let is_full = is_disk_full || free.lasting == 0;
+        (std::mem::replace(&mut self.is_full, is_full) != is_full).then_some(is_full)
+    }
+
+    /// Returns whether the store [is crowded](StoreUsage::is_crowded), if that has changed.
+    pub fn report_crowded(&mut self, is_crowded: bool) -> Option<bool> {
+        (std::mem::replace(&mut self.is_crowded, is_crowded) != is_crowded).then_some(is_crowded)
     }
 }

@@ -8,9 +8,7 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use super::sorted_keys::KeySource;
-use super::table::Row;
-use super::{SortedKeys, Store, StoreSnapshot};
+use super::sorted_keys::{KeySource, SortedKeys};
 use crate::core::id::Key;
 use crate::core::sharding::placement::slot_of;
 
@@ -65,6 +63,44 @@ pub(super) struct KeyIndex {
 }
 
 impl KeyIndex {
+    pub(super) fn install(&mut self, keys: SortedKeys) {
+        self.keys = Some(keys);
+    }
+
+    /// Returns `None` until the index is installed and up to date.
+    pub(super) fn listing<'a>(&'a self, source: KeySource<'a>) -> Option<Listing<'a>> {
+        let keys = self.keys.as_ref().filter(|_| self.changed.is_empty())?;
+        Some(Listing { keys, source })
+    }
+
+    /// Records that `key` may have been added to the store, or removed from it.
+    pub(super) fn update(&mut self, key: &Key, source: KeySource<'_>) {
+        let data = &source.slots[usize::from(slot_of(key))];
+        match &mut self.keys {
+            None => self.changed.push(key.clone()),
+            Some(keys) if data.contains(key) => keys.insert(key, source),
+            Some(keys) => keys.remove(key, source),
+        }
+    }
+
+    /// Applies the changes from the time of the build, and then removes the entries of released
+    /// slots, as far as the step's budget allows.
+    pub(super) fn maintain(&mut self, source: KeySource<'_>) {
+        while !source.meter.is_spent()
+            && let Some(keys) = &mut self.keys
+        {
+            if let Some(key) = self.changed.pop() {
+                source.meter.count_keys(1);
+                self.update(&key, source);
+            } else if let Some(key) = &self.sweep_from {
+                self.sweep_from = keys.sweep(key, source);
+            } else {
+                self.changed = Vec::new();
+                return;
+            }
+        }
+    }
+
     /// Schedules the removal of the entries of slots that the store has just released.
     pub(super) fn note_release(&mut self) {
         self.sweep_from = Some(Key::least());
@@ -79,128 +115,38 @@ fn first_text_beyond(prefix: &str) -> Option<String> {
     Some(text)
 }
 
-impl StoreSnapshot {
-    /// Returns the snapshot's keys in order, for [`Store::install_index`].
-    pub fn build_index(&self) -> SortedKeys {
-        let keys = self.slots.iter().flat_map(|data| {
-            let with_cells = data.cells.iter().map(|(key, _)| key);
-            let without_version = with_cells.filter(|key| !data.versions.contains(key));
-            (data.versions.rows().map(Row::key)).chain(without_version)
-        });
-        SortedKeys::of(keys.cloned().collect())
-    }
+/// A key index that is up to date, with the slots in which it finds the keys.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Listing<'a> {
+    keys: &'a SortedKeys,
+    source: KeySource<'a>,
 }
 
-impl Store {
-    /// Returns the snapshot from which to build the key index. The store cannot list keys until
-    /// that index is [installed](Store::install_index).
-    pub fn begin_index(&mut self) -> StoreSnapshot {
-        self.index = Some(KeyIndex::default());
-        self.snapshot()
-    }
-
-    /// Adopts the index that was built from the snapshot of [`Store::begin_index`], and begins to
-    /// [bring it up to date](Store::maintain_index).
-    pub fn install_index(&mut self, keys: SortedKeys) {
-        self.index.get_or_insert_default().keys = Some(keys);
-        self.maintain_index();
-    }
-
-    /// Applies the changes from the time of the build to the index, and then removes the entries of
-    /// released slots, as far as the step's budget allows.
-    pub fn maintain_index(&mut self) {
-        while !self.meter.is_spent()
-            && let Some(index) = &mut self.index
-            && let Some(keys) = &mut index.keys
-        {
-            if let Some(key) = index.changed.pop() {
-                self.meter.count_keys(1);
-                self.update_index(&key);
-            } else if let Some(key) = &index.sweep_from {
-                let source = KeySource {
-                    slots: &self.slots,
-                    meter: &self.meter,
-                };
-                index.sweep_from = keys.sweep(key, source);
-            } else {
-                index.changed = Vec::new();
-                return;
-            }
-        }
-    }
-
-    /// Tells the index that `key` may have been added to the store, or removed from it.
-    pub(super) fn update_index(&mut self, key: &Key) {
-        let Some(index) = &mut self.index else {
-            return;
-        };
-        let source = KeySource {
-            slots: &self.slots,
-            meter: &self.meter,
-        };
-        let data = &self.slots[usize::from(slot_of(key))];
-        match &mut index.keys {
-            None => index.changed.push(key.clone()),
-            Some(keys) if data.contains(key) => keys.insert(key, source),
-            Some(keys) => keys.remove(key, source),
-        }
-    }
-
-    /// True once the key index is installed and up to date.
-    pub fn has_index(&self) -> bool {
-        self.sorted_keys().is_some()
-    }
-
-    fn sorted_keys(&self) -> Option<(&SortedKeys, KeySource<'_>)> {
-        let index = self
-            .index
-            .as_ref()
-            .filter(|index| index.changed.is_empty())?;
-        let source = KeySource {
-            slots: &self.slots,
-            meter: &self.meter,
-        };
-        Some((index.keys.as_ref()?, source))
-    }
-
-    /// Iterates in byte order over the keys that start with `prefix` and sort after `after`. These
-    /// include keys with a tombstone. There are none until the store has its index.
-    pub fn keys_after<'a>(
-        &'a self,
-        prefix: &'a str,
-        after: &'a str,
-    ) -> impl Iterator<Item = &'a Key> {
-        let index = self.sorted_keys().into_iter();
-        let keys =
-            index.flat_map(move |(keys, source)| keys.starting_at(prefix.max(after), source));
+impl<'a> Listing<'a> {
+    /// Iterates in byte order over the keys that start with `prefix` and sort after `after`.
+    pub(super) fn after(self, prefix: &'a str, after: &'a str) -> impl Iterator<Item = &'a Key> {
+        let keys = self.keys.starting_at(prefix.max(after), self.source);
         let later = keys.skip_while(move |key| key.as_bytes() == after.as_bytes());
         later.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Like [`Store::keys_after`], but backwards from `before`, or from the end if that is empty.
-    fn keys_before<'a>(
-        &'a self,
-        prefix: &'a str,
-        before: &str,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+    /// Like [`Listing::after`], but backwards from `before`, or from the end if that is empty.
+    fn before(self, prefix: &'a str, before: &'a str) -> impl Iterator<Item = &'a Key> {
         let given = Some(before.to_owned()).filter(|it| !it.is_empty());
         let end = given.into_iter().chain(first_text_beyond(prefix)).min();
-        let index = self.sorted_keys();
-        let keys = index.map(|(keys, source)| keys.descending_below(end, source));
-        (keys.into_iter().flatten())
-            .take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
+        let keys = self.keys.descending_below(end, self.source);
+        keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Returns the keys of a list, or `None` until the store has its index.
-    pub(super) fn listed_keys<'a>(
-        &'a self,
+    /// Returns the keys of a list.
+    pub(super) fn select(
+        self,
         ListQuery { prefix, after, .. }: &'a ListQuery,
         order: KeyOrder,
-    ) -> Option<Box<dyn Iterator<Item = &'a Key> + 'a>> {
-        let keys: Box<dyn Iterator<Item = _>> = match order {
-            KeyOrder::Ascending => Box::new(self.keys_after(prefix, after)),
-            KeyOrder::Descending => Box::new(self.keys_before(prefix, after)),
-        };
-        self.has_index().then_some(keys)
+    ) -> Box<dyn Iterator<Item = &'a Key> + 'a> {
+        match order {
+            KeyOrder::Ascending => Box::new(self.after(prefix, after)),
+            KeyOrder::Descending => Box::new(self.before(prefix, after)),
+        }
     }
 }

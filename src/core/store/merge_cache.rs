@@ -14,6 +14,15 @@ const ENTRY_BYTES: usize = 192;
 const BYTES_MIN: usize = 9 << 20;
 const BYTES_MAX: usize = 64 << 20;
 
+/// The work and the memory that the merging of objects and sets has taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MergeStats {
+    /// The number of times that the store has merged a value for a reader.
+    pub merges: u64,
+    /// The memory of the merged values that the store keeps for further readers.
+    pub cached_bytes: usize,
+}
+
 #[derive(Debug)]
 struct CachedValue {
     fingerprint: u64,

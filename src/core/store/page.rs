@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Store;
 use super::cells::{CellHeader, NameRef};
+use super::contents::Contents;
+use super::keyspace::Keyspace;
 use super::recent_deletes::CopiedDeletes;
 use super::table::Row;
 use crate::core::clock::Clock;
@@ -26,7 +27,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::cell::{CellChange, WRITE_ID_BYTES};
+use crate::core::write::cell::{CellChange, CellName, WRITE_ID_BYTES};
 use crate::core::write::{Content, Write};
 
 /// The cells in a page: each one's key, name and first ID.
@@ -126,168 +127,161 @@ impl PageQuery {
     }
 }
 
-impl Store {
-    /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
-    /// `limits` allows.
-    pub fn read_page(&self, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
-        let mut page = RepairPage::default();
-        let mut bytes = 0;
-        let mut examined = 0;
-        for query in queries {
-            let mut part = RepairPart {
-                collected: query
-                    .range_state
-                    .coverage
-                    .clock
-                    .recent()
-                    .meet(&self.collected),
-                range_state: query.range_state.clone(),
-                full: query.full,
-            };
-            part.full |= part.has_collected_beyond(&query.peer_clock, &query.range_state.slots);
-            let complete_upto = query.complete_upto();
-            let mut last = None;
-            for slot in query.range_state.slots.iter() {
-                if bytes >= limits.bytes || examined >= limits.versions_max() {
-                    break;
-                }
-                last = Some(slot);
-                let stored = &self.slots[usize::from(slot)];
-                if part.full || stored.newest > complete_upto {
-                    examined += stored.versions.len();
-                    bytes += self.read_slot(slot, &query.peer_clock, part.full, &mut page);
-                    let since = if part.full { None } else { Some(complete_upto) };
-                    let (cells, weight) =
-                        self.read_cells(slot, &query.peer_clock, since, &mut page);
-                    examined += cells;
-                    bytes += weight;
-                }
+/// Returns a page with the versions that a peer lacks, for as many of the queried slots as
+/// `limits` allows.
+pub(super) fn read(contents: &Contents, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
+    let mut page = RepairPage::default();
+    let mut bytes = 0;
+    let mut examined = 0;
+    for query in queries {
+        let mut part = RepairPart {
+            collected: query
+                .range_state
+                .coverage
+                .clock
+                .recent()
+                .meet(&contents.collected),
+            range_state: query.range_state.clone(),
+            full: query.full,
+        };
+        part.full |= part.has_collected_beyond(&query.peer_clock, &query.range_state.slots);
+        let complete_upto = query.complete_upto();
+        let mut last = None;
+        for slot in query.range_state.slots.iter() {
+            if bytes >= limits.bytes || examined >= limits.versions_max() {
+                break;
             }
-            if let Some(last) = last {
-                part.range_state.slots = part
-                    .range_state
-                    .slots
-                    .intersection(&SlotSet::between(0, last));
-                let slots = &part.range_state.slots;
-                if part.has_collected_beyond(&query.peer_clock, slots) {
-                    self.recent_deletes.copy_to(slots, &mut page.deletes);
-                }
-                page.parts.push(part);
+            last = Some(slot);
+            let stored = contents.slot(slot);
+            if part.full || stored.newest > complete_upto {
+                examined += stored.versions.len();
+                bytes += read_slot(contents, slot, &query.peer_clock, part.full, &mut page);
+                let since = if part.full { None } else { Some(complete_upto) };
+                let (cells, weight) =
+                    read_cells(contents, slot, &query.peer_clock, since, &mut page);
+                examined += cells;
+                bytes += weight;
             }
         }
-        self.meter.count_scan(4 * examined);
-        page
+        if let Some(last) = last {
+            part.range_state.slots = part
+                .range_state
+                .slots
+                .intersection(&SlotSet::between(0, last));
+            let slots = &part.range_state.slots;
+            if part.has_collected_beyond(&query.peer_clock, slots) {
+                contents.recent_deletes.copy_to(slots, &mut page.deletes);
+            }
+            page.parts.push(part);
+        }
     }
+    contents.meter.count_scan(4 * examined);
+    page
+}
 
-    /// Adds one slot to a page, and returns the number of bytes added.
-    fn read_slot(
-        &self,
-        slot: Slot,
-        peer_clock: &VectorClock,
-        full: bool,
-        page: &mut RepairPage,
-    ) -> usize {
-        if self.slots[usize::from(slot)].versions.is_empty() {
-            return 0;
+/// Adds one slot to a page, and returns the number of bytes added.
+fn read_slot(
+    contents: &Contents,
+    slot: Slot,
+    peer_clock: &VectorClock,
+    full: bool,
+    page: &mut RepairPage,
+) -> usize {
+    if contents.slot(slot).versions.is_empty() {
+        return 0;
+    }
+    let mut bytes = 0;
+    let first = page.writes.len();
+    for row in contents.slot(slot).versions.rows() {
+        if !peer_clock.covers(&row.id()) {
+            let write = contents.write_of(row);
+            bytes += write.weight();
+            page.writes.push(write);
+        } else if full {
+            bytes += WRITE_ID_BYTES;
+            page.retained.push(row.id());
         }
-        let mut bytes = 0;
-        let first = page.writes.len();
-        for row in self.slots[usize::from(slot)].versions.rows() {
-            if !peer_clock.covers(&row.id()) {
-                let write = self.write_of(row);
-                bytes += write.weight();
-                page.writes.push(write);
-            } else if full {
-                bytes += WRITE_ID_BYTES;
-                page.retained.push(row.id());
+    }
+    page.writes[first..].sort_unstable_by(|a, b| a.key.cmp(&b.key));
+    bytes
+}
+
+/// Adds the cells of one slot to a page. `complete_upto` is `None` in a full repair. Returns
+/// the number of examined cells, and the number of bytes added.
+fn read_cells(
+    contents: &Contents,
+    slot: Slot,
+    peer_clock: &VectorClock,
+    complete_upto: Option<Timestamp>,
+    page: &mut RepairPage,
+) -> (usize, usize) {
+    let mut examined = 0;
+    let mut bytes = 0;
+    let keys = contents.slot(slot).cells.iter();
+    for (key, patched) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
+        let cells = patched.cells();
+        let wanted = cells
+            .cells_where(|id| complete_upto.is_none() || !peer_clock.covers(id))
+            .map(|cell| CellChange::storing(cell, |id| peer_clock.covers(id)));
+        let write = cells.write_of(key, wanted.collect());
+        examined += cells.len();
+        bytes += write.as_ref().map_or(0, Write::weight);
+        page.writes.extend(write);
+    }
+    (examined, bytes)
+}
+
+/// Removes the parts that a full page omits, and applies the page's writes.
+pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) {
+    page.retained.sort_unstable();
+    let is_full = page.parts.iter().any(|part| part.full);
+    let patches = page.writes.iter().filter(|_| is_full);
+    let listed: ListedCells = (patches.flat_map(|write| {
+        let changes = write.version.content.cell_changes().into_iter();
+        let identities = changes.flat_map(|it| it.iter()).map(CellChange::identity);
+        identities.map(|(name, first)| (&write.key, name.into(), first))
+    }))
+    .collect();
+    for part in &page.parts {
+        keyspace.record_collected(&part.collected);
+        for slot in part.range_state.slots.iter().filter(|_| part.full) {
+            let peer = &part.range_state;
+            for (key, cell) in unlisted(keyspace.contents(), slot, peer, &page.retained, &listed) {
+                // The peer may have collected a tombstone that this store has not collected yet.
+                keyspace.remove_deleted(key, cell.as_ref(), peer.gc_horizon.highest());
             }
         }
-        page.writes[first..].sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        bytes
     }
+    keyspace.apply_repaired(page.writes, page.deletes);
+}
 
-    /// Adds the cells of one slot to a page. `complete_upto` is `None` in a full repair. Returns
-    /// the number of examined cells, and the number of bytes added.
-    fn read_cells(
-        &self,
-        slot: Slot,
-        peer_clock: &VectorClock,
-        complete_upto: Option<Timestamp>,
-        page: &mut RepairPage,
-    ) -> (usize, usize) {
-        let mut examined = 0;
-        let mut bytes = 0;
-        let keys = self.slots[usize::from(slot)].cells.iter();
-        for (key, cells) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
-            let wanted = cells
-                .cells_where(|id| complete_upto.is_none() || !peer_clock.covers(id))
-                .map(|cell| CellChange::storing(cell, |id| peer_clock.covers(id)));
-            let write = cells.write_of(key, wanted.collect());
-            examined += cells.len();
-            bytes += write.as_ref().map_or(0, Write::weight);
-            page.writes.extend(write);
-        }
-        (examined, bytes)
+/// Returns the versions and cells of a slot that the peer's clock covers and its page omits. A
+/// version has no name.
+fn unlisted(
+    contents: &Contents,
+    slot: Slot,
+    peer: &RangeState,
+    retained: &[WriteId],
+    listed: &ListedCells,
+) -> Vec<(Key, Option<CellName>)> {
+    let data = contents.slot(slot);
+    let clock = &peer.coverage.clock;
+    contents
+        .meter
+        .count_scan(4 * (data.versions.len() + data.cells.len()));
+    let is_deleted = |it: &Row| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
+    let rows = data.versions.rows().filter(is_deleted);
+    let mut deleted: Vec<_> = rows.map(|it| (it.key().clone(), None)).collect();
+    for (key, patched) in data.cells.iter() {
+        let cells = patched.cells();
+        let is_unlisted = |it: &CellHeader| {
+            clock.covers(&it.first_id) && !listed.contains(&(key, it.name, it.first_id))
+        };
+        let unlisted = cells.headers().filter(is_unlisted);
+        deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.name.to_name()))));
     }
-
-    /// Applies a repair page from a peer. In slots that get a full repair, also removes each
-    /// version and cell that the peer has applied and does not store. The caller must first
-    /// [adapt](RepairPage::adapt) the page to this replica's clock.
-    pub fn apply_page(&mut self, mut page: RepairPage) {
-        page.retained.sort_unstable();
-        let is_full = page.parts.iter().any(|part| part.full);
-        let patches = page.writes.iter().filter(|_| is_full);
-        let listed: ListedCells = (patches.flat_map(|write| {
-            let changes = write.version.content.cell_changes().into_iter();
-            let identities = changes.flat_map(|it| it.iter()).map(CellChange::identity);
-            identities.map(|(name, first)| (&write.key, name.into(), first))
-        }))
-        .collect();
-        for part in &page.parts {
-            self.collected.merge(&part.collected);
-            for slot in part.range_state.slots.iter().filter(|_| part.full) {
-                self.drop_unlisted(slot, &part.range_state, &page.retained, &listed);
-            }
-        }
-        self.recent_deletes.merge(page.deletes);
-        self.apply_all(page.writes);
-        self.journal.invalidate();
-    }
-
-    /// Removes the versions and cells of a slot that the peer's clock covers and its page omits.
-    fn drop_unlisted(
-        &mut self,
-        slot: Slot,
-        peer: &RangeState,
-        retained: &[WriteId],
-        listed: &ListedCells,
-    ) {
-        let data = &self.slots[usize::from(slot)];
-        let clock = &peer.coverage.clock;
-        self.meter
-            .count_scan(4 * (data.versions.len() + data.cells.len()));
-        let is_deleted =
-            |it: &Row| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
-        let rows = data.versions.rows().filter(is_deleted);
-        let mut deleted: Vec<_> = rows.map(|it| (it.key().clone(), None)).collect();
-        for (key, cells) in data.cells.iter() {
-            let is_unlisted = |it: &CellHeader| {
-                clock.covers(&it.first_id) && !listed.contains(&(key, it.name, it.first_id))
-            };
-            let unlisted = cells.headers().filter(is_unlisted);
-            deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.name.to_name()))));
-        }
-        deleted.sort_unstable();
-        for (key, cell) in deleted {
-            match cell {
-                Some(name) => self.remove_cells(&key, [&name].into_iter()),
-                None => drop(self.remove(&key)),
-            }
-            self.note_changed(&key, Timestamp::ZERO);
-            // The peer may have collected a tombstone that this store has not collected yet.
-            self.recent_deletes.record(key, peer.gc_horizon.highest());
-        }
-    }
+    deleted.sort_unstable();
+    deleted
 }
 
 impl RepairPage {

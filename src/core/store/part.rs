@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::contents::Contents;
 use super::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 use super::{Detail, Store};
 use crate::core::clock::watermark::Watermark;
@@ -203,6 +204,71 @@ pub struct PartReader<'a> {
 }
 
 impl PartReader<'_> {
+    /// Returns the current versions of the selected keys.
+    ///
+    /// # Errors
+    /// [`ReadError`] if a page lacks its index, or if the values of single keys are too large.
+    pub fn read(self, store: &Store) -> Result<Versions, ReadError> {
+        let contents = store.contents();
+        match self.selection {
+            Selection::Page(query, order) => self.read_keys_in_order(contents, query, *order),
+            Selection::Keys { keys, bytes_max } => {
+                let mut versions = Versions::default();
+                let mut bytes = 0;
+                for key in keys.iter() {
+                    contents.note_use(key);
+                    if let Some(version) = contents.read(key, self.now, Detail::Value) {
+                        bytes += version.value_at(self.now).map_or(0, Value::size);
+                        if bytes > *bytes_max {
+                            return Err(ReadError::TooLarge(*bytes_max));
+                        }
+                        self.add(&mut versions, key, &version);
+                    }
+                }
+                Ok(versions)
+            }
+        }
+    }
+
+    fn read_keys_in_order(
+        self,
+        contents: &Contents,
+        query: &ListQuery,
+        order: KeyOrder,
+    ) -> Result<Versions, ReadError> {
+        let listing = contents.listing().ok_or(ReadError::NoIndex)?;
+        let mut page = Versions::default();
+        let mut budget = PageBudget::new(query.limit);
+        let stable_upto = self.stable.lowest();
+        let mut last = None::<&Key>;
+        for key in listing.select(query, order) {
+            if budget.is_spent() {
+                page.end = last.cloned();
+                break;
+            }
+            last = Some(key);
+            let slot = slot_of(key);
+            let count = page.entries.len();
+            let data = contents.slot(slot);
+            // If every version in the slot is a stable value without a deadline, the key exists and
+            // adds no dependency. That saves the lookup.
+            let is_plain =
+                data.newest <= stable_upto && data.versions.is_permanent() && data.cells.is_empty();
+            if !self.range.contains(slot) {
+            } else if is_plain && !query.values {
+                page.observed.timestamp = page.observed.timestamp.max(data.newest);
+                page.entries.push(PartEntry::existing(key.clone(), None));
+            } else if let Some(version) = contents.read(key, self.now, self.selection.detail()) {
+                self.add(&mut page, key, &version);
+            }
+            budget.spend(page.entries.get(count));
+        }
+        if last.is_some() {
+            page.observed.raise_base(self.stable.highest());
+        }
+        Ok(page)
+    }
+
     /// Records that `version` was read, and adds its entry unless no later round can need it.
     pub(super) fn add(&self, versions: &mut Versions, key: &Key, version: &Version) {
         let observed = &mut versions.observed;
@@ -234,71 +300,5 @@ impl PartReader<'_> {
                 merged,
             });
         }
-    }
-}
-
-impl Store {
-    /// Returns the current versions of the selected keys.
-    ///
-    /// # Errors
-    /// [`ReadError`] if a page lacks its index, or if the values of single keys are too large.
-    pub fn read_part(&self, reader: PartReader<'_>) -> Result<Versions, ReadError> {
-        match reader.selection {
-            Selection::Page(query, order) => self.read_keys_in_order(reader, query, *order),
-            Selection::Keys { keys, bytes_max } => {
-                let mut versions = Versions::default();
-                let mut bytes = 0;
-                for key in keys.iter() {
-                    self.note_use(key);
-                    if let Some(version) = self.read(key, reader.now, Detail::Value) {
-                        bytes += version.value_at(reader.now).map_or(0, Value::size);
-                        if bytes > *bytes_max {
-                            return Err(ReadError::TooLarge(*bytes_max));
-                        }
-                        reader.add(&mut versions, key, &version);
-                    }
-                }
-                Ok(versions)
-            }
-        }
-    }
-
-    fn read_keys_in_order(
-        &self,
-        reader: PartReader<'_>,
-        query: &ListQuery,
-        order: KeyOrder,
-    ) -> Result<Versions, ReadError> {
-        let keys = self.listed_keys(query, order).ok_or(ReadError::NoIndex)?;
-        let mut page = Versions::default();
-        let mut budget = PageBudget::new(query.limit);
-        let stable_upto = reader.stable.lowest();
-        let mut last = None::<&Key>;
-        for key in keys {
-            if budget.is_spent() {
-                page.end = last.cloned();
-                break;
-            }
-            last = Some(key);
-            let slot = slot_of(key);
-            let count = page.entries.len();
-            let data = &self.slots[usize::from(slot)];
-            // If every version in the slot is a stable value without a deadline, the key exists and
-            // adds no dependency. That saves the lookup.
-            let is_plain =
-                data.newest <= stable_upto && data.versions.is_permanent() && data.cells.is_empty();
-            if !reader.range.contains(slot) {
-            } else if is_plain && !query.values {
-                page.observed.timestamp = page.observed.timestamp.max(data.newest);
-                page.entries.push(PartEntry::existing(key.clone(), None));
-            } else if let Some(version) = self.read(key, reader.now, reader.selection.detail()) {
-                reader.add(&mut page, key, &version);
-            }
-            budget.spend(page.entries.get(count));
-        }
-        if last.is_some() {
-            page.observed.raise_base(reader.stable.highest());
-        }
-        Ok(page)
     }
 }

@@ -1,21 +1,9 @@
 //! The keys of one slot that have cells, in a sorted vector.
-//!
-//! Each entry repeats the times of its key's next cleanups, so that a scan for due keys follows no
-//! pointer.
 
-use super::cells::KeyCells;
-use super::schedule::{ByCleanup, Cleanup};
+use super::patched_key::PatchedKey;
+use super::schedule::Cleanup;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-
-#[derive(Debug, Clone)]
-pub(super) struct PatchedKey {
-    pub(super) key: Key,
-    pub(super) cells: Box<KeyCells>,
-    /// A copy of [`KeyCells::cleanup_times`], so that a scan of the slot reads no cells. Each
-    /// change of the cells must update it.
-    pub(super) due: ByCleanup<Timestamp>,
-}
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct PatchedKeys(Vec<PatchedKey>);
@@ -31,26 +19,21 @@ impl PatchedKeys {
 
     /// Returns the index of `key`, or else the index at which to insert it.
     pub(super) fn search(&self, key: &Key) -> Result<usize, usize> {
-        self.0.binary_search_by(|it| it.key.cmp(key))
+        self.0.binary_search_by(|it| it.key().cmp(key))
     }
 
-    pub(super) fn get(&self, key: &Key) -> Option<&KeyCells> {
-        self.search(key).ok().map(|index| &*self.0[index].cells)
+    pub(super) fn get(&self, key: &Key) -> Option<&PatchedKey> {
+        self.search(key).ok().map(|index| &self.0[index])
     }
 
     pub(super) fn entries_mut(&mut self) -> &mut [PatchedKey] {
         &mut self.0
     }
 
-    pub(super) fn insert(&mut self, index: usize, key: Key, cells: KeyCells) {
+    pub(super) fn insert(&mut self, index: usize, entry: PatchedKey) {
         if self.0.len() == self.0.capacity() {
             self.0.reserve_exact(self.0.len() / 4 + 1);
         }
-        let entry = PatchedKey {
-            key,
-            due: cells.cleanup_times(),
-            cells: Box::new(cells),
-        };
         self.0.insert(index, entry);
     }
 
@@ -62,8 +45,8 @@ impl PatchedKeys {
     }
 
     /// Iterates in key order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &KeyCells)> {
-        self.0.iter().map(|it| (&it.key, &*it.cells))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &PatchedKey)> {
+        self.0.iter().map(|it| (it.key(), it))
     }
 
     /// Iterates over the keys from `first` on that sort before `end`.
@@ -72,10 +55,10 @@ impl PatchedKeys {
         first: &Key,
         end: Option<&Key>,
     ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let rest = &self.0[self.0.partition_point(|it| it.key < *first)..];
-        let is_within = |it: &&PatchedKey| end.is_none_or(|end| it.key < *end);
+        let rest = &self.0[self.0.partition_point(|it| it.key() < first)..];
+        let is_within = |it: &&PatchedKey| end.is_none_or(|end| it.key() < end);
         let count = rest.iter().take_while(is_within).count();
-        rest[..count].iter().map(|it| &it.key)
+        rest[..count].iter().map(PatchedKey::key)
     }
 
     /// Iterates over the keys whose `cleanup` may be due at or before `upto`.
@@ -83,14 +66,14 @@ impl PatchedKeys {
         &self,
         cleanup: Cleanup,
         upto: Timestamp,
-    ) -> impl Iterator<Item = (&Key, &KeyCells)> {
+    ) -> impl Iterator<Item = (&Key, &PatchedKey)> {
         let is_due =
-            move |it: &&PatchedKey| it.due[cleanup] <= upto && it.due[cleanup] < Timestamp::MAX;
-        self.0.iter().filter(is_due).map(|it| (&it.key, &*it.cells))
+            move |it: &&PatchedKey| it.due()[cleanup] <= upto && it.due()[cleanup] < Timestamp::MAX;
+        self.0.iter().filter(is_due).map(|it| (it.key(), it))
     }
 
     pub(super) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
-        let times = self.0.iter().map(|it| it.due[cleanup]);
+        let times = self.0.iter().map(|it| it.due()[cleanup]);
         times.min().unwrap_or(Timestamp::MAX)
     }
 }

@@ -3,7 +3,10 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use super::{SlotData, Store};
+use super::Store;
+use super::slot::SlotData;
+use super::sorted_keys::SortedKeys;
+use super::table::Row;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
@@ -13,7 +16,7 @@ use crate::core::write::{Dependencies, Value};
 /// copies a shared slot before modifying it.
 #[derive(Debug)]
 pub struct StoreSnapshot {
-    pub(super) slots: Vec<Arc<SlotData>>,
+    slots: Vec<Arc<SlotData>>,
     /// The snapshot omits values whose expiry deadline is at or before this time.
     now: Timestamp,
 }
@@ -35,23 +38,28 @@ impl SnapshotSurvey {
     }
 }
 
-impl Store {
-    /// Returns a snapshot of all slots, including expired values that are not removed yet.
-    pub fn snapshot(&self) -> StoreSnapshot {
-        self.snapshot_of(&SlotSet::all(), Timestamp::ZERO)
-    }
-
+impl StoreSnapshot {
     /// Returns a snapshot of the values in these slots that have not expired by `now`.
-    pub fn snapshot_of(&self, slots: &SlotSet, now: Timestamp) -> StoreSnapshot {
-        let slot_data = slots.iter().map(|slot| &self.slots[usize::from(slot)]);
-        StoreSnapshot {
+    pub fn of(store: &Store, slots: &SlotSet, now: Timestamp) -> Self {
+        let slot_data = slots
+            .iter()
+            .map(|slot| &store.contents().slots[usize::from(slot)]);
+        Self {
             slots: slot_data.cloned().collect(),
             now,
         }
     }
-}
 
-impl StoreSnapshot {
+    /// Returns the snapshot's keys in order, for [`Store::install_index`].
+    pub fn build_index(&self) -> SortedKeys {
+        let keys = self.slots.iter().flat_map(|data| {
+            let with_cells = data.cells.iter().map(|(key, _)| key);
+            let without_version = with_cells.filter(|key| !data.versions.contains(key));
+            (data.versions.rows().map(Row::key)).chain(without_version)
+        });
+        SortedKeys::of(keys.cloned().collect())
+    }
+
     /// Surveys the snapshot in parts. Each part ends with the slot in which it has examined
     /// `entries_max` keys and cells.
     pub fn survey(&self, entries_max: u64) -> impl Iterator<Item = SnapshotSurvey> {
@@ -66,8 +74,8 @@ impl StoreSnapshot {
                 for deps in data.versions.unpruned() {
                     part.dependencies.merge(&deps.restore());
                 }
-                for (_, cells) in data.cells.iter() {
-                    part.dependencies.clock.merge(&cells.deps().clock);
+                for (_, patched) in data.cells.iter() {
+                    part.dependencies.clock.merge(&patched.cells().deps().clock);
                 }
             }
             Some(part)
@@ -99,7 +107,8 @@ fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
             push_line(lines, row.key(), value, until, &[]);
         }
     }
-    for (key, cells) in data.cells.iter() {
+    for (key, patched) in data.cells.iter() {
+        let cells = patched.cells();
         if let Some((value, until)) = cells.value_at(now) {
             push_line(lines, key, &value, until, &cells.increments_at(now));
         }

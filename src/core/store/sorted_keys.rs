@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::WorkMeter;
+use super::slot::SlotData;
 use super::table::{KeyHash, Row};
-use super::{SlotData, WorkMeter};
 use crate::core::id::Key;
 
 /// A run is split once it has this many hashes.

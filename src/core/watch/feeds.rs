@@ -8,13 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::cursor::{Cursor, WatchQuery};
-use super::expiries::ExpiryScan;
 use super::feed::{Feed, FeedProgress};
 use super::update::{FeedId, FeedPoll, FeedUpdate, ReaderId, ResetReason};
 use crate::core::Millis;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::{Store, WorkMeter};
+use crate::core::store::{ExpiryScan, Store, WorkMeter};
 
 /// The time between two calls of [`Feeds::pulse`].
 pub const PULSE_MS: Millis = 100;
@@ -161,14 +160,14 @@ impl Feeds {
 
     /// Makes the keys due that have changed or expired, as far as the step's budget allows.
     pub fn catch_up(&mut self, store: &mut Store) {
-        if store.changed_key_count() > CHANGES_MAX {
-            store.discard_changed_keys();
+        if store.changed_keys().count() > CHANGES_MAX {
+            store.changed_keys_mut().clear();
             self.reset_all(ResetReason::Slow);
         }
         // A stream of changes must not keep the expiries waiting.
         self.note_expiries(store);
         while !store.meter().is_spent()
-            && let Some(change) = store.next_changed_key()
+            && let Some(change) = store.changed_keys_mut().pop()
         {
             self.note_change(&change.key, change.visible_from, store.meter());
         }
@@ -298,7 +297,8 @@ impl Feeds {
     pub fn take_updates(&mut self, reader: ReaderId, store: &Store) -> Vec<(FeedId, FeedUpdate)> {
         let mut updates = Vec::new();
         let mut total_cost = 0;
-        let knows_all = store.changed_key_count() == 0 && self.expiries.found_upto() >= self.now();
+        let knows_all =
+            store.changed_keys().count() == 0 && self.expiries.found_upto() >= self.now();
         while total_cost < RESPONSE_COST_MAX
             && let Some(id) = (self.readers.get_mut(&reader)).and_then(|it| it.ready.pop_front())
         {

@@ -11,7 +11,7 @@ use causet::core::replica::{MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{LogUsage, SegmentUsage, Store as VersionStore};
+use causet::core::store::{LogUsage, SegmentUsage, StoreReplay};
 use causet::core::wire::{Level, PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::causality::ClientReply;
@@ -93,9 +93,9 @@ fn checkpoint(number: u64) -> ReplicaCheckpoint {
 
 /// Returns the timestamps of the writes that recovery would find in this batch alone.
 fn recovered_times(batch: &PersistBatch) -> Vec<u64> {
-    let mut versions = VersionStore::default();
-    versions.replay(&batch.changes.bytes, |_| true).unwrap();
-    let mut times = times_of(&versions.writes().collect::<Vec<_>>());
+    let mut replay = StoreReplay::default();
+    replay.apply(&batch.changes.bytes, |_| true).unwrap();
+    let mut times = times_of(&replay.store().writes().collect::<Vec<_>>());
     times.sort_unstable();
     times
 }

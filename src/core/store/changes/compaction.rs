@@ -11,7 +11,8 @@
 use super::encoded_size;
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{Store, version_weight};
+use crate::core::store::contents::Contents;
+use crate::core::store::version_weight;
 use crate::core::write::Write;
 
 /// The assumed size of a log record that holds no changes. Each record earns a budget for this many
@@ -81,8 +82,14 @@ impl Compaction {
         self.budget += bytes as u64;
     }
 
+    /// Chooses the slots of the next batch by `usage`. Returns true if there are any.
+    pub(super) fn plan(&mut self, contents: &Contents, usage: &LogUsage) -> bool {
+        let planned = next_step(contents, usage, self.next_slot);
+        !self.planned.insert(planned).is_empty()
+    }
+
     /// Returns the slots that the next batch rewrites.
-    pub(super) fn take_slots(&mut self, store: &Store) -> SlotSet {
+    pub(super) fn take_slots(&mut self, contents: &Contents) -> SlotSet {
         self.was_planned = self.planned.is_some();
         if let Some(planned) = self.planned.take() {
             self.next_slot = planned.last().map_or(self.next_slot, |it| (it + 1) % SLOTS);
@@ -90,7 +97,7 @@ impl Compaction {
             return planned.into_iter().collect();
         }
         self.budget += RECORD_OVERHEAD_BYTES;
-        self.spend(store, STEP_BYTES)
+        self.spend(contents, STEP_BYTES)
     }
 
     /// True if the normal pace has earned more than the next batch would rewrite.
@@ -100,20 +107,26 @@ impl Compaction {
 
     /// Returns slots to rewrite ahead of the next batch, while there is a backlog.
     /// `complete` are the slots that the batch has already.
-    pub(super) fn take_backlog(&mut self, store: &Store, complete: &SlotSet) -> Option<SlotSet> {
+    pub(super) fn take_backlog(
+        &mut self,
+        contents: &Contents,
+        complete: &SlotSet,
+    ) -> Option<SlotSet> {
         let is_due = self.has_backlog() && !complete.contains(self.next_slot);
-        Some(is_due.then(|| self.spend(store, PIECE_BYTES))?).filter(|slots| !slots.is_empty())
+        Some(is_due.then(|| self.spend(contents, PIECE_BYTES))?).filter(|slots| !slots.is_empty())
     }
 
     /// Returns the next slots that the budget pays for, up to the one that reaches `bytes_max`.
-    fn spend(&mut self, store: &Store, bytes_max: u64) -> SlotSet {
+    fn spend(&mut self, contents: &Contents, bytes_max: u64) -> SlotSet {
         // One round over all slots makes all earlier records obsolete, so more would gain nothing.
-        self.budget = self.budget.min(store.summary().bytes + u64::from(SLOTS));
+        self.budget = self
+            .budget
+            .min(contents.ledger.summary.bytes + u64::from(SLOTS));
         let first = self.next_slot;
         let mut count = 0;
         let mut spent = 0;
         while count < usize::from(SLOTS) && spent < bytes_max {
-            let bytes = store.slots[usize::from(self.next_slot)].summary.bytes + 1;
+            let bytes = contents.slot(self.next_slot).summary.bytes + 1;
             if bytes > self.budget {
                 break;
             }
@@ -126,62 +139,47 @@ impl Compaction {
     }
 }
 
-impl Store {
-    /// Makes the next batch of changes compact the log as far as `usage` allows, instead of at the
-    /// pace of the writes. Returns true if that batch has slots to rewrite.
-    pub fn plan_compaction(&mut self, usage: &LogUsage) -> bool {
-        let Some(mut log) = self.change_log.take() else {
-            return false;
-        };
-        let planned = self.next_step(usage, log.compaction.next_slot);
-        let has_work = !planned.is_empty();
-        log.compaction.planned = Some(planned);
-        self.change_log = Some(log);
-        has_work
-    }
+/// Returns the first slots of the plan for `usage`, in round-robin order from `next_slot`.
+fn next_step(contents: &Contents, usage: &LogUsage, next_slot: Slot) -> Vec<Slot> {
+    let encoded_bytes = size_estimator(contents);
+    let segments = &usage.segments[..worthwhile_segments(usage, &encoded_bytes)];
+    let slots = segments.iter().flat_map(|segment| {
+        let wrapped = segment.slots.partition_point(|slot| *slot < next_slot);
+        let (wrapped, ahead) = segment.slots.split_at(wrapped);
+        ahead.iter().chain(wrapped).copied()
+    });
+    // A step ends early rather than take room that only the deletion of a segment provides.
+    let step = STEP_BYTES.min(usage.room);
+    let mut spent = 0;
+    let fits = |slot: &Slot| {
+        let is_first = spent == 0;
+        spent += encoded_bytes(*slot);
+        spent <= if is_first { usage.room } else { step }
+    };
+    slots.take_while(fits).collect()
+}
 
-    /// Returns the first slots of the plan for `usage`, in round-robin order from `next_slot`.
-    fn next_step(&self, usage: &LogUsage, next_slot: Slot) -> Vec<Slot> {
-        let encoded_bytes = self.size_estimator();
-        let segments = &usage.segments[..worthwhile_segments(usage, &encoded_bytes)];
-        let slots = segments.iter().flat_map(|segment| {
-            let wrapped = segment.slots.partition_point(|slot| *slot < next_slot);
-            let (wrapped, ahead) = segment.slots.split_at(wrapped);
-            ahead.iter().chain(wrapped).copied()
-        });
-        // A step ends early rather than take room that only the deletion of a segment provides.
-        let step = STEP_BYTES.min(usage.room);
-        let mut spent = 0;
-        let fits = |slot: &Slot| {
-            let is_first = spent == 0;
-            spent += encoded_bytes(*slot);
-            spent <= if is_first { usage.room } else { step }
-        };
-        slots.take_while(fits).collect()
-    }
+/// Returns the size beyond which the log is compacted without waiting for writes. The normal
+/// pace keeps the log well below it.
+pub(super) fn log_bytes_max(contents: &Contents) -> u64 {
+    4 * contents.ledger.summary.bytes + (4 << 20)
+}
 
-    /// Returns the size beyond which the log is compacted without waiting for writes. The normal
-    /// pace keeps the log well below it.
-    pub(super) fn log_bytes_max(&self) -> u64 {
-        4 * self.ledger.summary.bytes + (4 << 20)
-    }
-
-    /// Returns a function that estimates the size of a slot in the log. A version's weight counts
-    /// its memory, which for a small value is several times its encoded size.
-    fn size_estimator(&self) -> impl Fn(Slot) -> u64 + '_ {
-        let rows = self.slots.iter().flat_map(|data| data.versions.rows());
-        let sample = rows.take(SAMPLE_SIZE);
-        let excess = sample.map(|row| {
-            row.weight()
-                .saturating_sub(encoded_size(&self.write_of(row)))
-        });
-        let excess = excess.min().unwrap_or(0) as u64;
-        move |slot| {
-            let data = &self.slots[usize::from(slot)];
-            let versions = data.versions.len() as u64;
-            let bytes = data.summary.bytes + data.summary.cells * CELL_EXCESS_BYTES;
-            bytes.saturating_sub(excess * versions)
-        }
+/// Returns a function that estimates the size of a slot in the log. A version's weight counts
+/// its memory, which for a small value is several times its encoded size.
+fn size_estimator(contents: &Contents) -> impl Fn(Slot) -> u64 + '_ {
+    let rows = contents.slots.iter().flat_map(|data| data.versions.rows());
+    let sample = rows.take(SAMPLE_SIZE);
+    let excess = sample.map(|row| {
+        row.weight()
+            .saturating_sub(encoded_size(&contents.write_of(row)))
+    });
+    let excess = excess.min().unwrap_or(0) as u64;
+    move |slot| {
+        let data = contents.slot(slot);
+        let versions = data.versions.len() as u64;
+        let bytes = data.summary.bytes + data.summary.cells * CELL_EXCESS_BYTES;
+        bytes.saturating_sub(excess * versions)
     }
 }
 

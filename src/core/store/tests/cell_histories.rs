@@ -52,7 +52,9 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_lives: bool) {
         4 if ms.is_multiple_of(2) && !ms.is_multiple_of(5) => {
             // The cutoff may stop between two slots, and may move back.
             store.meter().begin_step(1);
-            store.move_digest_cutoff(Timestamp::from_ms(earlier + 5));
+            store
+                .keyspace
+                .move_digest_cutoff(Timestamp::from_ms(earlier + 5));
             store.meter().begin_step(u64::MAX);
         }
         4 if ms.is_multiple_of(5) => {
@@ -102,13 +104,10 @@ fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
 fn assert_consistent(store: &Store, ms: u64) {
     // Expired cells travel whole, and each replica counts them as removed at its own moment.
     let mut rebuilt = store_with(store.writes());
-    let mut store_copy = Store::default();
-    store_copy.slots.clone_from(&store.slots);
-    store_copy.ledger.summary = store.ledger.summary;
-    store_copy.ledger.cutoff = store.ledger.cutoff;
-    for cleanup in Cleanup::ALL {
-        store_copy.ledger.queues[cleanup].absorb(&store.ledger.queues[cleanup]);
-    }
+    let mut store_copy = Store {
+        keyspace: store.keyspace.copy(),
+        ..Store::default()
+    };
     rebuilt.expire(Timestamp::from_ms(ms));
     store_copy.expire(Timestamp::from_ms(ms));
     let sums = |it: &Store| StoreSummary {
@@ -120,18 +119,19 @@ fn assert_consistent(store: &Store, ms: u64) {
     assert_eq!(appearance(store, ms), appearance(&rebuilt, ms));
     for number in 0..KEYS {
         let slot = slot_of(&key(number));
-        let data = &store.slots[usize::from(slot)];
+        let data = store.contents().slot(slot);
         for cleanup in Cleanup::ALL {
-            let garbage = data.cells.iter();
-            let garbage = garbage.flat_map(|it| it.1.garbage(cleanup, Timestamp::MAX, usize::MAX));
+            let keys: Vec<_> = data.cells.iter().map(|(_, it)| it.cells()).collect();
+            let garbage = keys.iter();
+            let garbage = garbage.flat_map(|it| it.garbage(cleanup, Timestamp::MAX, usize::MAX));
             let times = garbage.map(|(due_at, _)| due_at);
             let first = times.fold(data.next_due(cleanup), Timestamp::min);
-            assert!(store.ledger.queues[cleanup].time_of(slot) <= first);
+            assert!(store.contents().ledger.queues[cleanup].time_of(slot) <= first);
         }
     }
     let keys: BTreeSet<_> = store.writes().map(|write| write.key).collect();
     assert!(store.keys_after("", "").eq(&keys));
-    let exported = store.snapshot_of(&SlotSet::all(), Timestamp::from_ms(ms));
+    let exported = StoreSnapshot::of(store, &SlotSet::all(), Timestamp::from_ms(ms));
     assert_eq!(
         exported_keys(&exported),
         exported.lines(1 << 20).collect::<String>().lines().count() as u64
@@ -143,7 +143,7 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
     for seed in 0..120 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut store = Store::default();
-        let mut replayed = Store::default();
+        let mut replayed = StoreReplay::default();
         build_index(&mut store);
         store.start_change_log(slot_of(&key(seed % KEYS)));
         for ms in 10..200 {
@@ -151,10 +151,10 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
             if ms % 10 == 0 {
                 assert_consistent(&store, ms);
                 replayed
-                    .replay(&store.take_changes().bytes, |_| true)
+                    .apply(&store.take_changes().bytes, |_| true)
                     .unwrap();
                 assert_eq!(
-                    appearance(&replayed, ms),
+                    appearance(replayed.store(), ms),
                     appearance(&store, ms),
                     "seed {seed}"
                 );
@@ -167,7 +167,7 @@ fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
         );
         store.collect_tombstones(Timestamp::MAX);
         assert_eq!(
-            (store.summary(), store.tombstone_bytes()),
+            (store.summary(), store.usage().tombstone_bytes()),
             (StoreSummary::default(), 0)
         );
     }
@@ -211,7 +211,10 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
                     expected,
                     "seed {seed}"
                 );
-                assert!(store.has_value(&key, id.timestamp), "seed {seed}");
+                assert!(
+                    store.contents().has_value(&key, id.timestamp),
+                    "seed {seed}"
+                );
                 shared += 1;
             } else {
                 ended += usize::from(plan.total.is_some());

@@ -315,7 +315,7 @@ fn readers_share_one_merge_of_a_large_set_until_it_changes_or_a_part_expires() {
     let mut merges = Vec::new();
     let mut read = |store: &Store, ms| {
         let text = text_at(store, &key(), ms);
-        merges.push(store.merges());
+        merges.push(store.merge_stats().merges);
         text
     };
     let first = read(&store, 3);
@@ -325,7 +325,7 @@ fn readers_share_one_merge_of_a_large_set_until_it_changes_or_a_part_expires() {
     assert!(read(&store, 12).starts_with(r#"["11","#));
     assert_eq!(merges, [1, 1, 2, 3]);
     store.apply(delete(1, 1, 13));
-    assert_eq!(store.merge_cache_bytes(), 0);
+    assert_eq!(store.merge_stats().cached_bytes, 0);
 }
 
 #[test]

@@ -8,12 +8,12 @@ fn recording(from: Slot) -> Store {
     store
 }
 
-fn replayed(batches: &[StoreChanges], includes: impl Fn(Slot) -> bool) -> Store {
-    let mut store = Store::default();
+fn replayed(batches: &[StoreChanges], includes: impl Fn(Slot) -> bool) -> StoreReplay {
+    let mut replay = StoreReplay::default();
     for changes in batches {
-        store.replay(&changes.bytes, &includes).unwrap();
+        replay.apply(&changes.bytes, &includes).unwrap();
     }
-    store
+    replay
 }
 
 #[test]
@@ -32,8 +32,8 @@ fn replay_reproduces_writes_collections_and_releases() {
     store.collect_tombstones(Timestamp::from_ms(6));
     store.release(&[slot_of(&put(4, 1, 8).key)].into_iter().collect());
     let second = store.take_changes();
-    assert_eq!(second.collected, store.collected);
-    let copy = replayed(&[first, second], |_| true);
+    assert_eq!(second.collected, store.contents().collected);
+    let copy = replayed(&[first, second], |_| true).finish();
     assert!(copy.writes().eq(store.writes()));
     assert_eq!((copy.summary().keys, copy.summary().tombstones), (2, 1));
 }
@@ -51,7 +51,12 @@ fn a_full_rewrite_cycle_makes_earlier_records_obsolete() {
         batches.push(changes);
     }
     assert!(batches.len() > 1, "the rewrite is incremental");
-    assert!(replayed(&batches, |_| true).writes().eq(store.writes()));
+    assert!(
+        replayed(&batches, |_| true)
+            .finish()
+            .writes()
+            .eq(store.writes())
+    );
 }
 
 #[test]
@@ -63,8 +68,9 @@ fn stores_that_replay_disjoint_slots_combine_into_the_original() {
     }
     let batches = [store.take_changes()];
     let [mut even, odd] = [0, 1].map(|parity| replayed(&batches, |slot| slot % 2 == parity));
-    assert!(even.summary().keys > 0 && odd.summary().keys > 0);
+    assert!(even.store().summary().keys > 0 && odd.store().summary().keys > 0);
     even.absorb(odd);
+    let mut even = even.finish();
     assert_eq!(even.summary(), store.summary());
     even.expire(Timestamp::MAX);
     assert_eq!(even.collect_tombstones(Timestamp::MAX), 20);
@@ -76,9 +82,9 @@ fn replay_stops_at_a_truncated_change_and_keeps_the_earlier_ones() {
     store.apply(put(1, 1, 5));
     let mut bytes = store.take_changes().bytes;
     bytes.pop();
-    let mut copy = Store::default();
-    assert_eq!(copy.replay(&bytes, |_| true), Err(MalformedChanges));
-    assert_eq!(current_id(&copy, 1), Some(write_id(1, 5)));
+    let mut copy = StoreReplay::default();
+    assert_eq!(copy.apply(&bytes, |_| true), Err(MalformedChanges));
+    assert_eq!(current_id(copy.store(), 1), Some(write_id(1, 5)));
 }
 
 #[test]

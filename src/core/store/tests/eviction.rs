@@ -1,4 +1,5 @@
 use super::*;
+use crate::core::store::eviction::Eviction;
 use crate::core::testing::{increment, members, patch_write};
 
 const LIMITS: StoreLimits = StoreLimits {
@@ -13,15 +14,20 @@ fn key(name: &str) -> Key {
 /// A store whose keys under `c/` and `d/` are evictable, and a clock for its writes.
 struct Cache {
     store: Store,
+    eviction: Eviction,
     ms: u64,
 }
 
 impl Cache {
     fn new() -> Self {
         let mut store = Store::default();
-        store.enable_eviction(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
+        store.configure(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
         build_index(&mut store);
-        Self { store, ms: 0 }
+        Self {
+            store,
+            eviction: Eviction::default(),
+            ms: 0,
+        }
     }
 
     fn write(&mut self, name: &str, content: impl FnOnce(Timestamp) -> Content) {
@@ -41,8 +47,8 @@ impl Cache {
     /// Evicts as the actors do after `trigger`, and returns the victims.
     fn evict(&mut self, mut trigger: EvictionTrigger) -> Vec<Key> {
         let mut all = Vec::new();
-        while self.store.review_eviction(trigger, LIMITS) {
-            for victim in self.store.choose_victims(LIMITS) {
+        while self.eviction.review(self.store.contents(), trigger, LIMITS) {
+            for victim in self.eviction.choose_victims(self.store.contents(), LIMITS) {
                 self.write(victim.as_str(), Content::Expired);
                 all.push(victim);
             }
@@ -65,7 +71,7 @@ impl Cache {
     }
 
     fn fill_to(&mut self, bytes: u64, prefix: &str) {
-        while self.store.owned_bytes() <= bytes {
+        while self.store.usage().owned_bytes() <= bytes {
             self.put(&format!("{prefix}{}", self.ms));
         }
     }
@@ -76,14 +82,14 @@ fn a_store_evicts_only_above_its_threshold_and_only_under_its_prefixes() {
     let mut cache = Cache::new();
     let mut victims = Vec::new();
     for n in 0..500 {
-        let before = cache.store.owned_bytes();
+        let before = cache.store.usage().owned_bytes();
         let prefix = ["login/", "c/", "d/"][usize::from(n % 10 > 0) + usize::from(n % 10 > 5)];
         let evicted = cache.set(&format!("{prefix}{n}"));
         assert!(evicted.is_empty() || before > 88_900, "evicted at {before}");
-        assert!(cache.store.owned_bytes() <= 90_000);
+        assert!(cache.store.usage().owned_bytes() <= 90_000);
         victims.extend(evicted);
     }
-    assert!(cache.store.owned_bytes() > 87_000);
+    assert!(cache.store.usage().owned_bytes() > 87_000);
     assert!(
         (0..500)
             .step_by(10)
@@ -110,7 +116,7 @@ fn keys_that_are_read_alone_or_in_a_batch_outlast_those_that_are_not() {
     };
     for n in 200..1_000 {
         assert!(cache.get("c/hot"), "after {n} writes");
-        assert!(cache.store.read_part(reader).unwrap().entries[0].exists);
+        assert!(reader.read(&cache.store).unwrap().entries[0].exists);
         cache.set(&format!("c/{n}"));
     }
 }
@@ -124,7 +130,7 @@ fn after_the_writes_of_peers_a_store_waits_for_their_evictions_unless_room_is_sh
     assert_eq!(ticks, [true, true, true, false]);
     cache.fill_to(92_500, "c/");
     assert_ne!(cache.evict(EvictionTrigger::OtherWrites), []);
-    assert!(cache.store.owned_bytes() <= LIMITS.eviction_target());
+    assert!(cache.store.usage().owned_bytes() <= LIMITS.eviction_target());
 }
 
 #[test]
@@ -139,6 +145,7 @@ fn patched_keys_are_evicted_too_and_keys_of_other_owners_are_not() {
     let moved = SlotSet::from_iter([slot_of(&key("c/moved"))]);
     cache
         .store
+        .keyspace
         .set_owned_slots(&SlotSet::all().difference(&moved));
     cache.fill_to(96_000, "login/");
     let victims = cache.evict(EvictionTrigger::ClientWrite);
@@ -157,7 +164,9 @@ fn the_hand_stops_at_the_budget_and_continues_in_the_next_step() {
     loop {
         let before = cache.store.meter().total();
         cache.store.meter().begin_step(200);
-        let victims = cache.store.choose_victims(LIMITS);
+        let victims = cache
+            .eviction
+            .choose_victims(cache.store.contents(), LIMITS);
         // The key index is read in runs of up to 64 keys.
         assert!(cache.store.meter().total() - before < 300);
         steps += 1;
@@ -172,32 +181,35 @@ fn the_hand_stops_at_the_budget_and_continues_in_the_next_step() {
 fn two_full_caches_leave_room_for_other_keys_and_none_for_evictable_ones() {
     let mut cache = Cache::new();
     cache.put("login/1");
-    let lasting = cache.store.free_bytes(LIMITS).lasting;
+    let lasting = cache.store.usage().free_bytes(LIMITS).lasting;
     cache.fill_to(180_000, "c/");
     let expected = FreeBytes {
         lasting,
         evictable: 0,
     };
-    assert_eq!(cache.store.free_bytes(LIMITS), expected);
+    assert_eq!(cache.store.usage().free_bytes(LIMITS), expected);
     cache.evict(EvictionTrigger::OtherWrites);
-    let free = cache.store.free_bytes(LIMITS);
+    let free = cache.store.usage().free_bytes(LIMITS);
     assert_eq!(free.lasting, lasting);
-    assert_eq!(free.evictable, 95_000 - cache.store.owned_bytes());
+    assert_eq!(free.evictable, 95_000 - cache.store.usage().owned_bytes());
 }
 
 #[test]
 fn tombstones_that_cannot_be_collected_end_evictable_writes_at_their_budget() {
     let mut cache = Cache::new();
-    cache.store.set_collection_held_back(true);
-    while cache.store.free_bytes(LIMITS).evictable > 0 {
+    cache.store.is_collection_held_back = true;
+    while cache.store.usage().free_bytes(LIMITS).evictable > 0 {
         cache.put(&format!("c/{}", cache.ms));
         cache.evict(EvictionTrigger::ClientWrite);
     }
-    let tombstones = cache.store.tombstone_bytes();
+    let tombstones = cache.store.usage().tombstone_bytes();
     assert!((50_000..51_000).contains(&tombstones), "{tombstones}");
-    assert_eq!(cache.store.free_bytes(LIMITS).lasting, 100_000 - tombstones);
-    cache.store.set_collection_held_back(false);
-    assert!(cache.store.free_bytes(LIMITS).evictable > 0);
+    assert_eq!(
+        cache.store.usage().free_bytes(LIMITS).lasting,
+        100_000 - tombstones
+    );
+    cache.store.is_collection_held_back = false;
+    assert!(cache.store.usage().free_bytes(LIMITS).evictable > 0);
 }
 
 #[test]
@@ -219,6 +231,7 @@ fn the_count_of_evictable_keys_is_the_same_whenever_the_prefixes_are_declared() 
     let mut early = Cache::new();
     let mut late = Cache {
         store: Store::default(),
+        eviction: Eviction::default(),
         ms: 0,
     };
     for cache in [&mut early, &mut late] {
@@ -235,14 +248,14 @@ fn the_count_of_evictable_keys_is_the_same_whenever_the_prefixes_are_declared() 
         );
         cache.store.apply(patch.unwrap());
     }
-    (late.store).enable_eviction(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
+    (late.store).configure(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
     assert_eq!(late.store.summary(), early.store.summary());
     assert_eq!(early.store.summary().evictable_keys, 3);
 
     let store = &mut early.store;
     let stable = Watermark::default();
     store.prune_dependencies(Timestamp::MAX, &stable);
-    store.remove(&key("login/1"));
+    store.keyspace.remove(&key("login/1"), None);
     let summary = store.summary();
     assert_eq!(summary.evictable_bytes, summary.bytes);
     assert_eq!(summary.evictable_tombstone_bytes, summary.tombstone_bytes);

@@ -13,11 +13,11 @@ fn tombstones_get_half_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit()
     let tombstone = weight(&delete(1, 1, 1));
     let value = weight(&put(2, 1, 2));
     store.apply_all(vec![delete(1, 1, 1), put(2, 1, 2)]);
-    assert!(store.is_crowded(limits(value + 2 * tombstone)));
-    assert!(!store.is_crowded(limits(value + 2 * tombstone + 2)));
+    assert!(store.usage().is_crowded(limits(value + 2 * tombstone)));
+    assert!(!store.usage().is_crowded(limits(value + 2 * tombstone + 2)));
     store.apply_all((3..30).map(|key| put(key, 1, key)).collect());
-    assert!(store.is_crowded(limits(16 * tombstone)));
-    assert!(!store.is_crowded(limits(17 * tombstone)));
+    assert!(store.usage().is_crowded(limits(16 * tombstone)));
+    assert!(!store.usage().is_crowded(limits(17 * tombstone)));
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn the_sizes_stay_exact_through_every_kind_of_change() {
             .map(|key| expiring(key, key / 2 + 1, 100 + key))
             .collect(),
     );
-    store.set_owned_slots(&owned);
+    store.keyspace.set_owned_slots(&owned);
     for change in changes {
         change(&mut store);
         let bytes = |counts: &dyn Fn(&Write) -> bool| -> u64 {
@@ -96,12 +96,21 @@ fn the_sizes_stay_exact_through_every_kind_of_change() {
                 .sum()
         };
         assert_eq!(
-            store.owned_bytes(),
+            store.usage().owned_bytes(),
             bytes(&|it| owned.contains(slot_of(&it.key)))
         );
         assert_eq!(
-            store.tombstone_bytes(),
+            store.usage().tombstone_bytes(),
             bytes(&|it| it.version.content.value().is_none())
         );
     }
+}
+
+#[test]
+fn a_limit_is_reported_once_when_it_is_reached_and_once_when_it_is_left() {
+    let mut reporter = LimitReporter::default();
+    let states = [(1, false), (0, false), (1, true), (1, false)];
+    let full = states.map(|(free, disk)| reporter.report_full(FreeBytes::of(free), disk));
+    let crowded = [false, true, true, false].map(|it| reporter.report_crowded(it));
+    assert_eq!([full, crowded], [[None, Some(true), None, Some(false)]; 2]);
 }

@@ -14,14 +14,13 @@ fn query(prefix: &str, after: &str, limit: usize) -> ListQuery {
 fn read(store: &Store, selection: &Selection, range: ShardRange) -> Option<Versions> {
     let now = Timestamp::ZERO;
     let stable = &Watermark::default();
-    store
-        .read_part(PartReader {
-            selection,
-            range,
-            now,
-            stable,
-        })
-        .ok()
+    let reader = PartReader {
+        selection,
+        range,
+        now,
+        stable,
+    };
+    reader.read(store).ok()
 }
 
 fn list(store: &Store, query: &ListQuery) -> Option<Versions> {
@@ -63,7 +62,7 @@ fn keys_are_listed_only_after_the_index_has_the_changes_from_its_build() {
     store.install_index(snapshot.build_index());
     assert_eq!(list(&store, &query("", "", 9)), None);
     store.meter().begin_step(100);
-    store.maintain_index();
+    store.keyspace.maintain_index();
     let page = list(&store, &query("", "", 9)).unwrap();
     assert_eq!(keys(&page), ["k1", "k2", "k3"]);
 }
@@ -79,7 +78,7 @@ fn the_index_agrees_with_a_btree_while_it_grows_and_shrinks_and_slots_are_releas
             store.apply(write);
         } else {
             expected.remove(&write.key);
-            store.remove(&write.key);
+            store.keyspace.remove(&write.key, None);
         }
         if step % 500 == 499 {
             let released = SlotSet::between(0, SLOTS / 4 * 3);
@@ -87,7 +86,7 @@ fn the_index_agrees_with_a_btree_while_it_grows_and_shrinks_and_slots_are_releas
             drop(store.release(&released));
         }
         store.meter().begin_step(1);
-        store.maintain_index();
+        store.keyspace.maintain_index();
         let after = put(step * 11 % 601, 1, 1).key;
         let found = store.keys_after("", after.as_str()).take(70);
         assert!(

@@ -80,7 +80,7 @@ fn a_touch_of_a_large_set_takes_as_little_work_as_that_of_a_small_one() {
         }
         let before = store.meter().total();
         make(&mut store, &touch(100), 50);
-        assert!(store.has_value(&key(), at(149)));
+        assert!(store.contents().has_value(&key(), at(149)));
         store.meter().total() - before
     };
     assert_eq!(work(5_000), work(1));
@@ -160,11 +160,11 @@ fn no_part_of_a_life_is_collected_while_another_has_a_later_deadline() {
 #[test]
 fn a_change_is_visible_from_the_earlier_of_the_two_deadlines_of_a_touch() {
     let mut store = session("1");
-    store.track_changed_keys(true);
+    store.changed_keys_mut().set_enabled(true);
     make(&mut store, &touch(100), 50);
     make(&mut store, &touch(10), 60);
     make(&mut store, &ClientWrite::patch(key(), increment(1)), 61);
-    let changes = std::iter::from_fn(|| store.next_changed_key());
+    let changes = std::iter::from_fn(|| store.changed_keys_mut().pop());
     let times: Vec<_> = changes.map(|it| it.visible_from).collect();
     assert_eq!(times, [100, 70, 0].map(at));
 }

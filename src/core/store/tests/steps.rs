@@ -151,7 +151,7 @@ fn a_digest_which_then_costs_nothing_whatever_the_deadlines() {
             let mut store = filled(shape, size);
             store.apply(put(0, 1, 1));
             let cutoff = end().next();
-            let largest = largest_step(&mut store, |it| _ = it.move_digest_cutoff(cutoff));
+            let largest = largest_step(&mut store, |it| _ = it.keyspace.move_digest_cutoff(cutoff));
             store.apply(shape(size + 1));
             let expected = store_with([put(0, 1, 1)]).digest(&SlotSet::all(), cutoff);
             assert_eq!(
@@ -169,7 +169,7 @@ fn a_count_of_keys_while_expiry_goes_on() {
         assert_bounded(|size| {
             let mut store = filled(shape, size);
             store.apply(put(0, 1, 1));
-            let mut census = store.begin_census(&SlotSet::all(), end());
+            let mut census = KeyCensus::begin(&store, &SlotSet::all(), end());
             let mut largest = 0;
             loop {
                 let (summary, work) = step(&mut store, |it| census.advance(it));
@@ -191,10 +191,10 @@ fn the_index_after_its_build_and_after_a_release() {
         let snapshot = store.begin_index();
         store.apply_all((1..=size).map(plain).collect());
         let ((), install) = step(&mut store, |it| it.install_index(snapshot.build_index()));
-        let changes = largest_step(&mut store, Store::maintain_index);
+        let changes = largest_step(&mut store, |it| it.keyspace.maintain_index());
         assert_eq!(store.keys_after("", "").count() as u64, size);
         let (_, release) = step(&mut store, |it| it.release(&SlotSet::all()));
-        let sweep = largest_step(&mut store, Store::maintain_index);
+        let sweep = largest_step(&mut store, |it| it.keyspace.maintain_index());
         assert_eq!(step(&mut store, |it| it.keys_after("", "").count()), (0, 0));
         install.max(changes).max(release).max(sweep)
     });
@@ -208,12 +208,12 @@ fn the_compaction_of_the_log_after_a_large_batch() {
         let mut store = Store::default();
         store.start_change_log(0);
         store.apply_all((1..=size).map(large).collect());
-        let job = largest_step(&mut store, Store::compact_log);
+        let job = largest_step(&mut store, |it| it.keyspace.compact_log());
         let (changes, batch) = step(&mut store, Store::take_changes);
         assert!(changes.complete_slots.len() > usize::from(SLOTS) * 9 / 10);
-        let mut replayed = Store::default();
-        replayed.replay(&changes.bytes, |_| true).unwrap();
-        assert_eq!(replayed.summary(), store.summary());
+        let mut replayed = StoreReplay::default();
+        replayed.apply(&changes.bytes, |_| true).unwrap();
+        assert_eq!(replayed.finish().summary(), store.summary());
         [job, batch]
     });
     for (small, large) in steps[0].into_iter().zip(steps[1]) {
@@ -247,7 +247,7 @@ fn the_update_of_many_feeds_after_changes_and_expiries() {
                 .open(WatchQuery::default(), &Cursor::default(), &store)
                 .unwrap();
         }
-        store.track_changed_keys(true);
+        store.changed_keys_mut().set_enabled(true);
         store.apply_all((size + 1..=2 * size).map(plain).collect());
         let ((), first) = step(&mut store, |it| feeds.advance(progress(end()), it));
         assert_eq!(feeds.removable_upto(), Timestamp::ZERO);
@@ -282,12 +282,13 @@ fn a_full_repair_after_a_mass_delete() {
 }
 
 fn read(store: &mut Store, selection: &Selection) -> Result<Versions, ReadError> {
-    store.read_part(PartReader {
+    let reader = PartReader {
         selection,
         range: ShardRange::ALL,
         now: Timestamp::ZERO,
         stable: &Watermark::default(),
-    })
+    };
+    reader.read(store)
 }
 
 fn check(store: &mut Store, write: &ClientWrite) -> Result<WritePlan, KeyResult> {

@@ -14,7 +14,7 @@ fn a_crowded_slot_behaves_like_a_sorted_map_while_it_grows_and_shrinks() {
     for (ms, step) in (2..).zip(0..400) {
         let key = keys[step * 7 % keys.len()].clone();
         if step % 200 >= 120 || step % 11 == 0 {
-            store.remove(&key);
+            store.keyspace.remove(&key, None);
             expected.remove(&key);
         } else {
             let deps = [write_id(2, ms - 1)];

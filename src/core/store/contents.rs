@@ -1,0 +1,258 @@
+//! The state of a store that readers need, and the lookups in it.
+//!
+//! The `keyspace` module owns the [`Contents`], and lends them only by shared reference. A reader
+//! can therefore change only the meter, the use bits and the cache of merged values.
+//!
+//! Cells lie beside a slot's versions, so a plain key pays one test for an empty vector.
+
+use std::borrow::Cow;
+use std::cell::{Cell, RefCell};
+use std::hint::black_box;
+use std::sync::Arc;
+
+use super::cells::{Detail, KeyCells};
+use super::ledger::Ledger;
+use super::list::{KeyIndex, Listing};
+use super::merge_cache::MergeCache;
+use super::meter::WorkMeter;
+use super::patched_key::PatchedKey;
+use super::recent_deletes::RecentDeletes;
+use super::recent_use::RecentUse;
+use super::schedule::Cleanup;
+use super::slot::SlotData;
+use super::sorted_keys::KeySource;
+use super::summary::StoreSummary;
+use super::table::{KeyHash, Row, SharedParts, VersionTable};
+use crate::core::clock::Clock;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::write::{Value, Version, Write};
+
+/// The number of writes whose keys are loaded into the CPU's cache together.
+pub(super) const PRELOAD_COUNT: usize = 32;
+/// A key whose version and cells have fewer bytes is merged for each reader, which costs no more
+/// than the cache would.
+const CACHED_BYTES_MIN: usize = 512;
+
+#[derive(Debug)]
+pub(super) struct Contents {
+    pub(super) slots: Vec<Arc<SlotData>>,
+    pub(super) shared: SharedParts,
+    pub(super) ledger: Ledger,
+    /// The sorted key index for lists and watches. `None` until the store starts to build it.
+    pub(super) index: Option<KeyIndex>,
+    /// For each writer, the timestamp of its latest garbage-collected tombstone. Includes
+    /// tombstones that a peer collected before it repaired this store. A replica that has missed
+    /// one of these deletes needs a full repair.
+    pub(super) collected: Clock,
+    pub(super) recent_deletes: RecentDeletes,
+    /// `None` if no key is evictable.
+    pub(super) recent_use: Option<RecentUse>,
+    pub(super) merge_cache: RefCell<MergeCache>,
+    /// The number of times that an object or a set was merged for a reader.
+    pub(super) merges: Cell<u64>,
+    pub(super) meter: WorkMeter,
+}
+
+impl Default for Contents {
+    fn default() -> Self {
+        Self {
+            slots: std::iter::repeat_n(Arc::default(), SLOTS.into()).collect(),
+            shared: SharedParts::default(),
+            ledger: Ledger::default(),
+            index: None,
+            collected: Clock::default(),
+            recent_deletes: RecentDeletes::default(),
+            recent_use: None,
+            merge_cache: RefCell::default(),
+            merges: Cell::new(0),
+            meter: WorkMeter::default(),
+        }
+    }
+}
+
+/// Single keys.
+impl Contents {
+    /// Returns the state of a key at `now`: its version, merged with its cells if it has any. The
+    /// result may be a tombstone or an expired value.
+    pub(super) fn read(&self, key: &Key, now: Timestamp, detail: Detail) -> Option<Version> {
+        match self.patched(key) {
+            None => self.version(key),
+            Some(it) => Some(self.merged(key, &it.cells(), it.newest()?, now, detail)),
+        }
+    }
+
+    /// Returns the key's current version, without its patches.
+    pub(super) fn version(&self, key: &Key) -> Option<Version> {
+        self.meter.count_keys(1);
+        let hash = KeyHash::of(key);
+        let table = self.table(hash);
+        Some(table.version(hash, table.find(hash, key)?, &self.shared))
+    }
+
+    pub(super) fn patched(&self, key: &Key) -> Option<&PatchedKey> {
+        if self.ledger.summary.cells == 0 {
+            return None;
+        }
+        self.slot(slot_of(key)).cells.get(key)
+    }
+
+    /// True if the key has a value at `now`.
+    pub(super) fn has_value(&self, key: &Key, now: Timestamp) -> bool {
+        match self.patched(key) {
+            Some(cells) => now < cells.live_until(),
+            None => (self.version(key)).is_some_and(|it| it.value_at(now).is_some()),
+        }
+    }
+
+    /// Returns the state of a key at `now`, given these cells. It includes the write `id`.
+    pub(super) fn merged(
+        &self,
+        key: &Key,
+        cells: &KeyCells,
+        id: WriteId,
+        now: Timestamp,
+        detail: Detail,
+    ) -> Version {
+        let merge = |fingerprint| self.merged_value(key, cells, fingerprint, now);
+        let mut state = cells.read(key, self.version(key).as_ref(), id, now, detail, merge);
+        // A part may be absent by a removal whose tombstone is gone.
+        let deps = Arc::make_mut(&mut state.deps);
+        deps.base = deps.base.max(self.recent_deletes.collected_upto());
+        state
+    }
+
+    fn merged_value(&self, key: &Key, cells: &KeyCells, fingerprint: u64, now: Timestamp) -> Value {
+        let merge = || {
+            self.merges.set(self.merges.get() + 1);
+            self.meter.count_bytes(cells.merge_bytes());
+            cells.merge(now)
+        };
+        if cells.merge_bytes() < CACHED_BYTES_MIN {
+            return merge();
+        }
+        self.merge_cache.borrow_mut().get(key, fingerprint, merge)
+    }
+
+    /// Returns the key's cells, or an empty set of cells over its version.
+    pub(super) fn cells_or_none(&self, key: &Key) -> Cow<'_, KeyCells> {
+        let none = || Cow::Owned(self.cells_over_version(key));
+        self.patched(key).map_or_else(none, PatchedKey::cells)
+    }
+
+    pub(super) fn cells_over_version(&self, key: &Key) -> KeyCells {
+        let cells = KeyCells::over(self.version(key).as_ref());
+        self.meter.count_bytes(cells.merge_bytes());
+        cells
+    }
+
+    /// Returns the version of one of this store's rows, as it was before any touch.
+    pub(super) fn version_of(&self, row: Row<'_>) -> Version {
+        self.meter.count_keys(1);
+        let hash = KeyHash::of(row.key());
+        let mut version = self.table(hash).version(hash, row, &self.shared);
+        let cells = self.slot(hash.slot()).cells.get(row.key());
+        if let Some(content) = cells.and_then(PatchedKey::unleased_content) {
+            version.content = content;
+        }
+        version
+    }
+
+    /// Returns the write that one of this store's rows stands for.
+    pub(super) fn write_of(&self, row: Row<'_>) -> Write {
+        Write {
+            key: row.key().clone(),
+            version: Arc::new(self.version_of(row)),
+        }
+    }
+
+    /// Records that a key was read or written.
+    pub(super) fn note_use(&self, key: &Key) {
+        if let Some(recent_use) = &self.recent_use
+            && self.ledger.evictable.contains(key)
+        {
+            recent_use.set(KeyHash::of(key));
+        }
+    }
+
+    /// Reads the memory that writes to these keys will need. The reads of each loop are independent
+    /// of each other, so the CPU overlaps their cache misses.
+    pub(super) fn preload(&self, hashes: &[KeyHash]) {
+        for hash in hashes {
+            self.table(*hash).preload(*hash);
+        }
+        let mut rows = [None; PRELOAD_COUNT];
+        for (row, hash) in rows.iter_mut().zip(hashes) {
+            *row = self.table(*hash).candidates(*hash).next();
+        }
+        for row in rows.into_iter().flatten() {
+            black_box(row.key().as_bytes().first().copied());
+            if let Some(value) = row.value() {
+                value.preload();
+            }
+        }
+    }
+
+    fn table(&self, hash: KeyHash) -> &VersionTable {
+        &self.slots[usize::from(hash.slot())].versions
+    }
+}
+
+/// Slots and ranges of keys.
+impl Contents {
+    pub(super) fn slot(&self, slot: Slot) -> &SlotData {
+        &self.slots[usize::from(slot)]
+    }
+
+    /// Returns a slot whose times the caller is about to scan, and counts that work.
+    pub(super) fn scan(&self, slot: Slot) -> &SlotData {
+        let data = self.slot(slot);
+        self.meter
+            .count_scan(8 + data.versions.len() + 2 * data.cells.len());
+        data
+    }
+
+    /// Returns the slot with the earliest `cleanup`, if that may be due at or before `upto`.
+    pub(super) fn first_due(&self, cleanup: Cleanup, upto: Timestamp) -> Option<Slot> {
+        let first = self.ledger.queues[cleanup].due(upto).next();
+        first.map(|(_, slot)| slot)
+    }
+
+    /// Returns the summary of the keys in `slots`.
+    pub(super) fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
+        if slots.is_empty() {
+            return StoreSummary::default();
+        }
+        let mut summary = self.ledger.summary;
+        let exempt = &self.ledger.exempt;
+        // Most callers ask for the owned slots, which leaves nothing for the loops.
+        summary.subtract(self.ledger.exempt_summary);
+        for slot in slots.intersection(exempt).iter() {
+            summary.add(self.slot(slot).summary);
+        }
+        for slot in SlotSet::all().difference(&slots.union(exempt)).iter() {
+            summary.subtract(self.slot(slot).summary);
+        }
+        summary
+    }
+
+    /// Returns all current versions and cells, including tombstones, in slot order.
+    pub(super) fn writes(&self) -> impl Iterator<Item = Write> + '_ {
+        let occupied = self.slots.iter().filter(|data| !data.is_empty());
+        occupied.flat_map(|data| {
+            let rows = data.versions.sorted_rows().into_iter();
+            rows.map(|row| self.write_of(row)).chain(data.cell_writes())
+        })
+    }
+
+    /// Returns `None` until the key index is installed and up to date.
+    pub(super) fn listing(&self) -> Option<Listing<'_>> {
+        self.index.as_ref()?.listing(KeySource {
+            slots: &self.slots,
+            meter: &self.meter,
+        })
+    }
+}

@@ -1,0 +1,267 @@
+//! Decides which of the store's background jobs runs when (protocol §24).
+//!
+//! Events make jobs pending. In a step, the pending jobs take turns until the budget of the store's
+//! meter is spent, and the job that spent it goes last in the next step. A stream of messages
+//! cannot starve the jobs: a step is overdue once the messages have used a quarter of a budget.
+//!
+//! The caller owns the timer, and performs the [`JobEffect`]s.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::Store;
+use super::eviction::{Eviction, EvictionTrigger};
+use super::limits::StoreLimits;
+use super::meter::{JobPace, WorkMeter};
+use super::page::RepairPage;
+use super::tombstones::{Collection, DeleteRetention};
+use crate::core::Millis;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Writer;
+use crate::core::sharding::slots::SlotSet;
+
+/// A write later needs up to this many times its own work from the jobs.
+const JOB_WORK_PER_WRITE: u64 = 4;
+
+/// Work that grows with the store, and therefore runs in steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Job {
+    Expire,
+    Collect,
+    Prune,
+    Evict,
+    MoveDigestCutoff,
+    CountKeys,
+    UpdateFeeds,
+    MaintainIndex,
+    CompactLog,
+}
+
+impl Job {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Expire => "the removal of expired values",
+            Self::Collect => "the collection of tombstones",
+            Self::Prune => "the pruning of dependencies",
+            Self::Evict => "the choice of keys to evict",
+            Self::MoveDigestCutoff => "the digest",
+            Self::CountKeys => "a count of keys",
+            Self::UpdateFeeds => "the update of watches",
+            Self::MaintainIndex => "the update of the key index",
+            Self::CompactLog => "the compaction of the log",
+        }
+    }
+}
+
+/// The replica's bounds for expiry, collection and pruning. They hold until the next tick.
+#[derive(Debug, Default)]
+pub(crate) struct GarbageBounds {
+    pub(crate) expire_upto: Timestamp,
+    pub(crate) gc_horizon: Timestamp,
+    pub(crate) delete_retention: DeleteRetention,
+    /// True while a member that is down keeps `gc_horizon` from advancing.
+    pub(crate) is_held_back: bool,
+    /// The writers whose latest collected tombstone the store must remember.
+    pub(crate) recent_writers: BTreeSet<Writer>,
+    pub(crate) stable_watermark: Arc<Watermark>,
+}
+
+/// The part of a job's turn that the caller performs, before it asks for the next turn.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum JobEffect {
+    ReportCollection(Collection, DeleteRetention),
+    /// The gate must delete these keys. [`Jobs::note_evicted`] reports its response.
+    Evict(Vec<Key>),
+    CountKeys,
+    UpdateFeeds,
+}
+
+/// The jobs that may have work left, and their arguments.
+#[derive(Debug)]
+pub(crate) struct Jobs {
+    pace: JobPace,
+    limits: StoreLimits,
+    /// In the order of their next turns.
+    pending: VecDeque<Job>,
+    /// The job whose turn it is; `None` between steps.
+    running: Option<Job>,
+    is_step_scheduled: bool,
+    /// The meter's total at the end of the latest step.
+    work_at_step: u64,
+    /// `None` before the first tick.
+    garbage: Option<GarbageBounds>,
+    digest_cutoff: Timestamp,
+    eviction: Eviction,
+    /// True from a [`JobEffect::Evict`] until its response.
+    awaits_evictions: bool,
+}
+
+/// Events.
+impl Jobs {
+    pub(crate) fn new(pace: JobPace, limits: StoreLimits) -> Self {
+        Self {
+            pace,
+            limits,
+            pending: VecDeque::new(),
+            running: None,
+            is_step_scheduled: false,
+            work_at_step: 0,
+            garbage: None,
+            digest_cutoff: Timestamp::ZERO,
+            eviction: Eviction::default(),
+            awaits_evictions: false,
+        }
+    }
+
+    pub(crate) fn add(&mut self, job: Job) {
+        if !self.pending.contains(&job) {
+            self.pending.push_back(job);
+        }
+    }
+
+    /// Adopts the replica's bounds and the slots that count against the limit, and starts the
+    /// periodic jobs.
+    pub(crate) fn tick(&mut self, store: &mut Store, owned: &SlotSet, bounds: GarbageBounds) {
+        store.keyspace.set_owned_slots(owned);
+        store.is_collection_held_back = bounds.is_held_back;
+        self.garbage = Some(bounds);
+        for job in [Job::Expire, Job::Collect, Job::Prune] {
+            self.add(job);
+        }
+        self.review_eviction(store, EvictionTrigger::Tick);
+    }
+
+    /// Keeps all DELETEs until the next tick if `page` has writes below the GC horizon. They may be
+    /// those of a returning member, which the present retention does not allow for.
+    pub(crate) fn note_page(&mut self, page: &RepairPage) {
+        if let Some(garbage) = &mut self.garbage
+            && (page.writes.iter()).any(|write| write.id().timestamp <= garbage.gc_horizon)
+        {
+            garbage.delete_retention = DeleteRetention::AwaitingWatermark;
+        }
+    }
+
+    /// Starts the job of eviction if the store needs it after this event.
+    pub(crate) fn review_eviction(&mut self, store: &Store, trigger: EvictionTrigger) {
+        if self.eviction.review(store.contents(), trigger, self.limits) && !self.awaits_evictions {
+            self.add(Job::Evict);
+        }
+    }
+
+    /// Records that the gate has deleted or refused the latest victims.
+    pub(crate) fn note_evicted(&mut self) {
+        self.awaits_evictions = false;
+    }
+
+    /// Starts the compaction of the log, if the batch that was just taken has left a backlog.
+    pub(crate) fn note_batch(&mut self, store: &Store) {
+        if store.keyspace.has_compaction_backlog() {
+            self.add(Job::CompactLog);
+        }
+    }
+
+    /// Returns the digest of `slots`, unless the move to `cutoff` takes more than one step. A job
+    /// then completes the move.
+    pub(crate) fn request_digest(
+        &mut self,
+        store: &mut Store,
+        slots: &SlotSet,
+        cutoff: Timestamp,
+    ) -> Option<u64> {
+        self.digest_cutoff = cutoff;
+        self.begin_step(store.meter());
+        if store.keyspace.move_digest_cutoff(cutoff) {
+            return Some(store.digest(slots, cutoff));
+        }
+        self.add(Job::MoveDigestCutoff);
+        None
+    }
+}
+
+/// Steps and turns.
+impl Jobs {
+    pub(crate) fn pending_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// True if the messages have used their share, so that the next one must wait for a step.
+    pub(crate) fn is_step_overdue(&self, meter: &WorkMeter) -> bool {
+        meter.total() - self.work_at_step > self.pace.budget / JOB_WORK_PER_WRITE
+    }
+
+    /// Returns the pause before the next step, if one is needed and no timer runs for it yet.
+    pub(crate) fn schedule_step(&mut self) -> Option<Millis> {
+        if self.pending.is_empty() || self.is_step_scheduled {
+            return None;
+        }
+        self.is_step_scheduled = true;
+        Some(self.pace.pause_ms)
+    }
+
+    /// Records that the pause of [`Jobs::schedule_step`] has ended.
+    pub(crate) fn note_pause_ended(&mut self) {
+        self.is_step_scheduled = false;
+    }
+
+    /// Gives the work that follows a new budget.
+    pub(crate) fn begin_step(&self, meter: &WorkMeter) {
+        meter.begin_step(self.pace.budget);
+    }
+
+    /// Ends the current turn, and returns the next job to run. `None` ends the step.
+    pub(crate) fn next_turn(&mut self, meter: &WorkMeter) -> Option<Job> {
+        match self.running.take() {
+            Some(unfinished) if meter.is_spent() => self.add(unfinished),
+            _ => self.running = self.pending.pop_front(),
+        }
+        if self.running.is_none() {
+            self.work_at_step = meter.total();
+        }
+        self.running
+    }
+
+    /// Runs one turn of `job`. Values that expire after `removable_upto` stay, because the feeds
+    /// have yet to find them.
+    pub(crate) fn run(
+        &mut self,
+        job: Job,
+        store: &mut Store,
+        removable_upto: Timestamp,
+    ) -> Option<JobEffect> {
+        match job {
+            Job::Expire => store.expire(self.garbage.as_ref()?.expire_upto.min(removable_upto)),
+            Job::Collect => return self.collect(store),
+            Job::Prune => {
+                let bounds = self.garbage.as_ref()?;
+                store.prune_dependencies(bounds.gc_horizon, &bounds.stable_watermark);
+            }
+            Job::Evict => return self.evict(store),
+            Job::MoveDigestCutoff => _ = store.keyspace.move_digest_cutoff(self.digest_cutoff),
+            Job::CountKeys => return Some(JobEffect::CountKeys),
+            Job::UpdateFeeds => return Some(JobEffect::UpdateFeeds),
+            Job::MaintainIndex => store.keyspace.maintain_index(),
+            Job::CompactLog => store.keyspace.compact_log(),
+        }
+        None
+    }
+
+    fn collect(&self, store: &mut Store) -> Option<JobEffect> {
+        let bounds = self.garbage.as_ref()?;
+        let retention = bounds.delete_retention;
+        let collection = store.collect_garbage(bounds.gc_horizon, retention, self.limits);
+        store.retain_collected(&bounds.recent_writers);
+        Some(JobEffect::ReportCollection(collection, retention))
+    }
+
+    /// Chooses the next victims, unless the earlier ones are still on their way.
+    fn evict(&mut self, store: &Store) -> Option<JobEffect> {
+        if self.awaits_evictions {
+            return None;
+        }
+        let keys = self.eviction.choose_victims(store.contents(), self.limits);
+        self.awaits_evictions = !keys.is_empty();
+        self.awaits_evictions.then_some(JobEffect::Evict(keys))
+    }
+}

@@ -1,0 +1,553 @@
+//! The one place at which keys change.
+//!
+//! [`Keyspace`] owns the slots and everything that must follow them. Its fields are private, and no
+//! method returns a mutable reference to a slot, the ledger or the index. The compiler therefore
+//! rejects a change of a key in any other module. This module must not get child modules, because
+//! they would see the fields.
+//!
+//! Every change updates the ledger, and the index if a key appears or goes. The other records are:
+//!
+//! | change                 | change log | journal     | changed keys | deletes  |
+//! |------------------------|------------|-------------|--------------|----------|
+//! | a write                | yes        | yes         | yes          |          |
+//! | expiry, pruning        |            |             |              |          |
+//! | collection             | yes        |             |              | recorded |
+//! | a removal by a repair  | yes        | invalidated | yes          | recorded |
+//! | the release of a slot  | yes        |             |              |          |
+//!
+//! Invariant: the record of a key with cells has the value and the deadline that the version has
+//! under its lease. Counts, digests and lists therefore treat it like any other record. The cells
+//! keep the version's own deadline, for repairs and the log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::cells::{Garbage, KeyCells};
+use super::changed_keys::ChangedKeys;
+use super::changes::compaction::LogUsage;
+use super::changes::{ChangeLog, StoreChanges};
+use super::contents::{Contents, PRELOAD_COUNT};
+use super::evictable::EvictablePrefixes;
+use super::journal::Journal;
+use super::list::KeyIndex;
+use super::patched_key::PatchedKey;
+use super::recent_deletes::{CopiedDeletes, RecentDeletes};
+use super::recent_use::RecentUse;
+use super::schedule::Cleanup;
+use super::slot::{ReleasedSlots, SlotData};
+use super::sorted_keys::{KeySource, SortedKeys};
+use super::stored_deps::StoredDeps;
+use super::summary::StoreSummary;
+use super::table::{KeyHash, VersionTable};
+use super::{ApplyOutcome, digest};
+use crate::core::clock::Clock;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::sharding::placement::Slot;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::write::cell::{CellChange, CellName};
+use crate::core::write::{Content, Write};
+
+#[derive(Debug, Default)]
+pub(super) struct Keyspace {
+    contents: Contents,
+    journal: Journal,
+    changed_keys: ChangedKeys,
+    /// The changes that are not persisted yet; `None` unless persistence is enabled.
+    change_log: Option<ChangeLog>,
+}
+
+/// Changes of keys.
+impl Keyspace {
+    /// Makes `write` the current version of its key, unless the key has that version or a later
+    /// one. A patch changes the key's cells instead.
+    pub(super) fn apply(&mut self, write: Write) -> ApplyOutcome {
+        self.apply_hashed(KeyHash::of(&write.key), write)
+    }
+
+    /// Applies the writes in order. In a large store, this is faster than one call for each write.
+    pub(super) fn apply_all(&mut self, writes: Vec<Write>) {
+        let mut writes = writes.into_iter();
+        while writes.len() > 0 {
+            let mut hashes = [KeyHash::default(); PRELOAD_COUNT];
+            let hashes = &mut hashes[..writes.len().min(PRELOAD_COUNT)];
+            for (hash, write) in hashes.iter_mut().zip(writes.as_slice()) {
+                *hash = KeyHash::of(&write.key);
+            }
+            self.contents.preload(hashes);
+            for (hash, write) in hashes.iter().zip(&mut writes) {
+                self.apply_hashed(*hash, write);
+            }
+        }
+    }
+
+    /// Applies the writes of a repair page, and adopts the peer's record of deletes.
+    pub(super) fn apply_repaired(&mut self, writes: Vec<Write>, deletes: CopiedDeletes) {
+        self.contents.recent_deletes.merge(deletes);
+        self.apply_all(writes);
+        self.journal.invalidate();
+    }
+
+    /// Removes the values of a key whose deadline is at most `upto`.
+    ///
+    /// All parts of the key expire in one step, so that no repair copies a part of its value.
+    pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
+        self.contents.meter.count_keys(1);
+        if let Some(cells) = self.contents.patched(key) {
+            self.contents.meter.count_keys(cells.len());
+            return self.change_cells(key, |cells| cells.expire(upto));
+        }
+        let hash = KeyHash::of(key);
+        let data = Arc::make_mut(&mut self.contents.slots[usize::from(hash.slot())]);
+        let due = (data.versions.find(hash, key))
+            .filter(|row| row.cleanup() == Some(Cleanup::Expire) && row.due_at() <= upto);
+        if let Some((position, deadline)) = due.map(|row| (row.position, row.due_at())) {
+            let ledger = &mut self.contents.ledger;
+            ledger.change_record(hash, data, Some(position), |table| {
+                table.set_content(position, None, deadline);
+                Some(position)
+            });
+        }
+    }
+
+    /// Removes `garbage` from a key, and records it as collected. Returns the number of its
+    /// versions and cells.
+    pub(super) fn collect(&mut self, key: Key, garbage: &Garbage, due_at: Timestamp) -> usize {
+        let cells = self.contents.patched(&key);
+        let cells = cells.map_or_else(Vec::new, |it| it.cells().cells_of_garbage(garbage));
+        if !cells.is_empty() {
+            self.remove_cells(&key, cells.iter().map(|(name, _)| name));
+        }
+        let version = (*garbage == Garbage::Version).then(|| self.remove_version(&key));
+        self.contents.recent_deletes.record(key, due_at);
+        let ids = cells.iter().map(|(_, id)| *id).chain(version.flatten());
+        let raise = |id: &WriteId| self.contents.collected.raise(id.writer, id.timestamp);
+        ids.inspect(raise).count()
+    }
+
+    /// Makes the collection times of a patched key exact, after tombstones have gone.
+    pub(super) fn refresh_collection_times(&mut self, key: &Key) {
+        self.change_cells(key, KeyCells::refresh_collection_times);
+    }
+
+    /// Like [`Keyspace::remove`], for a part that a peer has deleted by `deleted_at`. Watches learn
+    /// of the removal.
+    pub(super) fn remove_deleted(
+        &mut self,
+        key: Key,
+        cell: Option<&CellName>,
+        deleted_at: Timestamp,
+    ) {
+        self.remove(&key, cell);
+        self.changed_keys.record(&key, Timestamp::ZERO);
+        self.contents.recent_deletes.record(key, deleted_at);
+    }
+
+    /// Removes one cell of a key, or else its version, without leaving a tombstone.
+    pub(super) fn remove(&mut self, key: &Key, cell: Option<&CellName>) {
+        match cell {
+            Some(name) => self.remove_cells(key, [name].into_iter()),
+            None => drop(self.remove_version(key)),
+        }
+    }
+
+    fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
+        self.contents.note_use(&write.key);
+        if let Content::Patch(changes) = &write.version.content {
+            return self.apply_patch(&write, changes);
+        }
+        let cells = self.contents.slot(hash.slot()).cells.get(&write.key);
+        self.journal.record(&write, cells.is_some());
+        let Some(until) = cells.map(PatchedKey::live_until) else {
+            return self.apply_version(hash, write);
+        };
+        let key = write.key.clone();
+        if self.apply_version(hash, write) == ApplyOutcome::Superseded {
+            return ApplyOutcome::Superseded;
+        }
+        self.rebase_cells(&key);
+        ApplyOutcome::Stored {
+            previous_until: until,
+        }
+    }
+
+    fn apply_version(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
+        self.contents.meter.count_keys(1);
+        let data = Arc::make_mut(&mut self.contents.slots[usize::from(hash.slot())]);
+        let found = data.versions.find(hash, &write.key);
+        if found.is_some_and(|old| old.id() >= write.id()) {
+            return ApplyOutcome::Superseded;
+        }
+        if let Some(change_log) = &mut self.change_log {
+            let bytes = write.version.content.bytes();
+            self.contents.meter.count_bytes(bytes);
+            change_log.record_put(&write);
+        }
+        self.changed_keys.record(&write.key, Timestamp::ZERO);
+        let position = found.map(|old| old.position);
+        let mut previous_until = Timestamp::ZERO;
+        if let Some(old) = found
+            && let Some(value) = old.value()
+        {
+            value.preload();
+            previous_until = old.deadline().unwrap_or(Timestamp::MAX);
+        }
+        let new_key = position.is_none().then(|| write.key.clone());
+        let version = Arc::unwrap_or_clone(write.version);
+        data.newest = data.newest.max(version.id.timestamp);
+        let shared = &mut self.contents.shared;
+        let set =
+            |table: &mut VersionTable| Some(table.set(hash, position, write.key, version, shared));
+        let ledger = &mut self.contents.ledger;
+        ledger.change_record(hash, data, position, set);
+        if let Some(key) = new_key {
+            self.update_index(&key);
+        }
+        ApplyOutcome::Stored { previous_until }
+    }
+
+    fn apply_patch(&mut self, write: &Write, changes: &[CellChange]) -> ApplyOutcome {
+        let key = &write.key;
+        self.contents.meter.count_keys(changes.len());
+        if self.journal.is_running() {
+            let cells = self.contents.patched(key).map(PatchedKey::cells);
+            let old = |it: &CellChange| cells.as_ref()?.get(it.identity().0);
+            let replaced = changes.iter().map(old).collect();
+            self.journal.record_patch(write, replaced);
+        }
+        let applied = self.change_cells(key, |cells| cells.apply(changes, &write.version.deps));
+        let Some(visible_from) = applied else {
+            return ApplyOutcome::Superseded;
+        };
+        if let Some(change_log) = &mut self.change_log {
+            let bytes = write.version.content.bytes();
+            self.contents.meter.count_bytes(bytes);
+            change_log.record_put(write);
+        }
+        self.changed_keys.record(key, visible_from);
+        ApplyOutcome::Patched
+    }
+
+    /// Removes a key's version without leaving a tombstone, and returns its ID. Its cells stay.
+    fn remove_version(&mut self, key: &Key) -> Option<WriteId> {
+        let hash = KeyHash::of(key);
+        let data = Arc::make_mut(&mut self.contents.slots[usize::from(hash.slot())]);
+        self.contents.meter.count_keys(1);
+        let row = data.versions.find(hash, key)?;
+        let id = row.id();
+        let position = row.position;
+        if let Some(change_log) = &mut self.change_log {
+            change_log.record_remove(key);
+        }
+        let ledger = &mut self.contents.ledger;
+        ledger.change_record(hash, data, Some(position), |table| {
+            table.remove(hash, position);
+            None
+        });
+        if data.is_plain(key) {
+            self.update_index(key);
+        } else {
+            self.rebase_cells(key);
+        }
+        Some(id)
+    }
+
+    /// Removes cells without leaving tombstones.
+    fn remove_cells<'a>(&mut self, key: &Key, names: impl Iterator<Item = &'a CellName> + Clone) {
+        for name in names.clone() {
+            self.contents.meter.count_keys(1);
+            if let Some(change_log) = &mut self.change_log {
+                change_log.record_remove_cell(key, name);
+            }
+        }
+        self.change_cells(key, |cells| names.for_each(|name| cells.remove(name)));
+    }
+
+    /// Tells the cells of a key that its version has changed or gone.
+    fn rebase_cells(&mut self, key: &Key) {
+        let version = self.contents.version(key);
+        let count = self.change_cells(key, |cells| {
+            let count = cells.len();
+            cells.set_version(version.as_ref());
+            count
+        });
+        self.contents.meter.count_keys(count);
+    }
+
+    /// Runs `change` on the cells of a key, and updates its record, the ledger and the index.
+    fn change_cells<T>(&mut self, key: &Key, change: impl FnOnce(&mut KeyCells) -> T) -> T {
+        let hash = KeyHash::of(key);
+        let slot = hash.slot();
+        let found = self.contents.slot(slot).cells.search(key);
+        let fresh = found
+            .is_err()
+            .then(|| self.contents.cells_over_version(key));
+        let data = Arc::make_mut(&mut self.contents.slots[usize::from(slot)]);
+        let (Ok(index) | Err(index)) = found;
+        if let Some(cells) = fresh {
+            // A long key then has one allocation for its version and its cells.
+            let shared = data.versions.find(hash, key).map_or(key, |row| row.key());
+            data.cells
+                .insert(index, PatchedKey::new(shared.clone(), cells));
+        }
+        let patched = &mut data.cells.entries_mut()[index];
+        let edit = |it: &mut PatchedKey| it.edit(change);
+        let result = (self.contents.ledger).change_cells(slot, &mut data.summary, patched, edit);
+        let newest = patched.newest().map(|id| id.timestamp);
+        data.newest = data.newest.max(newest.unwrap_or_default());
+        data.has_unpruned_cells |= patched.has_unpruned();
+        let is_gone = patched.len() == 0;
+        // The times include that of the version, which the record takes over if no cell is left.
+        self.contents.ledger.schedule(slot, *patched.due());
+        let outdated = patched.leased_version().and_then(|(value, deadline)| {
+            let row = data.versions.find(hash, key)?;
+            let is_current = row.value().is_some() == value.is_some()
+                && row.deadline().unwrap_or(Timestamp::MAX) == deadline;
+            (!is_current).then(|| (row.position, value.cloned(), deadline))
+        });
+        if let Some((position, value, deadline)) = outdated {
+            let ledger = &mut self.contents.ledger;
+            ledger.change_record(hash, data, Some(position), |table| {
+                table.set_content(position, value, deadline);
+                Some(position)
+            });
+        }
+        if is_gone {
+            data.cells.remove(index);
+            self.contents.merge_cache.get_mut().forget(key);
+        }
+        if found.is_err() != is_gone {
+            self.update_index(key);
+        }
+        result
+    }
+
+    fn update_index(&mut self, key: &Key) {
+        if let Some((index, source)) = self.index_mut() {
+            index.update(key, source);
+        }
+    }
+
+    fn index_mut(&mut self) -> Option<(&mut KeyIndex, KeySource<'_>)> {
+        let source = KeySource {
+            slots: &self.contents.slots,
+            meter: &self.contents.meter,
+        };
+        Some((self.contents.index.as_mut()?, source))
+    }
+}
+
+/// Changes of whole slots.
+impl Keyspace {
+    /// Removes all keys of `slots` from the store, and returns them.
+    pub(super) fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
+        if let Some(change_log) = &mut self.change_log {
+            change_log.record_clear(slots);
+        }
+        if let Some(index) = &mut self.contents.index {
+            index.note_release();
+        }
+        let empty = Arc::<SlotData>::default();
+        let mut released = Vec::new();
+        for slot in slots.iter() {
+            let data =
+                std::mem::replace(&mut self.contents.slots[usize::from(slot)], empty.clone());
+            self.contents.ledger.release(slot, data.summary);
+            released.push(data);
+        }
+        ReleasedSlots(released)
+    }
+
+    /// Moves the contents of `other` into this store. No slot may have keys in both stores.
+    pub(super) fn absorb(&mut self, other: Self) {
+        for (ours, theirs) in self.contents.slots.iter_mut().zip(other.contents.slots) {
+            if !theirs.is_empty() {
+                *ours = theirs;
+            }
+        }
+        let shared = &mut self.contents.shared;
+        shared.raise_base(other.contents.shared.base());
+        self.contents.ledger.absorb(&other.contents.ledger);
+    }
+
+    /// Drops the dependencies of a slot's versions for which `is_stable` returns true.
+    pub(super) fn prune_versions(
+        &mut self,
+        slot: Slot,
+        is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
+    ) {
+        let data = &mut self.contents.slots[usize::from(slot)];
+        let unpruned = data.versions.unpruned_count();
+        // A slot that a snapshot shares waits for a later pass, because a copy would take memory.
+        if unpruned > 0
+            && let Some(data) = Arc::get_mut(data)
+        {
+            self.contents.meter.count_keys(1);
+            self.contents.meter.count_scan(4 * unpruned);
+            let ledger = &mut self.contents.ledger;
+            let freed = data.versions.prune(is_stable, &ledger.evictable);
+            ledger.subtract(slot, &mut data.summary, freed);
+        }
+    }
+
+    /// Prunes the clocks of a slot's keys with cells.
+    pub(super) fn prune_cells(&mut self, slot: Slot, gc_horizon: Timestamp, stable: &Watermark) {
+        let data = &mut self.contents.slots[usize::from(slot)];
+        if !data.has_unpruned_cells {
+            return;
+        }
+        let Some(data) = Arc::get_mut(data) else {
+            return;
+        };
+        data.has_unpruned_cells = false;
+        self.contents.meter.count_scan(4 * data.cells.len());
+        let entries = data.cells.entries_mut().iter_mut();
+        for patched in entries.filter(|it| it.has_unpruned()) {
+            self.contents.meter.count_keys(1);
+            let prune = |it: &mut PatchedKey| it.prune(gc_horizon, stable);
+            (self.contents.ledger).change_cells(slot, &mut data.summary, patched, prune);
+            data.has_unpruned_cells |= patched.has_unpruned();
+        }
+    }
+
+    /// Raises the `base` that stands for pruned dependencies.
+    pub(super) fn raise_base(&mut self, base: Timestamp) {
+        self.contents.shared.raise_base(base);
+    }
+
+    /// Frees the shared allocations that no record uses any more.
+    pub(super) fn drop_unused(&mut self) {
+        self.contents.shared.drop_unused();
+    }
+}
+
+/// The upkeep of the ledger, the index and the records. These methods change no key.
+impl Keyspace {
+    pub(super) fn contents(&self) -> &Contents {
+        &self.contents
+    }
+
+    /// Queues a slot for its next `cleanup`.
+    pub(super) fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
+        let time = self.contents.scan(slot).next_due(cleanup);
+        self.contents.ledger.queues[cleanup].set(slot, time);
+    }
+
+    /// Sets the slots that count against the limit. Until the first call, all do.
+    pub(super) fn set_owned_slots(&mut self, owned: &SlotSet) {
+        let exempt = SlotSet::all().difference(owned);
+        if exempt != self.contents.ledger.exempt {
+            self.contents.ledger.exempt_summary = self.contents.summary_of(&exempt);
+            self.contents.ledger.exempt = exempt;
+        }
+    }
+
+    /// Declares the evictable keys, and counts those that exist already.
+    pub(super) fn declare_evictable(&mut self, prefixes: EvictablePrefixes, store_bytes: u64) {
+        let contents = &mut self.contents;
+        debug_assert!(contents.recent_use.is_none());
+        if !prefixes.is_empty() {
+            let ledger = &mut contents.ledger;
+            ledger.count_evictable(prefixes, &mut contents.slots);
+            contents.recent_use = Some(RecentUse::new(store_bytes));
+        }
+    }
+
+    /// Moves the summaries to `cutoff`, as far as the step's budget allows. Returns true once all
+    /// have it.
+    pub(super) fn move_digest_cutoff(&mut self, cutoff: Timestamp) -> bool {
+        let contents = &mut self.contents;
+        while !contents.ledger.cutoff.is_at(cutoff) && !contents.meter.is_spent() {
+            let (slot, new) = contents.ledger.cutoff.next_move(cutoff);
+            let sizes = StoreSummary {
+                expiring_hash: digest::correction(contents, slot, new),
+                ..StoreSummary::default()
+            };
+            if sizes.expiring_hash != 0 {
+                let data = Arc::make_mut(&mut contents.slots[usize::from(slot)]);
+                contents.ledger.add(slot, &mut data.summary, sizes);
+            }
+            contents.ledger.cutoff.finish_move();
+        }
+        contents.ledger.cutoff.is_at(cutoff)
+    }
+
+    pub(super) fn begin_index(&mut self) {
+        self.contents.index = Some(KeyIndex::default());
+    }
+
+    pub(super) fn install_index(&mut self, keys: SortedKeys) {
+        self.contents.index.get_or_insert_default().install(keys);
+        self.maintain_index();
+    }
+
+    pub(super) fn maintain_index(&mut self) {
+        if let Some((index, source)) = self.index_mut() {
+            index.maintain(source);
+        }
+    }
+
+    pub(super) fn start_change_log(&mut self, from: Slot) {
+        self.change_log = Some(ChangeLog::starting_at(from));
+    }
+
+    pub(super) fn take_changes(&mut self) -> StoreChanges {
+        let log = self.change_log.as_mut();
+        log.map_or_else(StoreChanges::default, |log| log.take(&self.contents))
+    }
+
+    pub(super) fn plan_compaction(&mut self, usage: &LogUsage) -> bool {
+        (self.change_log.as_mut()).is_some_and(|log| log.plan_compaction(&self.contents, usage))
+    }
+
+    pub(super) fn compact_log(&mut self) {
+        if let Some(log) = &mut self.change_log {
+            log.compact(&self.contents);
+        }
+    }
+
+    pub(super) fn has_compaction_backlog(&self) -> bool {
+        self.change_log.as_ref().is_some_and(ChangeLog::has_backlog)
+    }
+
+    pub(super) fn record_collected(&mut self, collected: &Clock) {
+        self.contents.collected.merge(collected);
+    }
+
+    pub(super) fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
+        let collected = &mut self.contents.collected;
+        collected.retain(|writer, _| recent_writers.contains(writer));
+    }
+
+    pub(super) fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
+        &mut self.contents.recent_deletes
+    }
+
+    pub(super) fn journal_mut(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
+
+    pub(super) fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    pub(super) fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
+    pub(super) fn changed_keys_mut(&mut self) -> &mut ChangedKeys {
+        &mut self.changed_keys
+    }
+
+    /// Returns a copy of the keys, with the totals and queues that the ledger has for them.
+    #[cfg(test)]
+    pub(super) fn copy(&self) -> Self {
+        let mut copy = Self::default();
+        copy.contents.slots.clone_from(&self.contents.slots);
+        copy.contents.ledger.cutoff = self.contents.ledger.cutoff;
+        copy.contents.ledger.absorb(&self.contents.ledger);
+        copy
+    }
+}

@@ -1,0 +1,76 @@
+//! The keys of one slot: their versions, and beside them the cells of those that were patched.
+
+use std::sync::Arc;
+
+use super::patched_keys::PatchedKeys;
+use super::schedule::Cleanup;
+use super::summary::StoreSummary;
+use super::table::VersionTable;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::Write;
+
+/// The current versions of the keys in one slot.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SlotData {
+    pub(super) versions: VersionTable,
+    pub(super) cells: PatchedKeys,
+    /// False if pruning has nothing left to drop from the clocks of `cells`.
+    pub(super) has_unpruned_cells: bool,
+    /// An upper bound of the timestamps of the slot's versions and cells.
+    pub(super) newest: Timestamp,
+    pub(super) summary: StoreSummary,
+}
+
+impl SlotData {
+    pub(super) fn is_empty(&self) -> bool {
+        self.versions.is_empty() && self.cells.is_empty()
+    }
+
+    /// True if the key has a version or cells.
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.versions.contains(key) || self.cells.get(key).is_some()
+    }
+
+    /// True if the key has no cells.
+    pub(super) fn is_plain(&self, key: &Key) -> bool {
+        self.cells.is_empty() || self.cells.get(key).is_none()
+    }
+
+    /// Returns the time of the first `cleanup`. A key's cells decide that of its version too.
+    pub(super) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
+        let plain = self.versions.next_due(cleanup, |key| self.is_plain(key));
+        plain.min(self.cells.next_due(cleanup))
+    }
+
+    /// Returns the writes that recreate all cells.
+    pub(super) fn cell_writes(&self) -> impl Iterator<Item = Write> {
+        self.cells
+            .iter()
+            .flat_map(|(_, patched)| patched.to_writes())
+    }
+
+    /// Returns the number of keys that have expired by `now` but are not removed yet.
+    pub(super) fn hidden_count(&self, now: Timestamp) -> usize {
+        let rows = self.versions.due(Cleanup::Expire, now);
+        let plain = rows.filter(|row| self.cells.get(row.key()).is_none());
+        let keys = self.cells.due(Cleanup::Expire, now);
+        plain.count() + keys.filter(|(_, cells)| cells.live_until() <= now).count()
+    }
+}
+
+/// The contents of slots that were removed from the store. Dropping many keys is slow, so the
+/// caller may drop this value on another thread.
+#[derive(Debug)]
+pub struct ReleasedSlots(pub(super) Vec<Arc<SlotData>>);
+
+impl ReleasedSlots {
+    /// Returns the summary of the slots at the time of their removal.
+    pub fn summary(&self) -> StoreSummary {
+        let mut summary = StoreSummary::default();
+        for data in &self.0 {
+            summary.add(data.summary);
+        }
+        summary
+    }
+}
