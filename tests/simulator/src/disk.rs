@@ -11,7 +11,7 @@ use causet::core::id::writer::Generation;
 use causet::core::replica::ReplicaCheckpoint;
 use causet::core::replica::persistence::DiskRoom;
 use causet::core::sharding::placement::SLOTS;
-use causet::core::store::Store;
+use causet::core::store::{Store, StoreReplay};
 use causet::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 use futures::future::LocalBoxFuture;
 use rand::rngs::ChaCha8Rng;
@@ -35,7 +35,7 @@ pub(super) struct Machine(Rc<RefCell<DiskImage>>);
 struct DiskImage {
     /// The keys that are durable. They were synced, or they were still on disk when the last
     /// process ended.
-    store: Store,
+    replay: StoreReplay,
     collected: Clock,
     checkpoint: Option<ReplicaCheckpoint>,
     generation: Generation,
@@ -64,7 +64,7 @@ impl DiskImage {
         if self.state == DiskState::Lying {
             return;
         }
-        let read = self.store.replay(&changes.bytes, |_| true);
+        let read = self.replay.apply(&changes.bytes, |_| true);
         read.expect("the store can decode its own changes");
         self.collected = changes.collected;
         self.checkpoint = Some(checkpoint);
@@ -73,7 +73,7 @@ impl DiskImage {
     /// Returns a copy of the synced keys.
     fn copy_store(&self) -> Store {
         let mut store = Store::default();
-        for write in self.store.writes() {
+        for write in self.replay.store().writes() {
             store.apply(write);
         }
         store.record_collected(&self.collected);
@@ -103,7 +103,7 @@ impl DiskImage {
 impl Machine {
     pub(super) fn new(seed: u64) -> Self {
         Self(Rc::new(RefCell::new(DiskImage {
-            store: Store::default(),
+            replay: StoreReplay::default(),
             collected: Clock::default(),
             checkpoint: None,
             generation: Generation::UNKNOWN,
@@ -163,7 +163,7 @@ impl Machine {
         let snapshot = Self::new(seed);
         {
             let mut copy = snapshot.0.borrow_mut();
-            copy.store = image.copy_store();
+            copy.replay = image.replay.store().writes().collect();
             copy.collected = image.collected.clone();
             copy.checkpoint.clone_from(&image.checkpoint);
             copy.generation = image.generation;
