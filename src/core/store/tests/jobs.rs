@@ -42,7 +42,8 @@ fn the_job_that_spends_the_budget_ends_the_step_and_goes_last() {
     let mut step = |work_per_turn| {
         jobs.begin_step(&meter);
         let turns = std::iter::from_fn(|| jobs.next_turn(&meter));
-        Vec::from_iter(turns.inspect(|_| meter.count_keys(work_per_turn)))
+        let worked = turns.inspect(|_| meter.count_keys(work_per_turn));
+        worked.collect::<Vec<_>>()
     };
     assert_eq!(step(50), [Job::Expire, Job::Collect]);
     assert_eq!(step(1), [Job::Prune, Job::Collect]);
