@@ -101,7 +101,7 @@ use crate::core::write::{Content, Version, Write};
 pub use self::admission::{Admission, AdmitError, AwaitedWrite, RequestScope};
 pub use self::catch_up::CatchUpStatus;
 pub use self::checkpoint::ReplicaCheckpoint;
-pub use self::effect::{GarbageBounds, GateNotice, Observation, ReplicaEffect, TickReport};
+pub use self::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 pub use self::event::{Clocks, Continuation, EndedRepair, ReplicaEvent, Replies};
 pub use self::member_progress::{ClusterCondition, MemberProgress};
 pub use self::merging::MergeMarks;

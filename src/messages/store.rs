@@ -4,23 +4,18 @@
 //! read therefore sees every write that `Causality` had recorded as applied before it sent the
 //! read.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
 use super::causality::{ClientChannel, ClientReply, DigestReport};
 use super::mailbox::Reply;
 use crate::core::Millis;
-use crate::core::clock::watermark::Watermark;
 use crate::core::gate::WriteCheck;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::request::KeyOutcome;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::{DeleteRetention, PageQuery, StoreSnapshot, WritePlan};
+use crate::core::store::{GarbageBounds, PageQuery, StoreSnapshot, WritePlan};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 use crate::core::write::{Dependencies, Write};
@@ -182,27 +177,7 @@ pub struct ReadSummary {
 
 /// Replaces expired values by tombstones, and removes the tombstones that no member needs any more.
 /// `Store` does that in steps, between which it handles other messages.
-#[derive(Debug)]
-pub struct CollectGarbage {
-    /// Values that expire at or before this time become tombstones.
-    pub expire_upto: Timestamp,
-    /// The writers for which `Store` must still remember the latest tombstone that it has removed.
-    /// `Store` discards this information for all other writers.
-    pub recent_writers: BTreeSet<Writer>,
-    /// Tombstones at or below this timestamp are removed.
-    pub gc_horizon: Timestamp,
-    /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
-    pub delete_retention: DeleteRetention,
-    /// True while a member that is down keeps `gc_horizon` from advancing.
-    pub is_held_back: bool,
-    /// The slots of the active shard map. Only they count against the store limit.
-    pub owned_slots: SlotSet,
-    /// Stored versions drop their dependencies at or below this watermark.
-    pub stable_watermark: Arc<Watermark>,
-    /// The slots that this node keeps only until their new owners have copied them. `Store` reports
-    /// the number of keys in these slots as a metric.
-    pub handoff_copies: SlotSet,
-}
+pub type CollectGarbage = GarbageBounds;
 
 /// Removes all keys in the given slots. `Causality` sends it for slots that this node no longer
 /// owns, once the new owners have copied them.

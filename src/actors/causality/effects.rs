@@ -99,7 +99,7 @@ impl Causality {
                 let progress = *progress;
                 edges.advance_feeds.tell(AdvanceFeeds { progress, uptime });
             }
-            ReplicaEffect::CollectGarbage(bounds) => self.collect_garbage(*bounds),
+            ReplicaEffect::CollectGarbage(bounds) => edges.collect_garbage.tell(*bounds),
             ReplicaEffect::ComputeDigest(scope, slots) => {
                 let slots = *slots;
                 edges.compute_digest.tell(ComputeDigest { scope, slots });

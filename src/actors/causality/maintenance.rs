@@ -10,26 +10,12 @@ use super::Causality;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::replica::{GarbageBounds, ReplicaEvent, TickReport};
+use crate::core::replica::{ReplicaEvent, TickReport};
 use crate::messages::causality::TombstoneLimitCrossed;
 use crate::messages::mailbox::Mail;
-use crate::messages::store::CollectGarbage;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    pub(super) fn collect_garbage(&self, bounds: GarbageBounds) {
-        self.parts.edges.collect_garbage.tell(CollectGarbage {
-            expire_upto: bounds.expire_upto,
-            recent_writers: bounds.recent_writers,
-            gc_horizon: bounds.gc_horizon,
-            delete_retention: bounds.delete_retention,
-            is_held_back: bounds.is_held_back,
-            owned_slots: bounds.owned_slots,
-            stable_watermark: bounds.stable_watermark,
-            handoff_copies: bounds.handoff_copies,
-        });
-    }
-
     pub(super) fn report_tick(&mut self, tick: TickReport) {
         self.report_merge(tick.has_merged);
         self.report_differences();

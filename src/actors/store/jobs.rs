@@ -8,8 +8,7 @@ use std::time::Duration;
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
 use super::Store;
-use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{Collection, DeleteRetention, GarbageBounds, Job, JobEffect, KeyCensus};
+use crate::core::store::{Collection, DeleteRetention, Job, JobEffect, KeyCensus};
 use crate::core::wire::Digest;
 use crate::messages::causality::{DigestComputed, DigestReport, EvictKeys};
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
@@ -110,10 +109,8 @@ impl Store {
     }
 
     /// Updates the gauges that only a tick needs to.
-    fn report_at_tick(&mut self, handoff_copies: &SlotSet) {
+    fn report_at_tick(&mut self) {
         let metrics = &self.parts.metrics;
-        let handoff = self.versions.summary_of(handoff_copies);
-        metrics.handoff_keys.set(as_gauge(handoff.keys));
         let stats = self.versions.merge_stats();
         let counted = metrics.value_merges.get();
         metrics
@@ -144,17 +141,11 @@ impl Handler<Mail<CollectGarbage>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<CollectGarbage>, ctx: &mut Context<Self>) {
-        let due = mail.open();
-        let bounds = GarbageBounds {
-            expire_upto: due.expire_upto,
-            gc_horizon: due.gc_horizon,
-            delete_retention: due.delete_retention,
-            is_held_back: due.is_held_back,
-            recent_writers: due.recent_writers,
-            stable_watermark: due.stable_watermark,
-        };
-        self.jobs.tick(&mut self.versions, &due.owned_slots, bounds);
-        self.report_at_tick(&due.handoff_copies);
+        let bounds = mail.open();
+        let handoff = self.versions.summary_of(&bounds.handoff_copies);
+        self.parts.metrics.handoff_keys.set(as_gauge(handoff.keys));
+        self.jobs.tick(&mut self.versions, bounds);
+        self.report_at_tick();
         self.step(ctx);
     }
 }

@@ -1,18 +1,16 @@
 //! The effects that a replica returns.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use super::checkpoint::ReplicaCheckpoint;
 use super::event::{Continuation, Replies};
 use crate::core::Millis;
 use crate::core::clock::wall_time::WallTime;
-use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Member, Writer};
+use crate::core::id::writer::Member;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{DeleteRetention, PageQuery};
+use crate::core::store::{GarbageBounds, PageQuery};
 use crate::core::watch::FeedProgress;
 use crate::core::wire::{
     DigestScope, Heartbeat, Level, PushRefusal, RepairPage, RepairRequest, RepairResponse,
@@ -107,27 +105,6 @@ pub enum GateNotice {
     MapChanged,
     /// The node has been removed, or is stopping.
     Closed,
-}
-
-/// The limits of the store's garbage collection, as of one tick.
-#[derive(Debug)]
-pub struct GarbageBounds {
-    /// Values whose deadline is at most this time can be removed.
-    pub expire_upto: Timestamp,
-    /// The writers whose latest collected tombstone the store must remember.
-    pub recent_writers: BTreeSet<Writer>,
-    /// Tombstones at or below this timestamp can be collected. It never falls.
-    pub gc_horizon: Timestamp,
-    /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
-    pub delete_retention: DeleteRetention,
-    /// True while a member that is down keeps `gc_horizon` from advancing.
-    pub is_held_back: bool,
-    /// The slots that the active shard map assigns to this node.
-    pub owned_slots: SlotSet,
-    /// Stored versions can drop their dependencies at or below this watermark.
-    pub stable_watermark: Arc<Watermark>,
-    /// The slots that the store must keep until their new owners have them.
-    pub handoff_copies: SlotSet,
 }
 
 /// A fact that only the log and the metrics show.

@@ -57,15 +57,23 @@ impl Job {
 
 /// The replica's bounds for expiry, collection and pruning. They hold until the next tick.
 #[derive(Debug, Default)]
-pub(crate) struct GarbageBounds {
-    pub(crate) expire_upto: Timestamp,
-    pub(crate) gc_horizon: Timestamp,
-    pub(crate) delete_retention: DeleteRetention,
-    /// True while a member that is down keeps `gc_horizon` from advancing.
-    pub(crate) is_held_back: bool,
+pub struct GarbageBounds {
+    /// Values whose deadline is at most this time can be removed.
+    pub expire_upto: Timestamp,
     /// The writers whose latest collected tombstone the store must remember.
-    pub(crate) recent_writers: BTreeSet<Writer>,
-    pub(crate) stable_watermark: Arc<Watermark>,
+    pub recent_writers: BTreeSet<Writer>,
+    /// Tombstones at or below this timestamp can be collected. It never falls.
+    pub gc_horizon: Timestamp,
+    /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
+    pub delete_retention: DeleteRetention,
+    /// True while a member that is down keeps `gc_horizon` from advancing.
+    pub is_held_back: bool,
+    /// This node's slots in the active shard map. Only they count against the store's limit.
+    pub owned_slots: SlotSet,
+    /// Stored versions can drop their dependencies at or below this watermark.
+    pub stable_watermark: Arc<Watermark>,
+    /// The slots that the store must keep until their new owners have them.
+    pub handoff_copies: SlotSet,
 }
 
 /// The part of a job's turn that the caller performs, before it asks for the next turn.
@@ -121,10 +129,9 @@ impl Jobs {
         }
     }
 
-    /// Adopts the replica's bounds and the slots that count against the limit, and starts the
-    /// periodic jobs.
-    pub(crate) fn tick(&mut self, store: &mut Store, owned: &SlotSet, bounds: GarbageBounds) {
-        store.keyspace.set_owned_slots(owned);
+    /// Adopts the replica's bounds, and starts the periodic jobs.
+    pub(crate) fn tick(&mut self, store: &mut Store, bounds: GarbageBounds) {
+        store.keyspace.set_owned_slots(&bounds.owned_slots);
         store.is_collection_held_back = bounds.is_held_back;
         self.garbage = Some(bounds);
         for job in [Job::Expire, Job::Collect, Job::Prune] {

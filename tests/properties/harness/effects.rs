@@ -6,10 +6,11 @@ use causet::core::Millis;
 use causet::core::gate::{ClientOutcome, GateEffect, GateEvent, NodeState, ReplyChannel};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Member;
-use causet::core::replica::{GarbageBounds, Observation, ReplicaEffect, ReplicaEvent};
+use causet::core::replica::{Observation, ReplicaEffect, ReplicaEvent};
 use causet::core::request::KeyOutcome;
 use causet::core::sharding::map::MapId;
 use causet::core::sharding::slots::SlotSet;
+use causet::core::store::GarbageBounds;
 use causet::core::store::{DeleteRetention, StoreLimits};
 use causet::core::wire::{
     DigestScope, Level, RepairPage, RepairResponse, ServingStatus, WriteBatch,

@@ -4,10 +4,9 @@ use super::Step;
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::replica::catch_up::{CatchUp, CatchUpStatus};
-use crate::core::replica::effect::{
-    GarbageBounds, GateNotice, Observation, ReplicaEffect, TickReport,
-};
+use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 use crate::core::replica::event::{Remainder, Replies};
+use crate::core::store::GarbageBounds;
 use crate::core::wire::ServingStatus;
 
 impl<R: Replies> Step<'_, R> {

@@ -15,9 +15,10 @@ fn tick(jobs: &mut Jobs, store: &mut Store, upto_ms: u64) {
     let bounds = GarbageBounds {
         expire_upto: Timestamp::from_ms(upto_ms),
         gc_horizon: Timestamp::from_ms(upto_ms),
+        owned_slots: SlotSet::all(),
         ..GarbageBounds::default()
     };
-    jobs.tick(store, &SlotSet::all(), bounds);
+    jobs.tick(store, bounds);
 }
 
 /// Runs steps until no job is pending, and returns their effects.
