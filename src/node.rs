@@ -33,6 +33,7 @@ use self::link_acceptor::LinkAcceptor;
 pub use self::open_files::TooFewFiles;
 pub use self::serve::{ServeError, serve};
 use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges, LinkStarter};
+use crate::actors::causality::write_tap::WriteTap;
 use crate::actors::causality::{Causality, CausalityParts};
 use crate::actors::peer_link::{PeerLink, PeerLinkParts, RequestExecutor};
 use crate::actors::store::{Store, StoreParts};
@@ -78,6 +79,8 @@ pub struct Environment {
     pub versions: VersionRange,
     /// False keeps a new cluster from taking the highest level, as if it had been upgraded.
     pub may_found: bool,
+    /// The observer of all writes and reads; `None` outside simulations.
+    pub tap: Option<Rc<dyn WriteTap>>,
 }
 
 /// A running node. It holds the channels that send work to its actors and shut them down.
@@ -241,6 +244,7 @@ impl Node {
             metrics: metrics.clone(),
             uptime,
             wall: environment.wall_clock,
+            tap: environment.tap,
         });
         turns::start("causality", causality, actor, &metrics);
         Self {

@@ -25,15 +25,16 @@ mod persistence;
 mod repair;
 mod waiting;
 mod wall_time;
-
 pub mod write_tap;
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::{Actor, ActorContext, Context, Handler, SpawnHandle};
 
 use self::waiting::Waiters;
+use self::write_tap::WriteTap;
 use crate::core::Millis;
 use crate::core::gate::{Gate, GateConfig};
 use crate::core::id::Address;
@@ -174,6 +175,8 @@ pub struct CausalityParts {
     pub uptime: Uptime,
     /// The wall clock, for timestamps and expiry.
     pub wall: Arc<dyn WallClock>,
+    /// The observer of all writes and reads; `None` outside simulations.
+    pub tap: Option<Rc<dyn WriteTap>>,
 }
 
 /// The channels on which the actor answers the requests that pass through the replica.

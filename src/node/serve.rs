@@ -217,6 +217,7 @@ fn start_node(
         recovered,
         versions: VersionRange::SUPPORTED,
         may_found: true,
+        tap: None,
     };
     Node::start(settings, environment)
 }

@@ -129,6 +129,7 @@ impl Cluster {
             &self.settings[at],
             Environment {
                 may_found: true,
+                tap: None,
                 transport: self.network.transport(address),
                 wall_clock: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),

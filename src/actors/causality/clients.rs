@@ -82,7 +82,9 @@ impl Causality {
     }
 
     fn perform(&mut self, effect: GateEffect<ClientChannel>, ctx: &mut Context<Self>) {
-        super::write_tap::report(&effect, || self.wall_time());
+        if let Some(tap) = &self.parts.tap {
+            super::write_tap::report(&**tap, &effect, self.replica.last_wall_time());
+        }
         let edges = &self.parts.edges;
         let metrics = &self.parts.metrics;
         match effect {

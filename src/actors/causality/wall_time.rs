@@ -8,11 +8,6 @@ use crate::core::id::writer::Member;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Returns the wall time at which the gate has handled its latest request.
-    pub(super) fn wall_time(&self) -> WallTime {
-        self.replica.last_wall_time()
-    }
-
     /// Reports whether this node uses the time of a majority of members instead of its own clock.
     /// Sets a gauge to the difference between the two times. Logs when the node switches between
     /// them.

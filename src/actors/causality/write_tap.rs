@@ -3,7 +3,7 @@
 //!
 //! A response cannot do that: a node may push a write, and crash before it answers.
 
-use std::cell::RefCell;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::core::clock::wall_time::WallTime;
@@ -13,7 +13,7 @@ use crate::core::metadata::Metadata;
 use crate::core::write::Write;
 use crate::core::write::patch::Patch;
 
-/// An event at some node.
+/// An event at a node.
 #[derive(Debug, Clone, Copy)]
 pub enum TapEvent<'a> {
     /// A new write, with the metadata and the patch of its request.
@@ -22,50 +22,30 @@ pub enum TapEvent<'a> {
     Read(Option<&'a Key>, WallTime),
 }
 
-type Observer = Box<dyn Fn(TapEvent<'_>)>;
-
-thread_local! {
-    static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
+/// An observer of a node's writes and reads.
+pub trait WriteTap: Debug {
+    /// Takes an event before the store or any peer learns of it.
+    fn record(&self, event: TapEvent<'_>);
 }
 
-/// Passes the events of all nodes on this thread to an observer, until it is dropped.
-#[derive(Debug)]
-pub struct WriteTap(());
-
-impl WriteTap {
-    /// Replaces the observer of this thread.
-    pub fn open(observer: impl Fn(TapEvent<'_>) + 'static) -> Self {
-        OBSERVER.set(Some(Box::new(observer)));
-        Self(())
-    }
-}
-
-impl Drop for WriteTap {
-    fn drop(&mut self) {
-        OBSERVER.set(None);
-    }
-}
-
-/// Reports the event that an effect of the gate stands for, if any.
-pub(super) fn report<C>(effect: &GateEffect<C>, wall_time: impl FnOnce() -> WallTime) {
-    OBSERVER.with_borrow(|observer| {
-        let Some(observer) = observer else {
-            return;
-        };
-        observer(match effect {
-            GateEffect::Evicted(evictions) => {
-                for it in evictions {
-                    observer(TapEvent::Write(&it.write, &Metadata::default(), None));
-                }
-                return;
+/// Reports the events that an effect of the gate stands for, if any.
+pub(super) fn report<C>(tap: &dyn WriteTap, effect: &GateEffect<C>, wall: WallTime) {
+    match effect {
+        GateEffect::Evicted(evictions) => {
+            for it in evictions {
+                tap.record(TapEvent::Write(&it.write, &Metadata::default(), None));
             }
-            GateEffect::Commit(it) => {
-                TapEvent::Write(&it.pushed.write, &it.sent, it.patch.as_ref())
-            }
-            GateEffect::ReadKey(key, _) => TapEvent::Read(Some(key), wall_time()),
-            GateEffect::Check(it) => TapEvent::Read(Some(&it.pending.write.key), wall_time()),
-            GateEffect::ReadPart(..) => TapEvent::Read(None, wall_time()),
-            _ => return,
-        });
-    });
+        }
+        GateEffect::Commit(it) => {
+            tap.record(TapEvent::Write(
+                &it.pushed.write,
+                &it.sent,
+                it.patch.as_ref(),
+            ));
+        }
+        GateEffect::ReadKey(key, _) => tap.record(TapEvent::Read(Some(key), wall)),
+        GateEffect::Check(it) => tap.record(TapEvent::Read(Some(&it.pending.write.key), wall)),
+        GateEffect::ReadPart(..) => tap.record(TapEvent::Read(None, wall)),
+        _ => {}
+    }
 }

@@ -197,6 +197,7 @@ impl Setup {
             metrics: metrics.clone(),
             uptime,
             wall: wall.clone(),
+            tap: None,
         });
         let harness = Harness {
             actor: Mailbox::of(actor.start()),

@@ -123,6 +123,7 @@ pub fn settings(view: &[Address]) -> Settings {
 pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
     let environment = Environment {
         may_found: true,
+        tap: None,
         transport: peers,
         wall_clock: Arc::new(FrozenClock),
         seed: 7,

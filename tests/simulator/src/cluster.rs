@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use causet::actors::causality::write_tap::WriteTap;
 use causet::core::clock::range_state::RangeState;
 use causet::core::id::writer::Member;
 use causet::core::id::{Address, Key};
@@ -43,6 +44,8 @@ pub struct Cluster {
     config: ClusterConfig,
     seed: u64,
     generations: u64,
+    /// The observer of the nodes that start from now on.
+    pub(super) tap: Option<Rc<dyn WriteTap>>,
 }
 
 impl Drop for Cluster {
@@ -71,6 +74,7 @@ impl Cluster {
             addresses,
             seed,
             generations: 0,
+            tap: None,
         };
         cluster.set_routes(|route| route);
         cluster
@@ -119,6 +123,7 @@ impl Cluster {
                     VersionRange::SUPPORTED
                 },
                 may_found: self.config.is_new,
+                tap: self.tap.clone(),
                 recovered: machine.map(|machine| machine.start_process(wall_ms)),
             },
         ));

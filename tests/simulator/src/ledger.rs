@@ -2,7 +2,6 @@
 //! also has those whose clients got no response.
 
 use std::cell::{Ref, RefCell};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::actors::causality::write_tap::{TapEvent, WriteTap};
@@ -128,33 +127,38 @@ pub(super) struct RecordedRead {
     pub(super) wall: WallTime,
 }
 
-/// Records the writes of all nodes on this thread.
+/// Records the writes and reads of all nodes of a run.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    writes: Rc<RefCell<Vec<RecordedWrite>>>,
-    reads: Rc<RefCell<Vec<RecordedRead>>>,
-    _tap: WriteTap,
+    started: Instant,
+    writes: RefCell<Vec<RecordedWrite>>,
+    reads: RefCell<Vec<RecordedRead>>,
+}
+
+impl WriteTap for Ledger {
+    fn record(&self, event: TapEvent<'_>) {
+        let at_ms = elapsed_ms(self.started);
+        match event {
+            TapEvent::Write(write, sent, patch) => {
+                let write = RecordedWrite::new(write, sent, patch, at_ms);
+                self.writes.borrow_mut().push(write);
+            }
+            TapEvent::Read(key, wall) => {
+                let key = key.cloned();
+                self.reads
+                    .borrow_mut()
+                    .push(RecordedRead { key, at_ms, wall });
+            }
+        }
+    }
 }
 
 impl Ledger {
-    pub(super) fn open(started: Instant) -> Self {
-        let writes: Rc<RefCell<Vec<RecordedWrite>>> = Rc::default();
-        let reads: Rc<RefCell<Vec<RecordedRead>>> = Rc::default();
+    pub(super) fn new(started: Instant) -> Self {
         Self {
-            writes: writes.clone(),
-            reads: reads.clone(),
-            _tap: WriteTap::open(move |event| {
-                let at_ms = elapsed_ms(started);
-                match event {
-                    TapEvent::Write(write, sent, patch) => {
-                        (writes.borrow_mut()).push(RecordedWrite::new(write, sent, patch, at_ms));
-                    }
-                    TapEvent::Read(key, wall) => {
-                        let key = key.cloned();
-                        reads.borrow_mut().push(RecordedRead { key, at_ms, wall });
-                    }
-                }
-            }),
+            started,
+            writes: RefCell::default(),
+            reads: RefCell::default(),
         }
     }
 

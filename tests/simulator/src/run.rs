@@ -80,7 +80,7 @@ struct Run {
     patch_clients: Rc<RefCell<PatchClients>>,
     watchers: Vec<Rc<Watcher>>,
     losses: LossTracker,
-    ledger: Ledger,
+    ledger: Rc<Ledger>,
     reach: ReachTracker,
     /// Each change in the condition of a node's disk.
     disk_states: Vec<Timed<(usize, DiskState)>>,
@@ -140,10 +140,12 @@ enum Step {
 
 impl Run {
     fn new(plan: Plan) -> Self {
-        let cluster = Cluster::new(&plan.cluster, plan.seed);
+        let mut cluster = Cluster::new(&plan.cluster, plan.seed);
         let network = cluster.network.clone();
         network.set_conditions(plan.network);
         let started = Instant::now();
+        let ledger = Rc::new(Ledger::new(started));
+        cluster.tap = Some(ledger.clone());
         let watcher = |planned| Rc::new(Watcher::new(planned, &cluster, started));
         let watchers = plan.watchers.iter().map(watcher).collect();
         let mut reach = ReachTracker::default();
@@ -164,7 +166,7 @@ impl Run {
             clocks: ClockHistory::default(),
             room: RoomHistory::default(),
             members_checked: Instant::now(),
-            ledger: Ledger::open(started),
+            ledger,
             reach,
             disk_states: Vec::new(),
             grants_excuses: true,
