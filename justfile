@@ -8,6 +8,10 @@ cluster:
 test:
     cargo test
 
+# Run the second tier: long batches of seeds, and large cases
+long-test:
+    cargo test-long
+
 # Run the tests that need Docker, namespaces, a browser, Kubernetes or a web framework
 system-test:
     cargo test --test system
@@ -15,11 +19,11 @@ system-test:
 # Check formatting, lints and documentation
 lint:
     cargo fmt --all --check
-    cargo clippy --workspace --all-targets -- -D warnings
+    cargo clippy --all-targets -- -D warnings
     cargo clippy --test system -- -D warnings
     scripts/lint-js
     scripts/lint-py
-    RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
+    RUSTDOCFLAGS="-D warnings" cargo doc --no-deps -p causet -p causet-client
 
 # Build the container image
 image:

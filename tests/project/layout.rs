@@ -4,7 +4,7 @@ use std::fs;
 
 use syn::Item;
 
-use crate::layers::source::sources_in;
+use crate::layers::source::rust_files_in;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -52,11 +52,12 @@ fn holds_tests(item: &Item) -> bool {
 fn unit_tests_are_in_a_module_tests_at_the_end_of_their_file() {
     let mut misplaced = Vec::new();
     for folder in ["src", "clients/rust/src", "tests/simulator/src"] {
-        for source in sources_in(folder) {
-            let path = format!("{folder}/{}", source.path);
-            let text = fs::read_to_string(format!("{ROOT}/{path}")).unwrap();
+        for path in rust_files_in(folder) {
+            let text = fs::read_to_string(&path).unwrap();
+            let relative = path.strip_prefix(format!("{ROOT}/{folder}")).unwrap();
             // The files of a folder `tests` are the topics of such a module.
-            if !source.path.contains("/tests/") && !has_its_tests_at_the_end(&text) {
+            let is_topic = relative.iter().any(|name| name == "tests");
+            if !is_topic && !has_its_tests_at_the_end(&text) {
                 misplaced.push(path);
             }
         }
@@ -77,4 +78,27 @@ fn other_places_for_unit_tests_are_noticed() {
     ] {
         assert!(!has_its_tests_at_the_end(text), "{text}");
     }
+}
+
+/// `cargo test-long` selects the tests by that module's name, and would silently skip any other.
+#[test]
+fn the_tests_of_the_second_tier_are_in_a_module_long() {
+    let mut found = 0;
+    for path in ["src", "clients/rust", "tests"]
+        .into_iter()
+        .flat_map(rust_files_in)
+    {
+        let mut end_of_module = None;
+        for line in fs::read_to_string(&path).unwrap().lines() {
+            if let Some(indent) = line.strip_suffix("mod long {") {
+                end_of_module = Some(format!("{indent}}}"));
+            } else if end_of_module.as_deref() == Some(line) {
+                end_of_module = None;
+            } else if line.trim() == r#"#[ignore = "second tier"]"# {
+                assert!(end_of_module.is_some(), "{}", path.display());
+                found += 1;
+            }
+        }
+    }
+    assert!(found > 0);
 }

@@ -11,8 +11,7 @@ use causet::core::write::{Content, Value, Version, Write};
 
 use crate::testing::{increment, patch_write, text_at, write_for, write_id};
 
-#[test]
-fn a_million_touches_leave_the_size_of_a_session_flat() {
+fn assert_flat_after_touches(count: u64) {
     let key = Key::new("session").unwrap();
     let mut store = Store::default();
     let session = Value::new(r#"{"user":7}"#).unwrap();
@@ -32,14 +31,13 @@ fn a_million_touches_leave_the_size_of_a_session_flat() {
     };
     touch(&mut store, 2);
     let first = store.summary();
-    for ms in 3..=1_000_001 {
+    for ms in 3..=count + 1 {
         touch(&mut store, ms);
     }
     assert_eq!(store.summary(), first);
 }
 
-#[test]
-fn a_million_increments_leave_the_size_of_a_key_flat() {
+fn assert_flat_after_increments(count: u64) {
     let key = Key::new("counter").unwrap();
     let mut store = Store::default();
     let patch = increment(1);
@@ -49,9 +47,35 @@ fn a_million_increments_leave_the_size_of_a_key_flat() {
     };
     add(&mut store, 1);
     let first = store.summary().bytes;
-    for ms in 2..=1_000_000 {
+    for ms in 2..=count {
         add(&mut store, ms);
     }
-    assert_eq!(text_at(&store, &key, 0), "1000000");
+    assert_eq!(text_at(&store, &key, 0), count.to_string());
     assert_eq!(store.summary().bytes, first);
+}
+
+#[test]
+fn a_thousand_touches_leave_the_size_of_a_session_flat() {
+    assert_flat_after_touches(1_000);
+}
+
+#[test]
+fn a_thousand_increments_leave_the_size_of_a_key_flat() {
+    assert_flat_after_increments(1_000);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_million_touches_leave_the_size_of_a_session_flat() {
+        assert_flat_after_touches(1_000_000);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_million_increments_leave_the_size_of_a_key_flat() {
+        assert_flat_after_increments(1_000_000);
+    }
 }

@@ -15,16 +15,16 @@ use std::collections::BTreeMap;
 
 use world::World;
 
-/// The number of seeds per test, chosen so that a test takes a few seconds.
-const RUNS: u64 = 100;
+/// The number of seeds per test in the first tier.
+const RUNS: u64 = 10;
 
 /// Runs the model for each seed. The default seeds must produce each of the `required` events, so
 /// that a run in which nothing happens does not pass.
-fn run(faults: faults::Faults, required: &[&str]) {
+fn run(faults: faults::Faults, default_runs: u64, required: &[&str]) {
     let setting = |name| std::env::var(name).ok()?.parse().ok();
     let only: Option<u64> = setting("CAUSET_MODEL_SEED");
     let first = setting("CAUSET_MODEL_FIRST").unwrap_or(0);
-    let runs = setting("CAUSET_MODEL_RUNS").unwrap_or(RUNS);
+    let runs = setting("CAUSET_MODEL_RUNS").unwrap_or(default_runs);
     let seeds = only.map_or(first..first + runs, |seed| seed..seed + 1);
     let mut failures = BTreeMap::new();
     let mut counts = BTreeMap::new();
@@ -44,7 +44,7 @@ fn run(faults: faults::Faults, required: &[&str]) {
     }
     println!("{counts:?}");
     assert!(failures.is_empty(), "{failures:#?}");
-    if seeds == (0..RUNS) {
+    if seeds == (0..default_runs) {
         for event in ["writes", "refused", "crashes"].iter().chain(required) {
             assert!(counts.contains_key(event), "no run had {event}");
         }
@@ -55,6 +55,7 @@ fn run(faults: faults::Faults, required: &[&str]) {
 fn an_unsharded_cluster_stays_consistent_under_faults() {
     run(
         faults::Faults::UNSHARDED,
+        RUNS,
         &["partitions", "forgotten", "renewals"],
     );
 }
@@ -63,13 +64,18 @@ fn an_unsharded_cluster_stays_consistent_under_faults() {
 fn a_sharded_cluster_stays_consistent_under_faults_and_reshards() {
     run(
         faults::Faults::ALL,
+        RUNS,
         &["partitions", "forgotten", "reshards"],
     );
 }
 
 #[test]
 fn clusters_that_ran_separately_converge_after_they_meet() {
-    run(faults::Faults::SEPARATE_CLUSTERS, &["clusters introduced"]);
+    run(
+        faults::Faults::SEPARATE_CLUSTERS,
+        RUNS,
+        &["clusters introduced"],
+    );
 }
 
 /// In these runs, one cluster writes while the only node of the other is down.
@@ -79,5 +85,39 @@ fn a_node_that_restarts_in_a_separate_cluster_does_not_answer_for_the_others_wri
         let mut world = World::new(seed, faults::Faults::SEPARATE_CLUSTERS, false);
         world.run();
         assert_eq!(world.failures, BTreeMap::new(), "seed {seed}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn an_unsharded_cluster_stays_consistent_under_faults() {
+        run(
+            faults::Faults::UNSHARDED,
+            100,
+            &["partitions", "forgotten", "renewals"],
+        );
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_sharded_cluster_stays_consistent_under_faults_and_reshards() {
+        run(
+            faults::Faults::ALL,
+            100,
+            &["partitions", "forgotten", "reshards"],
+        );
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn clusters_that_ran_separately_converge_after_they_meet() {
+        run(
+            faults::Faults::SEPARATE_CLUSTERS,
+            100,
+            &["clusters introduced"],
+        );
     }
 }

@@ -18,12 +18,16 @@ const ENTRY: usize = 0;
 /// The number of shards that each reshard in a sequence asks for.
 type ShardCounts = &'static [usize];
 
-/// Requests a reshard and kills one node after a delay. Repeats this for each node and several
-/// delays, to hit every stage of the reshard.
 #[test]
-fn a_reshard_interrupted_by_any_crash_completes_when_repeated_and_loses_no_key() {
-    for (before, after) in [(2, 3), (3, 2)] {
-        for victim in 0..6 {
+fn a_reshard_interrupted_by_a_crash_of_its_node_completes_when_repeated_and_loses_no_key() {
+    interrupt_reshards(&[(2, 3)], &[ENTRY]);
+}
+
+/// Requests a reshard and kills one node after a delay. Repeats this for each victim and several
+/// delays, to hit every stage of the reshard.
+fn interrupt_reshards(shard_counts: &[(usize, usize)], victims: &[usize]) {
+    for &(before, after) in shard_counts {
+        for &victim in victims {
             let mut interrupted = 0;
             for killed_after_ms in [0, 1, 2, 3, 5, 10, 30, 100, 300, 1_000] {
                 let case =
@@ -117,21 +121,16 @@ fn only_the_first_forwarded_request_waits_for_a_silent_member() {
     });
 }
 
+/// The nodes, the initial shards, the reshards with all nodes up, and those with one node down.
+type ReshardCase = (u8, Option<usize>, ShardCounts, ShardCounts);
+
 #[test]
-fn keys_stay_readable_through_reshards_and_rolling_restarts_while_one_node_is_down() {
-    // Each case: nodes, initial shards, reshards with all nodes up, reshards with one node down.
-    let cases: [(u8, Option<usize>, ShardCounts, ShardCounts); 9] = [
-        (3, None, &[], &[1, 1]),
-        (5, Some(2), &[], &[2, 2, 2]),
-        (5, Some(2), &[], &[1, 2]),
-        (7, Some(2), &[], &[3, 2]),
-        (9, Some(4), &[], &[2, 3, 1, 4]),
-        (9, Some(1), &[], &[4, 3, 2]),
-        (5, Some(2), &[1], &[2, 1]),
-        (7, Some(2), &[3], &[3, 2, 3]),
-        (7, Some(2), &[2], &[3, 2]),
-    ];
-    for (size, shards, before, while_down) in cases {
+fn keys_stay_readable_through_two_reshards_and_rolling_restarts_while_one_node_is_down() {
+    reshard_and_restart_with_one_node_down(&[(5, Some(2), &[], &[1, 2])]);
+}
+
+fn reshard_and_restart_with_one_node_down(cases: &[ReshardCase]) {
+    for &(size, shards, before, while_down) in cases {
         run(async move {
             let (mut cluster, metadata) = with_keys_on(size, shards).await;
             for count in before {
@@ -271,4 +270,30 @@ fn a_request_that_one_owner_cannot_satisfy_is_served_by_an_owner_that_can() {
 
 async fn reshard(cluster: &Cluster, count: usize) {
     reshard_at(cluster, ENTRY, count).await;
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn a_reshard_interrupted_by_any_crash_completes_when_repeated_and_loses_no_key() {
+        interrupt_reshards(&[(2, 3), (3, 2)], &[0, 1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn keys_stay_readable_through_reshards_and_rolling_restarts_while_one_node_is_down() {
+        reshard_and_restart_with_one_node_down(&[
+            (3, None, &[], &[1, 1]),
+            (5, Some(2), &[], &[2, 2, 2]),
+            (5, Some(2), &[], &[1, 2]),
+            (7, Some(2), &[], &[3, 2]),
+            (9, Some(4), &[], &[2, 3, 1, 4]),
+            (9, Some(1), &[], &[4, 3, 2]),
+            (5, Some(2), &[1], &[2, 1]),
+            (7, Some(2), &[3], &[3, 2, 3]),
+            (7, Some(2), &[2], &[3, 2]),
+        ]);
+    }
 }

@@ -41,43 +41,6 @@ fn patches_pass_with_basic_faults() {
     assert_pass(7..11, Plan::from_seed, &events);
 }
 
-#[test]
-fn patches_pass_with_lifecycle_faults() {
-    assert_pass(1..4, Plan::with_lifecycle_faults, &["tombstones_collected"]);
-}
-
-#[test]
-fn patches_pass_with_shards_batches_and_clients_that_prefer_availability() {
-    let plan = |seed| {
-        Plan::with_shards(seed)
-            .with_batches()
-            .with_available_clients()
-    };
-    assert_pass(1..3, plan, &["batches answered"]);
-}
-
-#[test]
-fn patches_pass_with_reshards() {
-    assert_pass(1..3, Plan::with_reshards, &["reshards completed"]);
-}
-
-#[test]
-fn patches_pass_with_disks() {
-    assert_pass(1..3, |seed| Plan::from_seed(seed).on_disks(), &["PowerCut"]);
-}
-
-#[test]
-fn patches_pass_with_accidents() {
-    let plan = |seed| Plan::with_lifecycle_faults(seed).with_accidents();
-    assert_pass(1..4, plan, &["writes that returned"]);
-}
-
-#[test]
-fn patches_pass_with_distance_and_outages() {
-    let plan = |seed| Plan::from_seed(seed).at_distance().with_outages();
-    assert_pass(1..3, plan, &["Distance"]);
-}
-
 #[track_caller]
 fn assert_touches_pass(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) {
     let touched = |seed| plan(seed).with_watchers().with_patches().with_touches();
@@ -93,11 +56,6 @@ fn touches_pass_with_basic_faults_and_tiny_budgets() {
     assert_touches_pass(1..4, |seed| Plan::from_seed(seed).with_tiny_budgets());
 }
 
-#[test]
-fn touches_pass_with_reshards_and_batches() {
-    assert_touches_pass(1..3, |seed| Plan::with_reshards(seed).with_batches());
-}
-
 /// A node starts from a disk on which it has forgotten all others, and serves two reads before it
 /// learns better.
 #[test]
@@ -108,13 +66,6 @@ fn a_write_is_out_of_reach_even_if_a_node_does_without_its_holders_for_only_a_mo
     });
 }
 
-#[test]
-fn touches_pass_with_accidents_and_batches() {
-    assert_touches_pass(1..4, |seed| {
-        Plan::from_seed(seed).with_accidents().with_batches()
-    });
-}
-
 /// One node finishes a merge alone. Another returns, and has no write for it to fetch.
 #[test]
 fn an_owner_with_nothing_to_fetch_joins_the_merge_of_a_returning_member() {
@@ -122,4 +73,65 @@ fn an_owner_with_nothing_to_fetch_joins_the_merge_of_a_returning_member() {
     let patched = |seed| plan(seed).with_watchers().with_patches();
     let events = [&JUDGED[..], &["merges", "ForgottenShard"]].concat();
     assert_occur(&run_all(70_100_935..70_100_936, patched), &events);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn patches_pass_with_lifecycle_faults() {
+        assert_pass(1..4, Plan::with_lifecycle_faults, &["tombstones_collected"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn patches_pass_with_shards_batches_and_clients_that_prefer_availability() {
+        let plan = |seed| {
+            Plan::with_shards(seed)
+                .with_batches()
+                .with_available_clients()
+        };
+        assert_pass(1..3, plan, &["batches answered"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn patches_pass_with_reshards() {
+        assert_pass(1..3, Plan::with_reshards, &["reshards completed"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn patches_pass_with_disks() {
+        assert_pass(1..3, |seed| Plan::from_seed(seed).on_disks(), &["PowerCut"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn patches_pass_with_accidents() {
+        let plan = |seed| Plan::with_lifecycle_faults(seed).with_accidents();
+        assert_pass(1..4, plan, &["writes that returned"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn patches_pass_with_distance_and_outages() {
+        let plan = |seed| Plan::from_seed(seed).at_distance().with_outages();
+        assert_pass(1..3, plan, &["Distance"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn touches_pass_with_reshards_and_batches() {
+        assert_touches_pass(1..3, |seed| Plan::with_reshards(seed).with_batches());
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn touches_pass_with_accidents_and_batches() {
+        assert_touches_pass(1..4, |seed| {
+            Plan::from_seed(seed).with_accidents().with_batches()
+        });
+    }
 }

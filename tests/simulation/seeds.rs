@@ -1,4 +1,4 @@
-//! Runs the simulator with fixed seeds. The example `simulate` runs fresh ones.
+//! Runs the simulator with fixed seeds. `cargo simulate` runs fresh ones.
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::plan::Plan;
@@ -45,39 +45,6 @@ pub(crate) fn run_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -
     batch
 }
 
-#[test]
-fn pinned_seeds_pass_and_together_cover_all_required_events() {
-    let batch = run_watched(1..41, Plan::from_seed);
-    assert_eq!(batch.coverage_gaps(), [""; 0]);
-    assert_most_resumes_need_no_reset(&batch);
-}
-
-#[test]
-fn pinned_seeds_with_lifecycle_faults_pass() {
-    let batch = run_watched(1..16, Plan::with_lifecycle_faults);
-    assert_occur(&batch, &["begun_anew", "writes that returned"]);
-}
-
-#[test]
-fn pinned_seeds_with_shards_pass() {
-    let batch = run_watched(1..9, Plan::with_shards);
-    assert_occur(&batch, &["members added", "ShardOutage"]);
-}
-
-#[test]
-fn pinned_seeds_with_reshards_pass() {
-    let batch = run_watched(1..11, Plan::with_reshards);
-    assert_occur(&batch, &["reshards completed"]);
-    assert_most_resumes_need_no_reset(&batch);
-}
-
-#[test]
-fn pinned_seeds_with_snapshots_and_batches_pass() {
-    let plan = |seed| Plan::with_reshards(seed).with_batches();
-    let events = ["snapshots checked", "batches answered", "lists answered"];
-    assert_occur(&run_watched(1..7, plan), &events);
-}
-
 /// A shard loses its data while one owner's clock is 71 s behind, and a reshard follows.
 #[test]
 fn a_watch_is_reset_after_an_empty_start_with_a_slow_clock() {
@@ -85,94 +52,6 @@ fn a_watch_is_reset_after_an_empty_start_with_a_slow_clock() {
     assert_occur(
         &run_watched(68_120_571..68_120_572, plan),
         &["watch resumes with a reset"],
-    );
-}
-
-#[test]
-fn pinned_seeds_with_clients_that_prefer_availability_pass() {
-    let unsharded = |seed| Plan::from_seed(seed).with_available_clients();
-    let sharded = |seed| {
-        Plan::with_reshards(seed)
-            .with_outages()
-            .with_available_clients()
-    };
-    for batch in [run_watched(1..4, unsharded), run_watched(1..4, sharded)] {
-        assert_occur(&batch, &["requests served without missing writes"]);
-    }
-}
-
-#[test]
-fn pinned_seeds_with_disks_pass() {
-    let batch = run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
-    assert_occur(&batch, &["Blackout", "refusals for lack of room"]);
-}
-
-#[test]
-fn pinned_seeds_with_accidents_pass() {
-    let mut batch = run_watched(1..13, |seed| Plan::from_seed(seed).with_accidents());
-    batch.merge(run_watched(1..5, |seed| {
-        Plan::with_reshards(seed).with_accidents()
-    }));
-    assert!(batch.counts["merges"] > 0 && batch.counts["writes that returned"] > 0);
-}
-
-#[test]
-fn pinned_seeds_with_tiny_budgets_pass() {
-    let mut batch = run_watched(1..4, |seed| {
-        Plan::with_lifecycle_faults(seed)
-            .on_disks()
-            .with_tiny_budgets()
-    });
-    batch.merge(run_all(4..7, |seed| {
-        let plan = Plan::with_reshards(seed).with_outages().with_watchers();
-        plan.with_tiny_budgets().with_patches()
-    }));
-    assert_occur(&batch, &["tombstones_collected", "reshards completed"]);
-}
-
-#[test]
-fn pinned_seeds_with_eviction_pass() {
-    let mut batch = run_watched(1..3, |seed| {
-        Plan::with_lifecycle_faults(seed).on_disks().with_eviction()
-    });
-    batch.merge(run_watched(3..5, |seed| {
-        let plan = Plan::with_reshards(seed).with_eviction().with_batches();
-        plan.with_tiny_budgets().with_patches().with_touches()
-    }));
-    assert_occur(&batch, &["evictions", "reshards completed"]);
-}
-
-#[test]
-fn pinned_seeds_with_distant_regions_pass() {
-    let mut batch = run_watched(1..7, |seed| Plan::from_seed(seed).at_distance());
-    batch.merge(run_watched(1..4, |seed| {
-        Plan::with_reshards(seed).at_distance()
-    }));
-    assert!(batch.kinds.contains_key("LargeValues"));
-}
-
-#[test]
-fn pinned_seeds_with_outages_pass() {
-    let mut batch = run_watched(8..16, |seed| {
-        Plan::from_seed(seed).on_disks().with_outages()
-    });
-    batch.merge(run_watched(1..6, |seed| {
-        Plan::with_reshards(seed).with_outages()
-    }));
-    assert_occur(
-        &batch,
-        &[
-            "status well",
-            "new disks caught up",
-            "disks replaced after the checks",
-            "refusals for lack of room",
-            "lists answered",
-            "write concerns answered",
-            "writes out of reach: Away",
-            "HungDisk",
-            "ZoneOutage",
-            "Replacement",
-        ],
     );
 }
 
@@ -314,5 +193,175 @@ fn the_same_plan_gives_the_same_events_twice() {
         let again = run(&plan);
         assert_eq!(again.events, first.events);
         assert_eq!(again.counts, first.counts);
+    }
+}
+
+#[test]
+fn one_seed_of_each_unsharded_mode_passes() {
+    let modes: [fn(u64) -> Plan; 6] = [
+        |seed| Plan::from_seed(seed).with_available_clients(),
+        |seed| Plan::from_seed(seed).with_accidents(),
+        |seed| Plan::from_seed(seed).at_distance(),
+        |seed| Plan::from_seed(seed).on_disks().with_outages(),
+        |seed| {
+            Plan::with_lifecycle_faults(seed)
+                .on_disks()
+                .with_tiny_budgets()
+        },
+        |seed| Plan::with_lifecycle_faults(seed).on_disks().with_eviction(),
+    ];
+    let mut batch = BatchSummary::default();
+    for plan in modes {
+        batch.merge(run_watched(1..2, plan));
+    }
+    assert_occur(
+        &batch,
+        &["tombstones_collected", "evictions", "watch resumes"],
+    );
+}
+
+#[test]
+fn one_seed_of_each_sharded_mode_passes() {
+    let mut batch = run_watched(1..2, Plan::with_shards);
+    batch.merge(run_watched(1..2, |seed| {
+        Plan::with_reshards(seed).with_batches()
+    }));
+    assert_occur(&batch, &["reshards completed", "snapshots checked"]);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_pass_and_together_cover_all_required_events() {
+        let batch = run_watched(1..41, Plan::from_seed);
+        assert_eq!(batch.coverage_gaps(), [""; 0]);
+        assert_most_resumes_need_no_reset(&batch);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_lifecycle_faults_pass() {
+        let batch = run_watched(1..16, Plan::with_lifecycle_faults);
+        assert_occur(&batch, &["begun_anew", "writes that returned"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_shards_pass() {
+        let batch = run_watched(1..9, Plan::with_shards);
+        assert_occur(&batch, &["members added", "ShardOutage"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_reshards_pass() {
+        let batch = run_watched(1..11, Plan::with_reshards);
+        assert_occur(&batch, &["reshards completed"]);
+        assert_most_resumes_need_no_reset(&batch);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_snapshots_and_batches_pass() {
+        let plan = |seed| Plan::with_reshards(seed).with_batches();
+        let events = ["snapshots checked", "batches answered", "lists answered"];
+        assert_occur(&run_watched(1..7, plan), &events);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_clients_that_prefer_availability_pass() {
+        let unsharded = |seed| Plan::from_seed(seed).with_available_clients();
+        let sharded = |seed| {
+            Plan::with_reshards(seed)
+                .with_outages()
+                .with_available_clients()
+        };
+        for batch in [run_watched(1..4, unsharded), run_watched(1..4, sharded)] {
+            assert_occur(&batch, &["requests served without missing writes"]);
+        }
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_disks_pass() {
+        let batch = run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
+        assert_occur(&batch, &["Blackout", "refusals for lack of room"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_accidents_pass() {
+        let mut batch = run_watched(1..13, |seed| Plan::from_seed(seed).with_accidents());
+        batch.merge(run_watched(1..5, |seed| {
+            Plan::with_reshards(seed).with_accidents()
+        }));
+        assert!(batch.counts["merges"] > 0 && batch.counts["writes that returned"] > 0);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_tiny_budgets_pass() {
+        let mut batch = run_watched(1..4, |seed| {
+            Plan::with_lifecycle_faults(seed)
+                .on_disks()
+                .with_tiny_budgets()
+        });
+        batch.merge(run_all(4..7, |seed| {
+            let plan = Plan::with_reshards(seed).with_outages().with_watchers();
+            plan.with_tiny_budgets().with_patches()
+        }));
+        assert_occur(&batch, &["tombstones_collected", "reshards completed"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_eviction_pass() {
+        let mut batch = run_watched(1..3, |seed| {
+            Plan::with_lifecycle_faults(seed).on_disks().with_eviction()
+        });
+        batch.merge(run_watched(3..5, |seed| {
+            let plan = Plan::with_reshards(seed).with_eviction().with_batches();
+            plan.with_tiny_budgets().with_patches().with_touches()
+        }));
+        assert_occur(&batch, &["evictions", "reshards completed"]);
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_distant_regions_pass() {
+        let mut batch = run_watched(1..7, |seed| Plan::from_seed(seed).at_distance());
+        batch.merge(run_watched(1..4, |seed| {
+            Plan::with_reshards(seed).at_distance()
+        }));
+        assert!(batch.kinds.contains_key("LargeValues"));
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn pinned_seeds_with_outages_pass() {
+        let mut batch = run_watched(8..16, |seed| {
+            Plan::from_seed(seed).on_disks().with_outages()
+        });
+        batch.merge(run_watched(1..6, |seed| {
+            Plan::with_reshards(seed).with_outages()
+        }));
+        assert_occur(
+            &batch,
+            &[
+                "status well",
+                "new disks caught up",
+                "disks replaced after the checks",
+                "refusals for lack of room",
+                "lists answered",
+                "write concerns answered",
+                "writes out of reach: Away",
+                "HungDisk",
+                "ZoneOutage",
+                "Replacement",
+            ],
+        );
     }
 }

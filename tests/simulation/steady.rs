@@ -1,5 +1,5 @@
-//! Under a long, steady load with restarts, a node's state does not grow. The example `steady` runs
-//! the same check for a simulated month.
+//! Under a long, steady load with restarts, a node's state does not grow. `cargo steady`
+//! runs the same check for a simulated month.
 
 use causet_simulator::steady::{SteadyPlan, SteadyReport, grown, run};
 
@@ -50,22 +50,37 @@ fn assert_nothing_grows(report: &SteadyReport) {
 }
 
 #[test]
-fn hours_of_writes_deletes_and_restarts_do_not_grow_the_state() {
+fn the_state_is_no_larger_after_twenty_restarts_than_after_ten() {
     let plan = SteadyPlan {
-        keys_each: 40,
-        restart_every_ms: 4 * 60_000,
-        down_ms: 30_000,
-        measure_after: vec![6, 12, 18, 24],
+        measure_after: vec![10, 20],
         ..BASE_PLAN
     };
     assert_nothing_grows(&run_checked(&plan));
 }
 
-#[test]
-fn the_state_is_no_larger_after_a_hundred_restarts_than_after_ten() {
-    let plan = SteadyPlan {
-        measure_after: vec![10, 100],
-        ..BASE_PLAN
-    };
-    assert_nothing_grows(&run_checked(&plan));
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn hours_of_writes_deletes_and_restarts_do_not_grow_the_state() {
+        let plan = SteadyPlan {
+            keys_each: 40,
+            restart_every_ms: 4 * 60_000,
+            down_ms: 30_000,
+            measure_after: vec![6, 12, 18, 24],
+            ..BASE_PLAN
+        };
+        assert_nothing_grows(&run_checked(&plan));
+    }
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_state_is_no_larger_after_a_hundred_restarts_than_after_ten() {
+        let plan = SteadyPlan {
+            measure_after: vec![10, 100],
+            ..BASE_PLAN
+        };
+        assert_nothing_grows(&run_checked(&plan));
+    }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::support::replica::WORKERS_ONLY;
 use crate::support::{Process, Replica, TIMEOUT, secured_mode, slots};
 
-/// The modules that every `cargo test` repeats with security. The others take
+/// The modules that the second tier repeats with security. The others take
 /// minutes; `docs/internals/testing.md` has the command for all of them.
 const CORE_MODULES: &str = "api::bodies api::causality api::conditional_writes api::connections \
                             api::errors api::keys api::lists api::patches::values api::results \
@@ -16,9 +16,13 @@ const CORE_MODULES: &str = "api::bodies api::causality api::conditional_writes a
 const GUARD: &str = "replicas_demand_tls_and_a_token_exactly_in_secured_mode";
 
 #[test]
-fn the_core_of_the_contract_holds_with_everything_switched_on() {
+fn the_results_of_the_contract_hold_with_everything_switched_on() {
+    repeat_with_security("api::results");
+}
+
+fn repeat_with_security(modules: &str) {
     slots::HEAVY.take_slot();
-    let modules = CORE_MODULES.split(' ');
+    let modules = modules.split(' ');
     let mut filters: Vec<_> = modules.map(|it| format!("{it}::")).collect();
     filters.push(GUARD.to_owned());
     let mut command = Command::new(env::current_exe().unwrap());
@@ -51,4 +55,14 @@ fn replicas_demand_tls_and_a_token_exactly_in_secured_mode() {
         [200; 3]
     };
     assert_eq!(statuses, expected);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_core_of_the_contract_holds_with_everything_switched_on() {
+        repeat_with_security(CORE_MODULES);
+    }
 }

@@ -14,30 +14,6 @@ use crate::support::{
 
 const NODES: usize = CLIENTS;
 
-#[test]
-fn security_is_switched_on_and_rotated_under_load_without_a_failed_call() {
-    slots::HEAVY.take_slot();
-    let credentials = Credentials::new();
-    let mut operator = Operator::start(&credentials);
-    operator.encrypt_links();
-    operator.offer_tls();
-    operator.require_tls_and_tokens();
-    operator.rotate_secret();
-    operator.rotate_token();
-    operator.rotate_certificate();
-
-    for node in operator.cluster.iter() {
-        assert!(
-            node.metrics()
-                .sum(&["causet_forwards_total", "\"answered\""])
-                > 0.0
-        );
-    }
-    let readers = sessions(&operator.cluster, &credentials);
-    operator.load.finish(&readers);
-    operator.cluster.await_convergence(TIMEOUT);
-}
-
 /// Two shards of two nodes under load. Each node has its own secret file.
 struct Operator<'a> {
     load: Load,
@@ -215,4 +191,33 @@ fn secrets_in_use(node: &Replica) -> String {
 /// Returns a malformed request to a route for peers.
 fn peer_call() -> Request {
     Request::new("POST", "/internal/v1/join")
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn security_is_switched_on_and_rotated_under_load_without_a_failed_call() {
+        slots::HEAVY.take_slot();
+        let credentials = Credentials::new();
+        let mut operator = Operator::start(&credentials);
+        operator.encrypt_links();
+        operator.offer_tls();
+        operator.require_tls_and_tokens();
+        operator.rotate_secret();
+        operator.rotate_token();
+        operator.rotate_certificate();
+
+        for node in operator.cluster.iter() {
+            assert!(
+                node.metrics()
+                    .sum(&["causet_forwards_total", "\"answered\""])
+                    > 0.0
+            );
+        }
+        let readers = sessions(&operator.cluster, &credentials);
+        operator.load.finish(&readers);
+        operator.cluster.await_convergence(TIMEOUT);
+    }
 }

@@ -125,32 +125,33 @@ fn read_sources() -> Vec<Source> {
     sources
 }
 
-/// Returns the Rust files below a folder of the repository.
+/// Parses the Rust files below a folder of the repository.
 pub(crate) fn sources_in(folder: &str) -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    let mut sources = Vec::new();
-    collect(&root, &root, &mut sources);
-    sources
+    let parse = |path: PathBuf| {
+        let relative = path
+            .strip_prefix(&root)
+            .expect("the file is below the root");
+        let text = fs::read_to_string(&path).expect("the file is UTF-8");
+        Source::new(&relative.to_string_lossy().replace('\\', "/"), &text)
+    };
+    rust_files_in(folder).into_iter().map(parse).collect()
 }
 
-fn collect(root: &Path, folder: &Path, sources: &mut Vec<Source>) {
-    let entries = fs::read_dir(folder).expect("the folder is readable");
-    let mut paths: Vec<PathBuf> = entries
-        .map(|it| it.expect("the entry is readable").path())
-        .collect();
-    paths.sort();
-    for path in paths {
+/// Returns the sorted paths of the Rust files below a folder of the repository.
+pub(crate) fn rust_files_in(folder: impl AsRef<Path>) -> Vec<PathBuf> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).expect("the folder is readable") {
+        let path = entry.expect("the entry is readable").path();
         if path.is_dir() {
-            collect(root, &path, sources);
+            files.extend(rust_files_in(path));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let relative = path.strip_prefix(root).expect("the file is below the root");
-            let text = fs::read_to_string(&path).expect("the file is UTF-8");
-            sources.push(Source::new(
-                &relative.to_string_lossy().replace('\\', "/"),
-                &text,
-            ));
+            files.push(path);
         }
     }
+    files.sort();
+    files
 }
 
 fn targets(path: &str, text: &str) -> Vec<String> {

@@ -1,8 +1,8 @@
 //! Runs the deterministic simulator on many seeds, or replays one:
 //!
 //! ```sh
-//! cargo run --profile seeds --example simulate -- --seeds 100000
-//! cargo run --profile seeds --example simulate -- --seed 4711
+//! cargo simulate --seeds 100000
+//! cargo simulate --seed 4711
 //! ```
 //!
 //! The first command runs seeds 1 to 100,000 on all cores. It prints a summary and writes it to
@@ -344,10 +344,7 @@ fn report_failure(plan: &Plan, report: &RunReport, flags: &str) {
     if let Some(violation) = report.violations.first() {
         println!("seed {}: {}", plan.seed, violation.name);
         println!("  {}", violation.text.replace('\n', "\n  "));
-        println!(
-            "  replay: cargo run --profile seeds --example simulate -- --seed {}{flags}",
-            plan.seed
-        );
+        println!("  replay: cargo simulate --seed {}{flags}", plan.seed);
     }
 }
 

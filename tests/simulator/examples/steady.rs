@@ -1,8 +1,8 @@
 //! Runs a simulated cluster for a long time and checks that its state does not grow:
 //!
 //! ```sh
-//! cargo run --profile seeds --example steady -- month
-//! cargo run --profile seeds --example steady -- restarts
+//! cargo steady month
+//! cargo steady restarts
 //! ```
 //!
 //! `month` runs three nodes under steady writes and deletes, restarts one of them empty every eight

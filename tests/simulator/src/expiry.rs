@@ -176,9 +176,9 @@ mod tests {
     use causet::checker::{self, Kind};
     use causet::core::clock::wall_time::WallTime;
     use causet::core::id::Key;
-    use causet::core::testing::write_id;
 
     use super::*;
+    use crate::testing::write_id;
 
     const NOW_MS: u64 = EPOCH_MS.unsigned_abs();
 

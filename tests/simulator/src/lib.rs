@@ -27,5 +27,7 @@ pub mod run;
 mod samples;
 pub mod shrink;
 pub mod steady;
+#[cfg(test)]
+mod testing;
 pub mod violation;
 mod watcher;

@@ -139,8 +139,12 @@ fn assert_consistent(store: &Store, ms: u64) {
 }
 
 #[test]
-fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
-    for seed in 0..120 {
+fn the_sums_the_index_and_the_log_follow_some_histories_of_versions_and_patches() {
+    check_histories((0..120).step_by(20));
+}
+
+fn check_histories(seeds: impl Iterator<Item = u64>) {
+    for seed in seeds {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut store = Store::default();
         let mut replayed = StoreReplay::default();
@@ -228,4 +232,14 @@ fn an_increment_that_shares_a_check_writes_the_cell_that_its_own_check_would_giv
         }
     }
     assert!(shared > 1_000 && ended > 100, "{shared} and {ended}");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "second tier"]
+    fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
+        check_histories(0..120);
+    }
 }

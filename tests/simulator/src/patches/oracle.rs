@@ -429,13 +429,13 @@ mod tests {
 
     use causet::core::id::timestamp::Timestamp;
     use causet::core::request::Change;
-    use causet::core::testing::write_id;
 
     use super::super::history::{Outcome, Request};
     use super::super::parts::{patch_key, request_for};
     use super::super::writes::tag_of;
     use super::*;
     use crate::plan::{Edit, PlannedWrite};
+    use crate::testing::write_id;
 
     /// A history in which each write has a later ID than the one before.
     #[derive(Default)]

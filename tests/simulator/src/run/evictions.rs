@@ -56,9 +56,9 @@ fn unjustified_eviction(
 #[cfg(test)]
 mod tests {
     use causet::core::id::Key;
-    use causet::core::testing::write_id;
 
     use super::*;
+    use crate::testing::write_id;
 
     #[test]
     fn an_eviction_needs_an_evictable_key_and_a_store_that_may_be_full() {
