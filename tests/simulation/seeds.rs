@@ -223,7 +223,7 @@ fn one_seed_of_each_unsharded_mode_passes() {
 #[test]
 fn one_seed_of_each_sharded_mode_passes() {
     let mut batch = run_watched(1..2, Plan::with_shards);
-    batch.merge(run_watched(1..2, |seed| {
+    batch.merge(run_watched(2..3, |seed| {
         Plan::with_reshards(seed).with_batches()
     }));
     assert_occur(&batch, &["reshards completed", "snapshots checked"]);
