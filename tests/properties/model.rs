@@ -13,7 +13,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use world::World;
+use world::{FIRST_FAULT_MS, World};
 
 /// The number of seeds per test in the first tier.
 const RUNS: u64 = 10;
@@ -78,14 +78,18 @@ fn clusters_that_ran_separately_converge_after_they_meet() {
     );
 }
 
-/// In these runs, one cluster writes while the only node of the other is down.
+/// One cluster writes while the only node of the other is down.
 #[test]
 fn a_node_that_restarts_in_a_separate_cluster_does_not_answer_for_the_others_writes() {
-    for seed in [10_237, 10_833] {
-        let mut world = World::new(seed, faults::Faults::SEPARATE_CLUSTERS, false);
-        world.run();
-        assert_eq!(world.failures, BTreeMap::new(), "seed {seed}");
-    }
+    let mut worlds = (0..).map(|seed| World::new(seed, faults::Faults::SEPARATE_CLUSTERS, false));
+    let mut world = worlds.find(|world| world.sides[1] == 1).unwrap();
+    world.hosts[0] = None;
+    world.step(FIRST_FAULT_MS - 1);
+    assert!(world.writes.iter().any(|write| !write.missing));
+    world.start(0);
+    assert!(world.writes.iter().all(|write| write.missing));
+    world.run();
+    assert_eq!(world.failures, BTreeMap::new());
 }
 
 mod long {

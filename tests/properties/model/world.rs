@@ -22,6 +22,7 @@ const EPOCH_MS: u64 = 1_000_000;
 /// A run injects faults for `FAULTS_MS`. The cluster must then converge within `QUIET_MS`.
 const FAULTS_MS: Millis = 4_000;
 const QUIET_MS: Millis = 3_000;
+pub(crate) const FIRST_FAULT_MS: Millis = 300;
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -101,7 +102,7 @@ impl World {
             world.start(node);
         }
         world.schedule(5, Event::Request);
-        world.schedule(300, Event::Fault);
+        world.schedule(FIRST_FAULT_MS, Event::Fault);
         world
     }
 
@@ -123,7 +124,7 @@ impl World {
         self.check_convergence();
     }
 
-    fn step(&mut self, until: Millis) {
+    pub(crate) fn step(&mut self, until: Millis) {
         while let Some(Reverse((at, id))) = self.queue.peek().copied() {
             if at > until {
                 break;
