@@ -269,6 +269,12 @@ families! {
     tombstone_bytes: IntGauge("causet_tombstone_bytes");
     /// 1 if tombstones of DELETEs were collected for lack of room while a member is away.
     deletes_dropped: IntGauge("causet_deletes_dropped");
+    /// Bytes of expired keys that are kept because a member that is away may have touched them.
+    expired_kept_bytes: IntGauge("causet_expired_kept_bytes");
+    /// 1 if such expired keys were collected for lack of room while a member is away.
+    expired_dropped: IntGauge("causet_expired_dropped");
+    /// Evictable keys that were dropped because one of their writes arrived after a long outage.
+    late_evictions: IntCounter("causet_late_evictions_total");
     /// Slots that the active or the pending shard map assigns to this node.
     slots_assigned: IntGauge("causet_slots_assigned");
     /// Assigned slots that this node has not copied yet.

@@ -33,7 +33,6 @@ use self::link_acceptor::LinkAcceptor;
 pub use self::open_files::TooFewFiles;
 pub use self::serve::{ServeError, serve};
 use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges, LinkStarter};
-use crate::actors::causality::write_tap::WriteTap;
 use crate::actors::causality::{Causality, CausalityParts};
 use crate::actors::peer_link::{PeerLink, PeerLinkParts, RequestExecutor};
 use crate::actors::store::{Store, StoreParts};
@@ -54,6 +53,7 @@ use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
 use crate::messages::peers::SayGoodbye;
 use crate::messages::shared_value::SharedValue;
 use crate::messages::view::Leave;
+use crate::messages::write_tap::WriteTap;
 use crate::metrics::Metrics;
 use crate::service::{HandleParts, NodeHandle, Router, peer};
 use crate::time::{Uptime, WallClock};
@@ -167,6 +167,7 @@ impl Node {
         let transport = handle.seal(environment.transport);
 
         let actor = Store::new(StoreParts {
+            tap: environment.tap.clone(),
             versions: initial.versions,
             disk: initial.disk.clone(),
             persisted: graph.to_causality(),
@@ -244,7 +245,7 @@ impl Node {
             metrics: metrics.clone(),
             uptime,
             wall: environment.wall_clock,
-            tap: environment.tap,
+            tap: environment.tap.clone(),
         });
         turns::start("causality", causality, actor, &metrics);
         Self {

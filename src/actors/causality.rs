@@ -25,7 +25,6 @@ mod persistence;
 mod repair;
 mod waiting;
 mod wall_time;
-pub mod write_tap;
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -34,7 +33,6 @@ use std::sync::Arc;
 use actix::{Actor, ActorContext, Context, Handler, SpawnHandle};
 
 use self::waiting::Waiters;
-use self::write_tap::WriteTap;
 use crate::core::Millis;
 use crate::core::gate::{Gate, GateConfig};
 use crate::core::id::Address;
@@ -58,6 +56,7 @@ use crate::messages::store::{
     ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
+use crate::messages::write_tap::WriteTap;
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::{Uptime, WallClock};
 

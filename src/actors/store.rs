@@ -40,6 +40,7 @@ use crate::messages::store::{
     ApplyEvictions, ApplyPage, ApplyWrites, ReadPage, ReadPart, ReadSnapshot, ReleaseSlots,
     WriteChecked,
 };
+use crate::messages::write_tap::{TapEvent, WriteTap};
 use crate::metrics::{Metrics, as_gauge};
 
 /// With more keys, tombstones and cells than this, the store indexes or frees them on a separate
@@ -82,6 +83,8 @@ pub struct StoreParts {
     pub digest_computed: Edge<DigestComputed>,
     /// The node's metrics.
     pub metrics: Metrics,
+    /// The observer of evictions without a write; `None` outside simulations.
+    pub tap: Option<Rc<dyn WriteTap>>,
 }
 
 /// The actor that holds the current version of each key and persists changes to them.
@@ -236,7 +239,12 @@ impl Handler<Mail<ApplyPage>> for Store {
         let page = self.open_mutation(mail).page;
         self.watching.feeds.note_merge(page.merge_mark);
         self.jobs.note_page(&page);
-        self.versions.apply_page(page);
+        for eviction in self.versions.apply_page(page) {
+            self.parts.metrics.late_evictions.inc();
+            if let Some(tap) = &self.parts.tap {
+                tap.record(TapEvent::LateEviction(&eviction));
+            }
+        }
         self.finish_writes(ctx);
     }
 }

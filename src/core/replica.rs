@@ -28,6 +28,7 @@ mod bootstrap;
 pub mod buffer;
 mod catch_up;
 mod causes;
+mod checked_time;
 mod checkpoint;
 mod copies;
 mod digests;
@@ -240,8 +241,9 @@ impl Replica {
         slots.assign(&cluster.slots_of(own.member));
         let mut writer = LocalWriter::new(own, now);
         writer.follow(cluster.active_map());
+        let voters = cluster.members().count() + cluster.away_members().count();
         Self {
-            time: Timekeeper::new(config.max_drift_ms, cluster.members().count(), now),
+            time: Timekeeper::new(config.max_drift_ms, voters, now),
             peers: Peers::new(own, cluster, config.silence_ms),
             slots,
             buffer: CausalBuffer::new(config.buffer),
@@ -494,8 +496,11 @@ impl Replica {
     /// the watermarks, up to which this node waits for no write.
     fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.time.update_voters(self.peers.cluster(), now);
+        let closable = self.time.closable(&self.peers, now, wall);
         self.watermarks
-            .advance(&mut self.peers, &mut self.slots, wall);
+            .advance(&mut self.peers, &mut self.slots, closable);
+        let latest = self.time.hlc().max(Timestamp::from_ms(wall.ms));
+        self.retention.record_view(&self.peers, latest);
         self.buffer.discard_upto(self.watermarks.closed_timestamp());
         self.slots.compact_clocks(self.peers.cluster());
         self.register_own_clocks(now);

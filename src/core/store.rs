@@ -35,7 +35,9 @@ mod eviction;
 mod expiry;
 mod jobs;
 mod journal;
+mod kept;
 mod keyspace;
+mod late_writes;
 mod ledger;
 mod limits;
 mod list;
@@ -75,7 +77,9 @@ pub use self::expiry::KeyCensus;
 pub use self::jobs::GarbageBounds;
 pub(crate) use self::jobs::{Job, JobEffect, Jobs};
 pub use self::journal::{Journal, JournalPosition, Resume};
+use self::kept::KeptTombstones;
 use self::keyspace::Keyspace;
+pub use self::late_writes::LateEviction;
 pub use self::limits::{FreeBytes, LimitReporter, StoreLimits, StoreUsage};
 pub use self::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
 pub use self::merge_cache::MergeStats;
@@ -85,11 +89,11 @@ pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, V
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::replay::{MalformedChanges, StoreReplay};
-use self::schedule::Cleanup;
 pub use self::slot::ReleasedSlots;
 pub use self::snapshot::{SnapshotSurvey, StoreSnapshot};
 pub use self::sorted_keys::SortedKeys;
 pub use self::summary::StoreSummary;
+use self::tombstones::Collector;
 pub use self::tombstones::{Collection, DeleteRetention};
 pub use self::weights::{put_weight_max, version_weight};
 use crate::core::clock::Clock;
@@ -123,6 +127,7 @@ pub enum ApplyOutcome {
 #[derive(Debug, Default)]
 pub struct Store {
     keyspace: Keyspace,
+    kept: KeptTombstones,
     pruning: PruningPass,
     /// True while a member that is down keeps the store from collecting tombstones.
     is_collection_held_back: bool,
@@ -190,12 +195,15 @@ impl Store {
     /// Applies a repair page from a peer. In slots that get a full repair, also removes each
     /// version and cell that the peer has applied and does not store. The caller must first
     /// [adapt](RepairPage::adapt) the page to this replica's clock.
-    pub fn apply_page(&mut self, page: RepairPage) {
-        page::apply(&mut self.keyspace, page);
+    ///
+    /// Returns the evictable keys that have gone because a write was late for either replica.
+    pub fn apply_page(&mut self, page: RepairPage) -> Vec<LateEviction> {
+        page::apply(&mut self.keyspace, page)
     }
 
     /// Removes all keys of `slots` from the store, and returns them.
     pub fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
+        self.kept.release(slots);
         self.keyspace.release(slots)
     }
 
@@ -240,6 +248,7 @@ impl Store {
     pub fn usage(&self) -> StoreUsage<'_> {
         StoreUsage {
             ledger: &self.contents().ledger,
+            kept: self.kept.expired(),
             is_collection_held_back: self.is_collection_held_back,
         }
     }
@@ -281,31 +290,26 @@ impl Store {
     /// allows, and returns how many it removed. Keeps the tombstone of an expired value if the
     /// value's deadline is after `upto`.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
-        tombstones::collect(&mut self.keyspace, Cleanup::CollectExpired, upto)
-            + tombstones::collect(&mut self.keyspace, Cleanup::CollectDeleted, upto)
+        let bounds = GarbageBounds {
+            gc_horizon: upto,
+            ..GarbageBounds::default()
+        };
+        self.collector(&bounds).collect_unneeded()
     }
 
-    /// Like [`Store::collect_tombstones`], but keeps the latest DELETEs if `retention` says so.
-    pub fn collect_garbage(
-        &mut self,
-        upto: Timestamp,
-        retention: DeleteRetention,
-        limits: StoreLimits,
-    ) -> Collection {
-        let expired = tombstones::collect(&mut self.keyspace, Cleanup::CollectExpired, upto);
-        let deleted = match retention {
-            DeleteRetention::Unneeded => {
-                tombstones::collect(&mut self.keyspace, Cleanup::CollectDeleted, upto)
-            }
-            DeleteRetention::MemberAway => {
-                let kept = self.usage().tombstone_budget(limits) / 2;
-                tombstones::drop_oldest_deletes(&mut self.keyspace, upto, kept)
-            }
-            DeleteRetention::AwaitingWatermark => 0,
-        };
-        Collection {
-            tombstones: expired + deleted,
-            has_dropped_deletes: deleted > 0 && retention == DeleteRetention::MemberAway,
+    /// Like [`Store::collect_tombstones`], but keeps those that a member which is away may need, as
+    /// far as `limits` leave room.
+    pub fn collect_garbage(&mut self, bounds: &GarbageBounds, limits: StoreLimits) -> Collection {
+        self.collector(bounds).collect(limits)
+    }
+
+    fn collector(&mut self, bounds: &GarbageBounds) -> Collector<'_> {
+        Collector {
+            keyspace: &mut self.keyspace,
+            kept: &mut self.kept,
+            upto: bounds.gc_horizon,
+            retention: bounds.delete_retention,
+            cut: bounds.cut,
         }
     }
 
@@ -414,6 +418,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
+    mod away;
     mod cell_histories;
     mod cells;
     mod changes;
@@ -446,6 +451,14 @@ mod tests {
     fn put(key: u64, n: u16, ms: u64) -> Write {
         let content = write_after(n, ms, &[]).version.content.clone();
         write(key, n, ms, content)
+    }
+
+    fn bounds(gc_horizon: Timestamp, delete_retention: DeleteRetention) -> GarbageBounds {
+        GarbageBounds {
+            gc_horizon,
+            delete_retention,
+            ..GarbageBounds::default()
+        }
     }
 
     fn delete(key: u64, n: u16, ms: u64) -> Write {

@@ -16,3 +16,4 @@ pub mod shared_value;
 pub mod store;
 pub mod turn;
 pub mod view;
+pub mod write_tap;

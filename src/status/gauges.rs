@@ -47,6 +47,7 @@ pub(crate) struct Gauges {
     pub(super) is_store_full: bool,
     pub(super) are_tombstones_crowded: bool,
     pub(super) has_dropped_deletes: bool,
+    pub(super) has_dropped_expired: bool,
 
     pub(super) directory: Option<String>,
     pub(super) disk_bytes: Option<u64>,
@@ -147,6 +148,7 @@ impl Gauges {
             is_store_full: samples.flag("causet_store_full").unwrap_or(is_at_limit),
             are_tombstones_crowded: is_set("causet_tombstones_crowded"),
             has_dropped_deletes: is_set("causet_deletes_dropped"),
+            has_dropped_expired: is_set("causet_expired_dropped"),
             directory: info("causet_directory_info", "path"),
             disk_bytes: count("causet_directory_bytes"),
             disk_free_bytes,

@@ -198,3 +198,12 @@ pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
     let what = format!("{names} dropped the oldest deletes for lack of room");
     (!names.is_empty()).then(|| Finding::new(what, next))
 }
+
+/// Warns that the return of a member that is away can end the keys which it has extended.
+pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let nodes = cluster.flagged(|it| it.has_dropped_expired);
+    let names = short_list(nodes.map(|it| it.address));
+    let what = format!("{names} dropped expired keys that a member which is away may have touched");
+    let next = "those keys end when it returns; raise --store-max-bytes to keep the others";
+    (!names.is_empty()).then(|| Finding::new(what, next))
+}

@@ -98,6 +98,7 @@ impl Fixture {
         let (digest_computed, digests) = probe();
         let metrics = Metrics::new();
         let parts = StoreParts {
+            tap: None,
             versions: setup.versions,
             disk: setup.disk,
             page_limits: PageLimits {
@@ -299,6 +300,7 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         recent_writers: [writer(1)].into(),
         gc_horizon: at(gc_horizon_ms),
         delete_retention: DeleteRetention::Unneeded,
+        cut: None,
         is_held_back: false,
         owned_slots: SlotSet::all(),
         handoff_copies: SlotSet::empty(),

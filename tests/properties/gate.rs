@@ -210,7 +210,7 @@ impl World {
             }
             GateEffect::Commit(commit) => self.judge_and_apply(commit, context.unwrap()),
             GateEffect::ApplyWrites(writes) => store.apply_all(writes),
-            GateEffect::ApplyPage(page) => store.apply_page(page),
+            GateEffect::ApplyPage(page) => drop(store.apply_page(page)),
             GateEffect::Respond(reply, _) => reply.channel.0.is_answered.set(true),
             other => panic!("no write causes {other:?}"),
         }

@@ -180,6 +180,22 @@ fn returning_disks_start_a_merge_even_if_the_nodes_that_ran_without_them_end_at_
     assert_occur(&batch, &["writes that returned", "merges"]);
 }
 
+/// A heal evicts keys with late writes, and all disks are restored a moment later.
+#[test]
+fn an_eviction_by_a_repair_may_be_lost_with_its_disk() {
+    let batch = run_all(8_800_190..8_800_191, |seed| {
+        let plan = Plan::from_seed(seed)
+            .with_accidents()
+            .with_eviction()
+            .with_watchers();
+        plan.with_tiny_budgets()
+            .with_patches()
+            .with_touches()
+            .with_increment_bursts()
+    });
+    assert_occur(&batch, &["late evictions", "MutualForgetting"]);
+}
+
 #[test]
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();

@@ -19,6 +19,7 @@ use crate::messages::store::{
     ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite, OpenFeed, ReadKey,
     ReadPart, WriteChecked,
 };
+use crate::messages::write_tap;
 use crate::metrics::as_gauge;
 
 impl Causality {
@@ -83,7 +84,7 @@ impl Causality {
 
     fn perform(&mut self, effect: GateEffect<ClientChannel>, ctx: &mut Context<Self>) {
         if let Some(tap) = &self.parts.tap {
-            super::write_tap::report(&**tap, &effect, self.replica.last_wall_time());
+            write_tap::report(&**tap, &effect, self.replica.last_wall_time());
         }
         let edges = &self.parts.edges;
         let metrics = &self.parts.metrics;

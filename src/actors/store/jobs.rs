@@ -86,7 +86,18 @@ impl Store {
             .inc_by(collection.tombstones as u64);
         if retention == DeleteRetention::Unneeded {
             metrics.deletes_dropped.set(0);
-        } else if collection.has_dropped_deletes && metrics.deletes_dropped.get() == 0 {
+            metrics.expired_dropped.set(0);
+        }
+        let kept_bytes = self.versions.usage().kept_bytes();
+        metrics.expired_kept_bytes.set(as_gauge(kept_bytes));
+        if collection.has_dropped_expired && metrics.expired_dropped.get() == 0 {
+            metrics.expired_dropped.set(1);
+            log::warn!(
+                "dropping the oldest expired keys for lack of room; keys that were touched at a \
+                 member that is away may end when it returns"
+            );
+        }
+        if collection.has_dropped_deletes && metrics.deletes_dropped.get() == 0 {
             metrics.deletes_dropped.set(1);
             log::warn!(
                 "dropping the oldest deletes for lack of room; keys that were written at a member \

@@ -273,6 +273,7 @@ impl Replica {
         self.look_for_returning_data(&page, now);
         // The store resets its watches before it applies returning data.
         page.merge_mark = self.merging.marks().latest;
+        page.previous_states = self.slots.assigned().iter().cloned().collect();
         let repaired = self.slots.merge_page(&page);
         self.bootstrap.record_page(&repaired);
         if request.purpose == Purpose::Compare

@@ -1,29 +1,44 @@
-//! Decides for how long the tombstones of DELETEs outlast the GC horizon (protocol §8).
+//! Decides for how long tombstones outlast the GC horizon (protocol §8).
 //!
 //! Invariant: the tombstones stay until the stable watermark has passed the return of the last
 //! member that was away, because all owners then have its writes.
 //!
 //! Such a member may hold an older write to a deleted key. A replica's own start counts as a
 //! return: it may have missed one while it was down.
+//!
+//! The member may also have touched a key that has expired here. It can know only the keys from
+//! before the *cut*: the last time that it was in the view, or else the time of its forgetting.
+
+use std::collections::BTreeMap;
 
 use super::peers::Peers;
 use super::watermarks::Watermarks;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::store::DeleteRetention;
 
-/// The date of the last return of a member.
+/// Allows for the writes between a tick and a member's departure from the view.
+const CUT_MARGIN_MS: u64 = 1_000;
+
+/// The dates of the members' absences.
 #[derive(Debug)]
 pub(super) struct Retention {
     /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
     keep_deletes_until: Timestamp,
+    /// The latest timestamp that each member may have received.
+    last_in_view: BTreeMap<Member, Timestamp>,
+    /// The latest cut of the absences for which tombstones are being kept, if there is one.
+    cut: Option<Timestamp>,
 }
 
 impl Retention {
     pub(super) fn new() -> Self {
         Self {
             keep_deletes_until: Timestamp::MAX,
+            last_in_view: BTreeMap::new(),
+            cut: None,
         }
     }
 
@@ -34,6 +49,28 @@ impl Retention {
         if (next.forget_decisions()).any(|it| !it.1.by_operator && !is_known(it)) {
             self.keep_deletes_until = Timestamp::MAX;
         }
+    }
+
+    /// Dates the cut. `latest` is the largest timestamp that the replica knows.
+    pub(super) fn record_view(&mut self, peers: &Peers, latest: Timestamp) {
+        let cluster = peers.cluster();
+        self.last_in_view
+            .retain(|it, _| cluster.is_member(*it) || cluster.is_away(*it));
+        let bound = Timestamp::from_ms(latest.ms() + CUT_MARGIN_MS);
+        let up = cluster.members().filter(|it| peers.is_up(*it));
+        self.last_in_view.extend(up.map(|it| (it, bound)));
+        for (member, decision) in cluster.forget_decisions().filter(|it| !it.1.by_operator) {
+            let seen = self
+                .last_in_view
+                .get(&member)
+                .filter(|_| cluster.is_away(member));
+            self.cut = self.cut.max(Some(*seen.unwrap_or(&decision.decided_at)));
+        }
+    }
+
+    /// Returns the latest start of a life that an absent member may have touched, if any.
+    pub(super) fn cut(&self) -> Option<Timestamp> {
+        self.cut
     }
 
     /// Returns whether the store must keep the deletes.
@@ -55,6 +92,7 @@ impl Retention {
         if watermarks.stable_upto(peers.cluster()) <= self.keep_deletes_until {
             DeleteRetention::AwaitingWatermark
         } else {
+            self.cut = None;
             DeleteRetention::Unneeded
         }
     }

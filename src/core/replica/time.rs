@@ -8,8 +8,8 @@
 //! decides by its own time. Removal is permanent, so the node also checks the other members'
 //! clocks. A minority of members with wrong clocks therefore cannot cause a removal.
 
+use super::checked_time::CheckedTime;
 use super::peers::Peers;
-use super::stability::PeerReports;
 use crate::core::Millis;
 use crate::core::clock::wall_time::{ClockVote, TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
@@ -32,9 +32,7 @@ pub(super) struct Timekeeper {
     plausible_write: Timestamp,
     /// The limit for `plausible_write`, from the latest reading of the wall time.
     plausible_upto: Timestamp,
-    /// The latest wall time that other members have checked, in milliseconds, and when this node
-    /// took it. `None` until there is one.
-    checked_time: Option<(u64, Millis)>,
+    checked: CheckedTime,
     max_drift_ms: u64,
 }
 
@@ -50,7 +48,7 @@ impl Timekeeper {
             hlc: Timestamp::ZERO,
             plausible_write: Timestamp::ZERO,
             plausible_upto: Timestamp::ZERO,
-            checked_time: None,
+            checked: CheckedTime::default(),
             max_drift_ms,
         }
     }
@@ -58,12 +56,13 @@ impl Timekeeper {
     /// Continues from the values of a checkpoint.
     pub(super) fn resume(&mut self, hlc: Timestamp, checked_ms: u64, now: Millis) {
         self.hlc = hlc;
-        self.checked_time = (checked_ms > 0).then_some((checked_ms, now));
+        self.checked.set(checked_ms, now);
     }
 
     /// Updates the set of members whose clocks this node compares to choose its wall time.
     pub(super) fn update_voters(&mut self, cluster: &ClusterState, now: Millis) {
-        let members: Vec<Member> = cluster.members().collect();
+        let mut members: Vec<Member> = cluster.members().chain(cluster.away_members()).collect();
+        members.sort_unstable();
         self.vote.set_members(&members, now);
     }
 
@@ -123,7 +122,16 @@ impl Timekeeper {
 
     /// Returns the latest wall time that other members have checked, or zero.
     pub(super) fn checked_ms(&self) -> u64 {
-        self.checked_time.map_or(0, |(ms, _)| ms)
+        self.checked.latest_ms()
+    }
+
+    /// Returns the wall time up to which the closed timestamp may advance.
+    pub(super) fn closable(&self, peers: &Peers, now: Millis, wall: WallTime) -> WallTime {
+        let limit_ms = self.checked.closable_ms(peers, now).unwrap_or(u64::MAX);
+        WallTime {
+            ms: wall.ms.min(limit_ms),
+            ..wall
+        }
     }
 
     /// Returns the latest of the wall time, the applied writes and `seen`.
@@ -160,9 +168,8 @@ impl Timekeeper {
     /// Returns the time up to which this node may remove expired values; zero while the wall time
     /// is pending.
     ///
-    /// If a majority of the members is reachable, that is the slowest wall time among them. Without
-    /// one, the last checked time advances with the monotonic clock, which no wrong setting can
-    /// move, but never past a reachable wall clock. The stable watermark is a checked time too.
+    /// That is the checked time, but never past a reachable wall clock. The stable watermark is a
+    /// checked time too.
     pub(super) fn expired_upto(
         &mut self,
         peers: &Peers,
@@ -177,21 +184,9 @@ impl Timekeeper {
         let slowest_ms = peers.slowest_reachable_clock_ms(wall.ms, now);
         // The watermark stays ahead after the clock of a whole cluster has been corrected.
         let watermark = stable_upto.min(Timestamp::from_ms(wall.ms));
-        let checked_ms =
-            if 2 * (peers.reachable(now).count() + 1) > peers.cluster().members().count() {
-                // A peer counts as reachable for some time after its last report. That lag must not
-                // enter the checked time, where it would last for a whole outage.
-                let aged = |peer: &PeerReports| {
-                    let age_ms = now - peer.received_at;
-                    peer.latest.report.wall_ms.saturating_add(age_ms)
-                };
-                peers.reachable(now).map(aged).fold(wall.ms, u64::min)
-            } else {
-                let advanced_ms = self.checked_time.map_or(0, |(ms, at)| ms + (now - at));
-                // A node that has started empty knows a stable watermark only from its copy.
-                advanced_ms.max(watermark.max(gc_horizon).ms().min(wall.ms))
-            };
-        self.checked_time = (checked_ms > 0).then_some((checked_ms, now));
+        // A node that has started empty knows a stable watermark only from its copy.
+        let agreed_ms = watermark.max(gc_horizon).ms().min(wall.ms);
+        let checked_ms = self.checked.advance(peers, agreed_ms, now, wall.ms);
         watermark.max(Timestamp::from_ms(checked_ms.min(slowest_ms)))
     }
 }

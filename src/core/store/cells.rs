@@ -278,13 +278,18 @@ impl KeyCells {
             + self.lives.weight()
             + self.parts.as_ref().map_or(0, |parts| parts.weight());
         let has_value = self.live_until() > Timestamp::ZERO;
+        let mut tombstones = self.tombstone_summary();
+        if !has_value {
+            // The collection of a dead key frees all its structures.
+            tombstones.tombstone_bytes = bytes as u64;
+        }
         StoreSummary {
             keys: u64::from(has_value && self.lives.value().is_none()),
             cells: self.len() as u64,
             bytes: bytes as u64,
             hash: self.hash_where(|end| end == Timestamp::MAX),
             expiring_hash: self.hash_where(|end| (cutoff..Timestamp::MAX).contains(&end)),
-            ..self.tombstone_summary()
+            ..tombstones
         }
     }
 

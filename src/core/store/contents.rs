@@ -215,6 +215,11 @@ impl Contents {
         data
     }
 
+    pub(super) fn version_id(&self, key: &Key) -> Option<WriteId> {
+        let hash = KeyHash::of(key);
+        self.slot(hash.slot()).versions.find(hash, key).map(Row::id)
+    }
+
     /// Returns the slot with the earliest `cleanup`, if that may be due at or before `upto`.
     pub(super) fn first_due(&self, cleanup: Cleanup, upto: Timestamp) -> Option<Slot> {
         let first = self.ledger.queues[cleanup].due(upto).next();

@@ -66,6 +66,9 @@ pub struct GarbageBounds {
     pub gc_horizon: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
     pub delete_retention: DeleteRetention,
+    /// The expired versions and lives that began by this time stay as long as DELETEs do, because a
+    /// member may have touched them while it was away. `None` if no member can have done so.
+    pub cut: Option<Timestamp>,
     /// True while a member that is down keeps `gc_horizon` from advancing.
     pub is_held_back: bool,
     /// This node's slots in the active shard map. Only they count against the store's limit.
@@ -257,7 +260,7 @@ impl Jobs {
     fn collect(&self, store: &mut Store) -> Option<JobEffect> {
         let bounds = self.garbage.as_ref()?;
         let retention = bounds.delete_retention;
-        let collection = store.collect_garbage(bounds.gc_horizon, retention, self.limits);
+        let collection = store.collect_garbage(bounds, self.limits);
         store.retain_collected(&bounds.recent_writers);
         Some(JobEffect::ReportCollection(collection, retention))
     }

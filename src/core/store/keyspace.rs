@@ -117,10 +117,20 @@ impl Keyspace {
     pub(super) fn collect(&mut self, key: Key, garbage: &Garbage, due_at: Timestamp) -> usize {
         let cells = self.contents.patched(&key);
         let cells = cells.map_or_else(Vec::new, |it| it.cells().cells_of_garbage(garbage));
+        self.discard(key, &cells, *garbage == Garbage::Version, due_at)
+    }
+
+    fn discard(
+        &mut self,
+        key: Key,
+        cells: &[(CellName, WriteId)],
+        includes_version: bool,
+        due_at: Timestamp,
+    ) -> usize {
         if !cells.is_empty() {
             self.remove_cells(&key, cells.iter().map(|(name, _)| name));
         }
-        let version = (*garbage == Garbage::Version).then(|| self.remove_version(&key));
+        let version = includes_version.then(|| self.remove_version(&key));
         self.contents.recent_deletes.record(key, due_at);
         let ids = cells.iter().map(|(_, id)| *id).chain(version.flatten());
         let raise = |id: &WriteId| self.contents.collected.raise(id.writer, id.timestamp);
@@ -143,6 +153,23 @@ impl Keyspace {
         self.remove(&key, cell);
         self.changed_keys.record(&key, Timestamp::ZERO);
         self.contents.recent_deletes.record(key, deleted_at);
+    }
+
+    /// Removes the parts of a key that began at or before `horizon`, like an eviction at that time
+    /// whose tombstone is collected.
+    pub(super) fn evict_upto(&mut self, key: &Key, horizon: Timestamp) {
+        let mut cells = Vec::new();
+        if let Some(all) = self.contents.patched(key).map(PatchedKey::cells) {
+            let old = all.headers().filter(|it| it.first_id.timestamp <= horizon);
+            cells.extend(old.map(|it| (it.name.to_name(), it.first_id)));
+        }
+        let has_old_version = self
+            .contents
+            .version_id(key)
+            .is_some_and(|id| id.timestamp <= horizon);
+        self.discard(key.clone(), &cells, has_old_version, horizon);
+        self.changed_keys.record(key, Timestamp::ZERO);
+        self.journal.invalidate();
     }
 
     /// Removes one cell of a key, or else its version, without leaving a tombstone.
@@ -432,6 +459,11 @@ impl Keyspace {
     /// Queues a slot for its next `cleanup`.
     pub(super) fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
         let time = self.contents.scan(slot).next_due(cleanup);
+        self.schedule(slot, cleanup, time);
+    }
+
+    /// Like [`Keyspace::reschedule`], for a caller that tracks the earlier cleanups itself.
+    pub(super) fn schedule(&mut self, slot: Slot, cleanup: Cleanup, time: Timestamp) {
         self.contents.ledger.queues[cleanup].set(slot, time);
     }
 

@@ -178,7 +178,7 @@ impl Ledger {
     /// Completes the sizes of a key's version or cells with the counts of evictable keys.
     fn classified(&self, key: &Key, mut sizes: StoreSummary) -> StoreSummary {
         if self.evictable.contains(key) {
-            sizes.add(sizes.as_evictable());
+            sizes = sizes.as_evictable();
         }
         sizes
     }
@@ -209,7 +209,9 @@ impl Ledger {
             for (_, cells) in data.cells.iter().filter(|(key, _)| prefixes.contains(key)) {
                 sizes.add(self.summary_of_cells(slot, cells));
             }
-            self.add(slot, &mut Arc::make_mut(data).summary, sizes.as_evictable());
+            let summary = &mut Arc::make_mut(data).summary;
+            self.subtract(slot, summary, sizes);
+            self.add(slot, summary, sizes.as_evictable());
         }
         self.evictable = prefixes;
     }

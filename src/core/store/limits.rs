@@ -10,6 +10,7 @@
 //! tombstones count only while they cannot be collected. A heal, which unites two full caches,
 //! therefore refuses no other write.
 
+use super::kept::TombstoneSizes;
 use super::ledger::Ledger;
 use super::summary::StoreSummary;
 
@@ -56,6 +57,11 @@ impl StoreLimits {
         self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
     }
 
+    /// While lasting values exceed this size, the oldest of the kept expired keys go.
+    pub(super) fn keeping_threshold(self) -> u64 {
+        self.bytes - self.bytes / 4
+    }
+
     /// The writes of evictable keys take a store up to this size.
     pub fn evictable_ceiling(self) -> u64 {
         self.bytes - self.bytes / 20
@@ -66,6 +72,8 @@ impl StoreLimits {
 #[derive(Debug)]
 pub struct StoreUsage<'a> {
     pub(super) ledger: &'a Ledger,
+    /// The expired keys that are kept for a member that is away. They count as values.
+    pub(super) kept: TombstoneSizes,
     pub(super) is_collection_held_back: bool,
 }
 
@@ -106,7 +114,7 @@ impl StoreUsage<'_> {
         }
         // Each further evictable key would become a tombstone that takes the room of other keys.
         let is_clogged = self.is_collection_held_back
-            && self.tombstone_bytes() >= self.tombstone_bytes_max(limits);
+            && self.budgeted().bytes >= self.tombstone_bytes_max(limits);
         let ceiling = if is_clogged {
             0
         } else {
@@ -120,24 +128,44 @@ impl StoreUsage<'_> {
 
     /// True if the tombstones have used up their budget.
     pub fn is_crowded(&self, limits: StoreLimits) -> bool {
-        self.ledger.summary.tombstones >= limits.tombstones
-            || self.tombstone_bytes() >= self.tombstone_bytes_max(limits)
+        self.budgeted().count >= limits.tombstones
+            || self.budgeted().bytes >= self.tombstone_bytes_max(limits)
     }
 
     /// Returns how many tombstones of the present average size fit into the budget.
     pub(super) fn tombstone_budget(&self, limits: StoreLimits) -> u64 {
-        let average = self
-            .tombstone_bytes()
-            .checked_div(self.ledger.summary.tombstones);
-        let fitting = self.tombstone_bytes_max(limits) / average.unwrap_or(1);
+        let average = self.budgeted().bytes.checked_div(self.budgeted().count);
+        let fitting = self.tombstone_bytes_max(limits) / average.unwrap_or(0).max(1);
         fitting.min(limits.tombstones)
+    }
+
+    /// Returns the bytes of the expired keys that are kept for a member that is away.
+    pub fn kept_bytes(&self) -> u64 {
+        self.kept.bytes
+    }
+
+    /// Returns the bytes of the values that are not evictable, and of the kept expired keys.
+    pub(super) fn lasting_bytes(&self) -> u64 {
+        let others = self.budgeted().bytes + self.evictable_value_bytes();
+        self.owned_bytes().saturating_sub(others)
+    }
+
+    /// Returns the tombstones that count against the budget.
+    fn budgeted(&self) -> TombstoneSizes {
+        TombstoneSizes {
+            count: self
+                .ledger
+                .summary
+                .tombstones
+                .saturating_sub(self.kept.count),
+            bytes: self.tombstone_bytes().saturating_sub(self.kept.bytes),
+        }
     }
 
     /// Returns half of the bytes that lasting values leave free, but at least a sixteenth of the
     /// limit.
     fn tombstone_bytes_max(&self, limits: StoreLimits) -> u64 {
-        let others = self.tombstone_bytes() + self.evictable_value_bytes();
-        let values = self.owned_bytes().saturating_sub(others);
+        let values = self.lasting_bytes();
         (limits.bytes.saturating_sub(values) / 2).max(limits.bytes.div_ceil(16))
     }
 }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::cells::{CellHeader, NameRef};
 use super::contents::Contents;
 use super::keyspace::Keyspace;
+use super::late_writes::{LateEviction, evict_if_late, evictable_keys};
 use super::recent_deletes::CopiedDeletes;
 use super::table::Row;
 use crate::core::clock::Clock;
@@ -52,6 +53,9 @@ pub struct RepairPage {
     pub merge_mark: Timestamp,
     /// The recently collected tombstones of the slots in which the requester has missed some.
     pub deletes: CopiedDeletes,
+    /// The requester's states before this page. The requester fills them in for its store.
+    #[serde(skip)]
+    pub previous_states: Vec<RangeState>,
 }
 
 /// A group of slots in a [`RepairPage`]. The responding peer has one vector clock and one watermark
@@ -231,8 +235,9 @@ fn read_cells(
     (examined, bytes)
 }
 
-/// Removes the parts that a full page omits, and applies the page's writes.
-pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) {
+/// Removes the parts that a full page omits, applies the page's writes, and evicts the keys with
+/// late writes.
+pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEviction> {
     page.retained.sort_unstable();
     let is_full = page.parts.iter().any(|part| part.full);
     let patches = page.writes.iter().filter(|_| is_full);
@@ -252,7 +257,30 @@ pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) {
             }
         }
     }
+    let evictable = &keyspace.contents().ledger.evictable;
+    let written = page.writes.iter().filter(|it| evictable.contains(&it.key));
+    let written: Vec<Key> = written.map(|it| it.key.clone()).collect();
     keyspace.apply_repaired(page.writes, page.deletes);
+
+    let mut evicted = Vec::new();
+    for key in written {
+        let slot = slot_of(&key);
+        if let Some(own) = page
+            .previous_states
+            .iter()
+            .find(|it| it.slots.contains(slot))
+        {
+            evicted.extend(evict_if_late(keyspace, key, own));
+        }
+    }
+    for part in page.parts.iter().filter(|part| part.full) {
+        for slot in part.range_state.slots.iter() {
+            for key in evictable_keys(keyspace.contents(), slot) {
+                evicted.extend(evict_if_late(keyspace, key, &part.range_state));
+            }
+        }
+    }
+    evicted
 }
 
 /// Returns the versions and cells of a slot that the peer's clock covers and its page omits. A

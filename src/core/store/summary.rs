@@ -7,7 +7,8 @@ pub struct StoreSummary {
     pub keys: u64,
     /// The number of tombstones: of versions, and of cells that hide no part of a version.
     pub tombstones: u64,
-    /// The number of those tombstones that a DELETE or a removal has left.
+    /// The number of those tombstones that a DELETE or a removal has left in keys that are not
+    /// evictable.
     pub deletes: u64,
     /// The number of cells, including tombstones.
     pub cells: u64,
@@ -35,13 +36,14 @@ impl StoreSummary {
         self.keys + self.tombstones + self.cells
     }
 
-    /// Returns the counts to add to this summary if all its keys are evictable.
+    /// Returns this summary for keys that are all evictable.
     pub(super) fn as_evictable(&self) -> Self {
         Self {
             evictable_keys: self.keys,
             evictable_bytes: self.bytes,
             evictable_tombstone_bytes: self.tombstone_bytes,
-            ..Self::default()
+            deletes: 0,
+            ..*self
         }
     }
 

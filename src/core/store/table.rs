@@ -486,10 +486,11 @@ impl VersionTable {
                 tombstone_bytes: if is_tombstone { bytes } else { 0 },
                 ..StoreSummary::default()
             };
-            freed.add(sizes);
             // Without prefixes, the loop reads no record.
             if !evictable.is_empty() && evictable.contains(&self.records[position].key) {
                 freed.add(sizes.as_evictable());
+            } else {
+                freed.add(sizes);
             }
         }
         self.shrink_unpruned();

@@ -1,14 +1,20 @@
 //! The collection of tombstones (protocol §6 and §8).
 //!
-//! No member has a write that a tombstone below the GC horizon must suppress, but a node that is
-//! away may have one. The tombstones of DELETEs therefore outlast the horizon while such a write
-//! can still arrive; until the node returns, in up to half of the budget. Those of expired values
-//! never do: they are the bulk that made the cluster forget the node. A removed field or member
-//! counts as a DELETE.
+//! No member has a write that a tombstone below the GC horizon must meet, but a node that is away
+//! may have one. Two kinds therefore outlast the horizon while such a write can still arrive:
+//!
+//! - DELETEs and removed parts must suppress its older writes. They get half of the budget.
+//! - Expired keys from before the cut must meet its touches. They count as values.
+//!
+//! Other expired keys are the bulk that made the cluster forget the node, and go as usual. So do
+//! the tombstones of evictable keys, which `late_writes` protects instead.
 
 use super::cells::Garbage;
 use super::contents::Contents;
+use super::kept::{KeepRule, KeptTombstones};
 use super::keyspace::Keyspace;
+use super::limits::{StoreLimits, StoreUsage};
+use super::patched_key::PatchedKey;
 use super::schedule::Cleanup;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -34,76 +40,190 @@ pub struct Collection {
     pub tombstones: usize,
     /// True if any of them was that of a DELETE which a member that is away can now undo.
     pub has_dropped_deletes: bool,
+    /// True if any of them was that of an expired key which such a member may have touched.
+    pub has_dropped_expired: bool,
 }
 
-/// Collects the tombstones of one kind up to `upto`, slot by slot.
-pub(super) fn collect(keyspace: &mut Keyspace, cleanup: Cleanup, upto: Timestamp) -> usize {
-    let mut collected = 0;
-    while !keyspace.contents().meter.is_spent()
-        && let Some(slot) = keyspace.contents().first_due(cleanup, upto)
-    {
-        collected += collect_in(keyspace, slot, cleanup, upto, usize::MAX);
+/// One step of the collection up to the GC horizon `upto`.
+pub(super) struct Collector<'a> {
+    pub(super) keyspace: &'a mut Keyspace,
+    pub(super) kept: &'a mut KeptTombstones,
+    pub(super) upto: Timestamp,
+    pub(super) retention: DeleteRetention,
+    pub(super) cut: Option<Timestamp>,
+}
+
+impl Collector<'_> {
+    /// Collects the tombstones that no member needs, and returns their number.
+    pub(super) fn collect_unneeded(&mut self) -> usize {
+        let mut collected = 0;
+        for cleanup in [Cleanup::CollectExpired, Cleanup::CollectDeleted] {
+            while !self.is_spent()
+                && let Some(slot) = self.first_due(cleanup)
+            {
+                let rule = self.rule(cleanup);
+                collected += collect_in(self.keyspace, slot, cleanup, rule, self.upto, usize::MAX);
+                self.reschedule(slot, cleanup);
+            }
+        }
+        collected
     }
-    collected
-}
 
-/// Collects the tombstones of DELETEs up to `upto`, oldest first, while more than `kept`
-/// remain.
-pub(super) fn drop_oldest_deletes(keyspace: &mut Keyspace, upto: Timestamp, kept: u64) -> usize {
-    let cleanup = Cleanup::CollectDeleted;
-    let mut collected = 0;
-    while !keyspace.contents().meter.is_spent()
-        && let deletes = keyspace.contents().ledger.summary.deletes
-        && let Ok(excess @ 1..) = deletes.saturating_sub(kept).try_into()
-        && let Some(slot) = keyspace.contents().first_due(cleanup, upto)
-    {
-        let runner_up = keyspace.contents().ledger.queues[cleanup].due(upto).nth(1);
-        let upto = runner_up.map_or(upto, |(time, _)| time);
-        collected += collect_in(keyspace, slot, cleanup, upto, excess);
+    /// Like [`Self::collect_unneeded`], but also drops the kept tombstones that have no room.
+    pub(super) fn collect(&mut self, limits: StoreLimits) -> Collection {
+        let unneeded = self.collect_unneeded();
+        let expired = self.drop_oldest(Cleanup::CollectExpired, |usage| {
+            if usage.lasting_bytes() > limits.keeping_threshold() {
+                u64::MAX
+            } else {
+                0
+            }
+        });
+        let deletes_max = self.usage().tombstone_budget(limits) / 2;
+        let deletes = self.drop_oldest(Cleanup::CollectDeleted, |usage| {
+            usage.ledger.summary.deletes.saturating_sub(deletes_max)
+        });
+        Collection {
+            tombstones: unneeded + expired + deletes,
+            has_dropped_deletes: deletes > 0,
+            has_dropped_expired: expired > 0,
+        }
     }
-    collected
+
+    /// Collects kept tombstones, oldest first, while `excess` allows any.
+    fn drop_oldest(&mut self, cleanup: Cleanup, excess: impl Fn(StoreUsage) -> u64) -> usize {
+        let mut collected = 0;
+        while self.retention == DeleteRetention::MemberAway
+            && !self.is_spent()
+            && let excess @ 1.. = excess(self.usage()).try_into().unwrap_or(usize::MAX)
+            && let Some((_, slot)) = self.nth_kept(cleanup, 0)
+        {
+            let upto = self
+                .nth_kept(cleanup, 1)
+                .map_or(self.upto, |(time, _)| time);
+            collected += collect_in(
+                self.keyspace,
+                slot,
+                cleanup,
+                KeepRule::Nothing,
+                upto,
+                excess,
+            );
+            self.reschedule(slot, cleanup);
+        }
+        collected
+    }
+
+    fn rule(&self, cleanup: Cleanup) -> KeepRule {
+        match (self.retention, cleanup) {
+            (DeleteRetention::Unneeded, _) => KeepRule::Nothing,
+            (_, Cleanup::CollectDeleted) => KeepRule::All,
+            _ => self.cut.map_or(KeepRule::Nothing, KeepRule::BegunBy),
+        }
+    }
+
+    /// Returns a slot that may have tombstones to collect. The kept ones are due once their rule
+    /// has ended.
+    fn first_due(&self, cleanup: Cleanup) -> Option<Slot> {
+        let has_ended = matches!(self.rule(cleanup), KeepRule::Nothing);
+        let kept = self.nth_kept(cleanup, 0).filter(|_| has_ended);
+        let other = || self.keyspace.contents().first_due(cleanup, self.upto);
+        kept.map(|(_, slot)| slot).or_else(other)
+    }
+
+    fn nth_kept(&self, cleanup: Cleanup, n: usize) -> Option<(Timestamp, Slot)> {
+        self.kept.queue(cleanup).due(self.upto).nth(n)
+    }
+
+    fn reschedule(&mut self, slot: Slot, cleanup: Cleanup) {
+        let rule = self.rule(cleanup);
+        let due_at = self
+            .kept
+            .review(self.keyspace.contents(), slot, cleanup, rule);
+        self.keyspace.schedule(slot, cleanup, due_at);
+    }
+
+    fn usage(&self) -> StoreUsage<'_> {
+        StoreUsage {
+            ledger: &self.keyspace.contents().ledger,
+            kept: self.kept.expired(),
+            is_collection_held_back: false,
+        }
+    }
+
+    fn is_spent(&self) -> bool {
+        self.keyspace.contents().meter.is_spent()
+    }
 }
 
-/// Collects the oldest tombstones of `slot` up to `upto`, but at most `count_max`.
+/// Collects the oldest tombstones of `slot` up to `upto` that `rule` does not keep, but
+/// at most `count_max`.
 fn collect_in(
     keyspace: &mut Keyspace,
     slot: Slot,
     cleanup: Cleanup,
+    rule: KeepRule,
     upto: Timestamp,
     count_max: usize,
 ) -> usize {
     let count_max = count_max.min(keyspace.contents().meter.allowance());
     let mut count = 0;
-    let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, upto, count_max);
+    let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, rule, upto, count_max);
     for (due_at, key, garbage) in oldest {
         count += keyspace.collect(key, &garbage, due_at);
         if count >= count_max {
             break;
         }
     }
-    let patched = keyspace.contents().slot(slot).cells.due(cleanup, upto);
+    let patched = due_patched_keys(keyspace.contents(), slot, cleanup, rule, upto);
     for key in patched.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
         keyspace.refresh_collection_times(&key);
     }
-    keyspace.reschedule(slot, cleanup);
     count
+}
+
+/// Iterates over the patched keys that may have garbage up to `upto` which `rule` does not keep.
+fn due_patched_keys(
+    contents: &Contents,
+    slot: Slot,
+    cleanup: Cleanup,
+    rule: KeepRule,
+    upto: Timestamp,
+) -> impl Iterator<Item = (&Key, &PatchedKey)> {
+    let due = contents.slot(slot).cells.due(cleanup, upto);
+    due.filter(move |(key, patched)| match rule.for_key(key, contents) {
+        KeepRule::Nothing => true,
+        KeepRule::All => false,
+        rule @ KeepRule::BegunBy(_) => {
+            patched
+                .cells()
+                .first_collection(cleanup, |began| !rule.keeps(began))
+                <= upto
+        }
+    })
 }
 
 fn oldest_garbage(
     contents: &Contents,
     slot: Slot,
     cleanup: Cleanup,
+    rule: KeepRule,
     upto: Timestamp,
     count_max: usize,
 ) -> Vec<(Timestamp, Key, Garbage)> {
     let data = contents.scan(slot);
     let rows = data.versions.due(cleanup, upto);
-    let plain = rows.filter(|row| data.is_plain(row.key()));
+    let plain = rows.filter(|row| {
+        let rule = rule.for_key(row.key(), contents);
+        data.is_plain(row.key()) && !rule.keeps(Some(row.id().timestamp))
+    });
     let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Version))).collect();
-    for (key, patched) in data.cells.due(cleanup, upto) {
+    for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
+        let rule = rule.for_key(key, contents);
         let cells = patched.cells();
         contents.meter.count_scan(cells.len());
         let garbage = cells.garbage(cleanup, upto, count_max);
+        let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.began(it)));
         due.extend(garbage.map(|(due_at, garbage)| (due_at, key, garbage)));
     }
     due.sort_by_key(|(due_at, ..)| *due_at);

@@ -28,6 +28,16 @@ impl Life {
         }
     }
 
+    /// Returns the timestamp of the write that began the life, or zero if the cells are older than
+    /// all lives with a [`LifeTag`].
+    pub fn began(self) -> Timestamp {
+        if self.generation == Generation::UNKNOWN {
+            Timestamp::ZERO
+        } else {
+            self.timestamp
+        }
+    }
+
     /// Returns the life of the cells that have this deadline and no [`LifeTag`].
     pub fn ending_at(deadline: Option<Timestamp>) -> Self {
         Self {

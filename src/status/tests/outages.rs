@@ -103,6 +103,12 @@ fn dropped_deletes_are_a_warning_that_names_the_member_that_is_away() {
 }
 
 #[test]
+fn dropped_expired_keys_are_a_warning() {
+    let status = status(|it| it.set(1, "expired_dropped", 1));
+    assert_findings(&status["warnings"], &["n1:1 dropped expired keys"]);
+}
+
+#[test]
 fn nodes_in_no_shard_are_dealt_to_the_smallest_shards() {
     let warnings = |nodes: &[usize]| {
         let mut status = status(|it| {

@@ -99,6 +99,36 @@ fn releasing_slots_removes_their_values_and_tombstones_and_frees_their_space() {
 }
 
 #[test]
+fn expired_keys_from_before_the_cut_stay_until_values_need_their_room() {
+    in_virtual_time(async {
+        let store = Fixture::start(Setup {
+            bytes_max: 1_000,
+            ..Setup::default()
+        });
+        let collect = || {
+            store.actor.tell(CollectGarbage {
+                expire_upto: at(9),
+                delete_retention: DeleteRetention::MemberAway,
+                cut: Some(at(3)),
+                ..collect_upto(9)
+            });
+        };
+        store.apply([put_expiring("a", 3, 4)]);
+        collect();
+        assert_eq!(store.read("a").await, Absent(Some(3)));
+        assert!(store.metrics.expired_kept_bytes.get() > 0);
+
+        for ms in 10..20 {
+            store.apply([put_expiring(&ms.to_string(), ms, 99)]);
+        }
+        collect();
+        assert_eq!(store.read("a").await, Absent(None));
+        assert_eq!(store.metrics.expired_kept_bytes.get(), 0);
+        assert_eq!(store.metrics.expired_dropped.get(), 1);
+    });
+}
+
+#[test]
 fn while_a_member_is_away_deletes_outlive_expiries_and_the_oldest_go_first() {
     in_virtual_time(async {
         let store = Fixture::start(Setup {

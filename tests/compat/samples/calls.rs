@@ -70,6 +70,7 @@ pub(crate) fn repair_page() -> RepairPage {
         writes: samples::writes(),
         retained: vec![samples::write_id(9)],
         merge_mark: at(60),
+        previous_states: Vec::new(),
         deletes: CopiedDeletes {
             complete_after: at(61),
             keys: vec![(samples::key(), at(62))],

@@ -124,7 +124,7 @@ impl Node {
     fn collect_garbage(&mut self, bounds: &GarbageBounds) {
         let store = &mut self.store;
         store.expire(bounds.expire_upto);
-        store.collect_garbage(bounds.gc_horizon, bounds.delete_retention, STORE_LIMITS);
+        store.collect_garbage(bounds, STORE_LIMITS);
         store.prune_dependencies(bounds.gc_horizon, &bounds.stable_watermark);
         store.retain_collected(&bounds.recent_writers);
     }

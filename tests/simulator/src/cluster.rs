@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use causet::actors::causality::write_tap::WriteTap;
 use causet::core::clock::range_state::RangeState;
 use causet::core::id::writer::Member;
 use causet::core::id::{Address, Key};
@@ -12,6 +11,7 @@ use causet::core::request::ClientRefusal;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::link::VersionRange;
 use causet::messages::causality::DigestReport;
+use causet::messages::write_tap::WriteTap;
 use causet::node::{Environment, Node};
 use causet::service::{NodeHandle, ServiceError};
 use causet::time::WallClock;

@@ -4,18 +4,18 @@
 use std::cell::{Ref, RefCell};
 use std::sync::Arc;
 
-use causet::actors::causality::write_tap::{TapEvent, WriteTap};
 use causet::core::clock::wall_time::WallTime;
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::metadata::Metadata;
 use causet::core::sharding::placement::{Slot, slot_of};
-use causet::core::store::version_weight;
+use causet::core::store::{LateEviction, version_weight};
 use causet::core::write::cell::{CellChange, CellContent, CellName};
 use causet::core::write::life::{Life, LifeTag};
 use causet::core::write::patch::Patch;
 use causet::core::write::{Content, Value, Write};
+use causet::messages::write_tap::{TapEvent, WriteTap};
 use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
@@ -41,6 +41,8 @@ pub(super) struct RecordedWrite {
     pub(super) value: Option<String>,
     /// True for a DELETE that a node has made for room, without a request.
     pub(super) is_eviction: bool,
+    /// True for an eviction by a repair, if a fault may since have destroyed its effect.
+    pub(super) may_be_reverted: bool,
     /// The request's patch, as the client sent it.
     pub(super) patch: Option<Arc<Patch>>,
     /// The time at which the value expires, if it does.
@@ -75,6 +77,7 @@ impl RecordedWrite {
             sent_timestamp: sent.timestamp,
             sent_token: sent.read_token,
             is_eviction: matches!(write.version.content, Content::Expired(_)),
+            may_be_reverted: false,
             patch: patch.cloned(),
             value: value.map(|value| abbreviated(value.json())),
             deadline: match &write.version.content {
@@ -93,7 +96,6 @@ impl RecordedWrite {
     }
 
     /// Returns a DELETE at the start of a run.
-    #[cfg(test)]
     pub(super) fn blank(id: WriteId, key: Key) -> Self {
         let version = Arc::new(causet::core::write::Version {
             id,
@@ -133,6 +135,7 @@ pub(super) struct Ledger {
     started: Instant,
     writes: RefCell<Vec<RecordedWrite>>,
     reads: RefCell<Vec<RecordedRead>>,
+    late_evictions: RefCell<Vec<(u64, LateEviction)>>,
 }
 
 impl WriteTap for Ledger {
@@ -142,6 +145,9 @@ impl WriteTap for Ledger {
             TapEvent::Write(write, sent, patch) => {
                 let write = RecordedWrite::new(write, sent, patch, at_ms);
                 self.writes.borrow_mut().push(write);
+            }
+            TapEvent::LateEviction(it) => {
+                self.late_evictions.borrow_mut().push((at_ms, it.clone()));
             }
             TapEvent::Read(key, wall) => {
                 let key = key.cloned();
@@ -159,7 +165,13 @@ impl Ledger {
             started,
             writes: RefCell::default(),
             reads: RefCell::default(),
+            late_evictions: RefCell::default(),
         }
+    }
+
+    /// Returns the evictions that repairs have made so far, with their virtual times.
+    pub(super) fn late_evictions(&self) -> Vec<(u64, LateEviction)> {
+        self.late_evictions.borrow().clone()
     }
 
     /// Returns the reads so far, in their order.

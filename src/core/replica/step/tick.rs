@@ -7,7 +7,7 @@ use crate::core::replica::catch_up::{CatchUp, CatchUpStatus};
 use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 use crate::core::replica::event::{Remainder, Replies};
 use crate::core::store::GarbageBounds;
-use crate::core::wire::ServingStatus;
+use crate::core::wire::{Level, ServingStatus};
 
 impl<R: Replies> Step<'_, R> {
     /// Advances the watermarks, and starts the work that this makes possible.
@@ -22,11 +22,15 @@ impl<R: Replies> Step<'_, R> {
         let gc_horizon = self.replica.garbage.raise_horizon(due.collect_upto);
         let held_back_by = self.replica.peers.held_back_by();
         let is_held_back = held_back_by.is_some();
+        // Only a touch can extend a key that has expired here.
+        let has_touches = self.replica.level() >= Level::Lives;
+        let cut = self.replica.retention.cut().filter(|_| has_touches);
         self.emit(ReplicaEffect::CollectGarbage(Box::new(GarbageBounds {
             expire_upto: due.expire_upto,
             recent_writers: due.recent_writers,
             gc_horizon,
             delete_retention: due.delete_retention,
+            cut,
             is_held_back,
             owned_slots: self.replica.owned_slots(),
             stable_watermark: self.replica.stable().clone(),

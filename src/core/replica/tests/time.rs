@@ -6,9 +6,10 @@ use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Generation;
+use crate::core::membership::cluster::ForgetDecision;
 use crate::core::metadata::Metadata;
 use crate::core::replica::{Replica, ReplicaConfig};
-use crate::core::testing::{CONFIG, heartbeat, replica, replica_with, wall};
+use crate::core::testing::{CONFIG, heartbeat, member, replica, replica_with, wall};
 use crate::core::wire::ServingStatus;
 use crate::core::write::Content;
 
@@ -71,6 +72,67 @@ fn a_restart_without_a_majority_continues_from_the_checked_time() {
     let cluster = (*checkpoint.cluster).clone().resumed(own, generation, &[]);
     let mut node = Replica::resume(&checkpoint, own, generation, cluster.into(), CONFIG, 0);
     assert_eq!(node.tick(100, wall(DAY_MS)).expire_upto.ms(), 5_100);
+}
+
+/// Returns node `n` of four, which had a majority at 30 ms and has since forgotten nodes 3 and 4.
+fn half(n: u16) -> Replica {
+    let mut node = bootstrapped(n, &[3 - n, 3, 4]);
+    for peer in [3, 4] {
+        node.receive_heartbeat(heartbeat(&bootstrapped(peer, &[1, 2, 7 - peer]), 30), 30);
+    }
+    node.tick(30, wall(30));
+    let mut cluster = (**node.cluster()).clone();
+    for peer in [3, 4] {
+        let decision = ForgetDecision {
+            decided_at: Timestamp::from_ms(2_000),
+            decided_by: member(1),
+            by_operator: false,
+        };
+        cluster.forget(member(peer), decision);
+    }
+    node.set_cluster(cluster.into(), [member(1), member(2)].into(), 2_000);
+    node
+}
+
+/// Returns node 1 of that half, which has stopped at 5 s and starts again at 9 s.
+fn restarted_half() -> Replica {
+    let mut node = half(1);
+    node.tick(5_000, wall(5_000));
+    let checkpoint = node.checkpoint(ServingStatus::Serving, 5_000);
+    let own = checkpoint.member;
+    let generation = Generation::new(9_000, 0);
+    let cluster = (*checkpoint.cluster).clone().resumed(own, generation, &[]);
+    Replica::resume(&checkpoint, own, generation, cluster.into(), CONFIG, 0)
+}
+
+#[test]
+fn a_half_that_has_forgotten_the_other_neither_removes_nor_closes_by_its_own_clocks() {
+    let mut node = half(1);
+    node.receive_heartbeat(heartbeat(&half(2), DAY_MS), 5_000);
+    assert_eq!(node.tick(5_000, wall(DAY_MS)).expire_upto.ms(), 5_000);
+    assert_eq!(node.closed_timestamp().ms(), 5_000);
+}
+
+#[test]
+fn after_a_restart_the_checked_time_runs_at_double_speed_until_it_has_recovered() {
+    let mut node = restarted_half();
+    let ticks = [
+        (0, 9_000),
+        (1_000, 10_000),
+        (6_000, 15_000),
+        (7_000, DAY_MS),
+    ];
+    let times = ticks.map(|(now, ms)| node.tick(now, wall(ms)).expire_upto.ms());
+    assert_eq!(times, [5_000, 7_000, 15_000, 16_000]);
+}
+
+#[test]
+fn after_a_restart_the_checked_time_adopts_the_closed_timestamp_of_a_peer() {
+    let mut peer = half(2);
+    peer.tick(8_000, wall(8_000));
+    let mut node = restarted_half();
+    node.receive_heartbeat(heartbeat(&peer, 9_000), 0);
+    assert_eq!(node.tick(0, wall(9_000)).expire_upto.ms(), 8_000);
 }
 
 #[test]

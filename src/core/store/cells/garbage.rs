@@ -63,6 +63,34 @@ impl KeyCells {
         (lives.map(|(_, due_at, garbage)| (due_at, garbage))).chain(cells.take(count_max))
     }
 
+    /// Returns the start of the version or life that `garbage` ends, if it ends one.
+    pub(in crate::core::store) fn began(&self, garbage: &Garbage) -> Option<Timestamp> {
+        match garbage {
+            Garbage::Version => self.lives.version_id().map(|id| id.timestamp),
+            Garbage::Life(life) => Some(life.began()),
+            Garbage::Cell(_) => None,
+        }
+    }
+
+    /// Like [`Self::cleanup_times`], for the garbage of one kind whose [start](Self::began)
+    /// satisfies `includes`.
+    pub(in crate::core::store) fn first_collection(
+        &self,
+        cleanup: Cleanup,
+        includes: impl Fn(Option<Timestamp>) -> bool,
+    ) -> Timestamp {
+        let parts = self
+            .parts
+            .iter()
+            .filter(|_| !self.awaits_version() && includes(None));
+        let cells = parts.map(|parts| parts.tombstones().due[cleanup]);
+        let lives = self
+            .ended_lives()
+            .filter(|(kind, _, it)| *kind == cleanup && includes(self.began(it)));
+        let times = cells.chain(lives.map(|(_, due_at, _)| due_at));
+        times.min().unwrap_or(Timestamp::MAX)
+    }
+
     /// Returns the names and write IDs of the cells that make up `garbage`.
     pub(in crate::core::store) fn cells_of_garbage(
         &self,

@@ -5,6 +5,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::core::request::{ClientWrite, Expire, WriteOptions};
+use crate::core::store::schedule::Cleanup;
 use crate::core::testing::{fields, increment, members, patch_write, text_at, write_for};
 use crate::core::write::patch::Patch;
 use crate::core::write::plan::PatchPlan;
@@ -101,6 +102,13 @@ fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
     (texts, keys, store.digest(&all, now.next()))
 }
 
+/// Returns the bytes of the patched keys without a value. They depend on the order of allocations.
+fn dead_key_bytes(store: &Store) -> u64 {
+    let patched = (0..KEYS).filter_map(|number| store.contents().patched(&key(number)));
+    let dead = patched.filter(|it| it.live_until() == Timestamp::ZERO);
+    dead.map(|it| it.summary(Timestamp::ZERO).bytes).sum()
+}
+
 fn assert_consistent(store: &Store, ms: u64) {
     // Expired cells travel whole, and each replica counts them as removed at its own moment.
     let mut rebuilt = store_with(store.writes());
@@ -112,6 +120,7 @@ fn assert_consistent(store: &Store, ms: u64) {
     store_copy.expire(Timestamp::from_ms(ms));
     let sums = |it: &Store| StoreSummary {
         bytes: 0,
+        tombstone_bytes: it.summary().tombstone_bytes - dead_key_bytes(it),
         expiring_hash: 0,
         ..it.summary()
     };

@@ -220,10 +220,11 @@ fn evictions_displace_no_delete_that_is_kept_for_a_member_that_is_away() {
     for n in 0..1_000 {
         cache.put(&format!("c/{n}"));
         cache.evict(EvictionTrigger::ClientWrite);
-        (cache.store).collect_garbage(Timestamp::MAX, DeleteRetention::MemberAway, LIMITS);
+        (cache.store).collect_garbage(&bounds(Timestamp::MAX, DeleteRetention::MemberAway), LIMITS);
     }
-    assert_eq!(cache.store.summary().tombstones, 2);
-    assert_eq!(cache.store.summary().deletes, 2);
+    assert_eq!(cache.store.summary().tombstones, 1);
+    assert_eq!(cache.store.summary().deletes, 1);
+    assert!(cache.store.get(&Key::new("login/1").unwrap()).is_some());
 }
 
 #[test]

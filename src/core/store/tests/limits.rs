@@ -27,7 +27,7 @@ fn retained_deletes_get_half_of_the_bytes_of_the_budget() {
     let limits = limits(8 * weight(&delete(1, 1, 1)));
     let mut collect = |upto| {
         store
-            .collect_garbage(upto, DeleteRetention::MemberAway, limits)
+            .collect_garbage(&bounds(upto, DeleteRetention::MemberAway), limits)
             .tombstones
     };
     assert_eq!(
@@ -44,7 +44,7 @@ fn no_delete_is_dropped_while_the_writes_of_a_returning_member_spread() {
     let mut store = Store::default();
     store.apply_all((1..10).map(|key| delete(key, 1, key)).collect());
     let limits = limits(8 * weight(&delete(1, 1, 1)));
-    let mut collect = |retention| store.collect_garbage(Timestamp::MAX, retention, limits);
+    let mut collect = |retention| store.collect_garbage(&bounds(Timestamp::MAX, retention), limits);
     assert_eq!(collect(DeleteRetention::AwaitingWatermark).tombstones, 0);
     assert_eq!(collect(DeleteRetention::Unneeded).tombstones, 9);
 }

@@ -115,7 +115,7 @@ fn the_collection_of_deletes_with_and_without_a_member_that_is_away() {
             assert_bounded(|size| {
                 let mut store = filled(shape, size);
                 let largest = largest_step(&mut store, |it| {
-                    _ = it.collect_garbage(end(), retention, limits);
+                    _ = it.collect_garbage(&bounds(end(), retention), limits);
                 });
                 assert_eq!(store.summary().tombstones, kept);
                 assert!(

@@ -227,7 +227,8 @@ impl<'a> Reading<'a> {
     /// A write that was out of reach may be missed until the cluster has converged.
     fn must_include(&self, write: &Write) -> bool {
         let is_in_reach = self.answer.is_final || write.excuses.separations.is_empty();
-        self.past.contains(&write.request) && !write.excuses.is_lost && is_in_reach
+        let has_survived = !write.excuses.is_lost && !write.excuses.may_be_reverted;
+        self.past.contains(&write.request) && has_survived && is_in_reach
     }
 
     fn may_be_live(&self, write: &Write) -> bool {

@@ -20,9 +20,12 @@ const NEVER: u64 = u64::MAX;
 
 /// The excuses that faults have earned for one write.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the excuses are independent")]
 pub(crate) struct Excuses {
     /// True if a fault destroyed the last copy.
     pub(crate) is_lost: bool,
+    /// True for an eviction by a repair, if a fault may since have destroyed its effect.
+    pub(crate) may_be_reverted: bool,
     /// The periods in which the write was out of reach.
     pub(crate) separations: Vec<Separation>,
     /// True if a replica may have dropped the write's tombstones for lack of room.

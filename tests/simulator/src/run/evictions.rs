@@ -3,14 +3,60 @@
 //! The checker and the oracle take each eviction in the ledger for a DELETE without dependencies,
 //! so nothing else excuses an absent value. This module checks that the evictions were allowed.
 
+use std::collections::BTreeMap;
+
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, WriteId};
 use causet::core::store::{EvictablePrefixes, StoreLimits};
 
+use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
 use super::super::violation::Violation;
 use super::Run;
 use super::size_bound::SizeBound;
 
 impl Run {
+    /// Checks the evictions that repairs have made. Returns a stand-in for each: a write just above
+    /// the GC horizon, by a writer of its own.
+    pub(super) fn judge_late_evictions(&mut self, writes: &[RecordedWrite]) -> Vec<RecordedWrite> {
+        let mut stand_ins = BTreeMap::new();
+        for (number, (at_ms, late)) in (1..).zip(self.ledger.late_evictions()) {
+            self.count("late evictions");
+            let cause = writes
+                .iter()
+                .find(|it| it.id == late.cause && it.key == late.key);
+            let Some(cause) = cause.filter(|it| self.may_evict_for(it, late.horizon, at_ms)) else {
+                self.violation("evicted without a late write", format!("{late:?}"));
+                continue;
+            };
+            let mut id = WriteId {
+                timestamp: late.horizon.next(),
+                ..late.cause
+            };
+            id.writer.generation = Generation::new(number, 0);
+            stand_ins
+                .entry((late.horizon, late.key.clone()))
+                .or_insert(RecordedWrite {
+                    is_eviction: true,
+                    // The only record of the eviction is a clock that covers its cause.
+                    may_be_reverted: !self
+                        .losses
+                        .is_intact_since(&cause.id, at_ms.saturating_sub(1)),
+                    at_ms: cause.at_ms,
+                    ..RecordedWrite::blank(id, late.key)
+                });
+        }
+        stand_ins.into_values().collect()
+    }
+
+    /// True if `write` is evictable, and a horizon can have passed it: it was out of reach, or the
+    /// horizon was ahead of some clock.
+    fn may_evict_for(&self, write: &RecordedWrite, horizon: Timestamp, at_ms: u64) -> bool {
+        let slowest_ms = (EPOCH_MS + self.plan.lowest_offset_ms()).unsigned_abs() + at_ms;
+        self.plan.cluster.evictable().contains(&write.key)
+            && (!self.separations(write).is_empty() || horizon.ms() > slowest_ms)
+    }
+
     pub(super) async fn judge_evictions(&mut self, writes: &[RecordedWrite]) {
         let limits = StoreLimits {
             bytes: (self.plan.cluster.outages.store_max_bytes).unwrap_or(u64::MAX),

@@ -30,14 +30,21 @@ impl Run {
         let final_reads_ms = self.now_ms();
         let final_states = self.final_states().await;
         let writes = self.ledger.writes().to_vec();
-        let mut plain = writes.clone();
+        let changes = [writes.clone(), self.judge_late_evictions(&writes)].concat();
+        let mut plain = changes.clone();
         plain.retain(|it| !is_patch_key(&it.key));
         let mut excused = self.undone(&plain, &final_states);
         self.count_excuses(&writes, &excused);
         excused.extend(self.losses.lost());
+        excused.extend(
+            changes
+                .iter()
+                .filter(|it| it.may_be_reverted)
+                .map(|it| it.id),
+        );
         self.judge_disks(&writes);
-        self.judge_losses(&writes, &final_states, &excused);
-        self.judge_patches(&writes).await;
+        self.judge_losses(&changes, &final_states, &excused);
+        self.judge_patches(&changes).await;
         self.judge_digests(&writes);
         self.judge_loss_reports(&writes).await;
         self.judge_map();

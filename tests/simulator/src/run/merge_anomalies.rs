@@ -3,6 +3,7 @@
 //! Readers may miss a write that was out of reach. If its value is seen again, it may also have
 //! undone an expiry of its key. It may have undone a DELETE only if the replicas had no duty to
 //! keep that tombstone: they keep it for a member that is away, as long as they have room.
+//! Such a member may undo nothing in an evictable key.
 
 use std::collections::BTreeSet;
 
@@ -71,8 +72,8 @@ impl Run {
 
     /// True if `write` leaves a tombstone that the replicas may collect during the separation.
     fn may_be_collected(&self, write: &RecordedWrite, separation: Separation) -> bool {
-        let is_protected =
-            write.is_delete() && !write.is_eviction && !self.reach.was_over_budget(&write.id);
+        let is_protected = self.plan.cluster.evictable().contains(&write.key)
+            || write.is_delete() && !self.reach.was_over_budget(&write.id);
         write.is_removal() && separation.allows_collection(write.at_ms, is_protected)
     }
 

@@ -56,6 +56,7 @@ impl Run {
             || writes.iter().any(|it| !self.separations(it).is_empty());
         let verdict = patches::judge(history, writes, |write| Excuses {
             is_lost: self.losses.lost().contains(&write.id),
+            may_be_reverted: write.may_be_reverted,
             separations: self.separations(write),
             was_over_budget: self.reach.was_over_budget(&write.id),
             may_be_late,

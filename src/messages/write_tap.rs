@@ -10,6 +10,7 @@ use crate::core::clock::wall_time::WallTime;
 use crate::core::gate::GateEffect;
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
+use crate::core::store::LateEviction;
 use crate::core::write::Write;
 use crate::core::write::patch::Patch;
 
@@ -20,16 +21,18 @@ pub enum TapEvent<'a> {
     Write(&'a Write, &'a Metadata, Option<&'a Arc<Patch>>),
     /// A request reads this key, or a part of a snapshot, at this wall time.
     Read(Option<&'a Key>, WallTime),
+    /// A repair has evicted a key, without a write.
+    LateEviction(&'a LateEviction),
 }
 
 /// An observer of a node's writes and reads.
 pub trait WriteTap: Debug {
-    /// Takes an event before the store or any peer learns of it.
+    /// Takes an event before any client or peer learns of it.
     fn record(&self, event: TapEvent<'_>);
 }
 
 /// Reports the events that an effect of the gate stands for, if any.
-pub(super) fn report<C>(tap: &dyn WriteTap, effect: &GateEffect<C>, wall: WallTime) {
+pub(crate) fn report<C>(tap: &dyn WriteTap, effect: &GateEffect<C>, wall: WallTime) {
     match effect {
         GateEffect::Evicted(evictions) => {
             for it in evictions {
