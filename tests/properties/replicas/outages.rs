@@ -162,6 +162,7 @@ fn a_list_does_not_wait_for_the_copy_of_a_pending_map() {
 fn a_delete_outlasts_the_older_write_of_a_member_that_was_away() {
     let mut node = Node::empty(1, &[2]);
     let mut away = Node::empty(2, &[1]);
+    node.receive_heartbeat(&mut away, 14);
     away.put("x", 15);
     node.delete("x", 16);
     node.forget(2, false);
