@@ -163,6 +163,7 @@ fn a_delete_outlasts_the_older_write_of_a_member_that_was_away() {
     let mut node = Node::empty(1, &[2]);
     let mut away = Node::empty(2, &[1]);
     node.receive_heartbeat(&mut away, 14);
+    node.tick(14);
     away.put("x", 15);
     node.delete("x", 16);
     node.forget(2, false);
