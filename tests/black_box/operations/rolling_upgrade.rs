@@ -5,7 +5,7 @@ use std::env;
 use std::ffi::OsStr;
 
 use crate::support::library_load::{CLIENTS, Load, sessions};
-use crate::support::requests::raise_level;
+use crate::support::requests::raise_level_to;
 use crate::support::until;
 use crate::support::{
     Cluster, Credentials, Process, Replica, Signal, TIMEOUT, causet, eventually, http, slots,
@@ -55,11 +55,17 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     });
     let mut cluster = Cluster::spawn(builders.collect());
     cluster.await_connected();
+    // The cluster takes the highest level that the earlier release knows.
+    let level = match cluster[0].request(&raise_level_to(3)).status {
+        404 => 1,
+        400 => 2,
+        _ => 3,
+    };
     // From level 2 on, `verify` also patches counters and sets.
-    let has_patches = cluster[0].fetch("/level").status == 200;
+    let has_patches = level > 1;
     if has_patches {
         until(TIMEOUT, "the level is raised", || {
-            cluster[0].request(&raise_level()).status == 200
+            cluster[0].request(&raise_level_to(level)).status == 200
         });
     }
     let mut load = Load::start(sessions(&cluster, &credentials));
@@ -78,7 +84,7 @@ fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
     assert_eq!(report.contains("skipped"), !has_patches);
     load.finish(&sessions(&cluster, &credentials));
     cluster.await_convergence(TIMEOUT);
-    cluster.await_level(1 + u64::from(has_patches));
+    cluster.await_level(level);
     for node in cluster.iter() {
         let metrics = node.metrics();
         assert!(metrics.sum(&["causet_peer_messages_malformed_total"]) < 1.0);
