@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::waiting::sleep;
-use super::{Cluster, Replica, ReplicaBuilder, Request, eventually, http, until};
+use super::{Cluster, Replica, ReplicaBuilder, Request, TIMEOUT, eventually, http, until};
 
 /// The deadline for a copy over a slow link, or for a sequence of the cluster's own delays.
 pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -23,6 +23,13 @@ pub(crate) fn start(nodes: impl IntoIterator<Item = ReplicaBuilder>, zones: &[&s
     cluster.await_connected();
     await_well(&cluster[0]);
     cluster
+}
+
+/// Waits until the nodes `up` see only each other, and then for the second by which they postdate
+/// the cut (protocol §8). They would keep earlier keys for the other nodes after their expiry.
+pub(crate) fn await_cut(cluster: &Cluster, up: &[usize]) {
+    cluster.await_views(TIMEOUT, up, up);
+    sleep(Duration::from_millis(1_100));
 }
 
 /// Returns the PUT of a value that expires almost at once.

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::support::contents::{Contents, assert_lists, assert_serves, await_settled};
 use crate::support::fake_clock::FakeClock;
 use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::outages::await_cut;
 use crate::support::shards::shard_of_node;
 use crate::support::waiting::now;
 use crate::support::{
@@ -220,6 +221,7 @@ fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
     for &node in &owners {
         cluster[node].stop();
     }
+    await_cut(&cluster, &others);
     let running: Vec<&Replica> = others.iter().map(|&node| &cluster[node]).collect();
     for key in &expiring {
         create(

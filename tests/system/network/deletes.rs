@@ -3,7 +3,7 @@
 use crate::rigs::wan::{Path, Wan};
 use crate::support::contents::{Contents, assert_absent, await_settled};
 use crate::support::outages::{
-    await_well, forget_decisions, put_session, start, stored, until_slowly,
+    await_cut, await_well, forget_decisions, put_session, start, stored, until_slowly,
 };
 use crate::support::{Metadata, TIMEOUT, run, timeouts};
 
@@ -27,7 +27,7 @@ fn deletes_outlive_the_expiries_that_make_the_majority_forget_a_region() {
     cluster.await_convergence(TIMEOUT);
 
     wan.partition(2);
-    cluster.await_views(TIMEOUT, &MAJORITY, &MAJORITY);
+    await_cut(&cluster, &MAJORITY);
     cluster.await_views(TIMEOUT, &[4, 5], &[4, 5]);
     for key in &keys {
         cluster[4].put(key, "2", &fresh).expect_status(200);

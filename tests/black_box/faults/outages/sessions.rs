@@ -9,7 +9,8 @@ use serde_json::json;
 use crate::support::contents::{Contents, await_settled};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::outages::{
-    await_problem, await_well, forget_decisions, put_session, start, stored, until_slowly,
+    await_cut, await_problem, await_well, forget_decisions, put_session, start, stored,
+    until_slowly,
 };
 use crate::support::waiting::now;
 use crate::support::{
@@ -47,7 +48,7 @@ impl<'a> Survivors<'a> {
         }
         let cluster = &*cluster;
         let up = up.collect::<Vec<_>>();
-        cluster.await_views(TIMEOUT, &up, &up);
+        await_cut(cluster, &up);
         Self {
             nodes: up.iter().map(|&node| &cluster[node]).collect(),
             connections: up.iter().map(|&node| cluster[node].connect()).collect(),
