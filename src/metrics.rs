@@ -275,6 +275,8 @@ families! {
     expired_dropped: IntGauge("causet_expired_dropped");
     /// Evictable keys that were dropped because one of their writes arrived after a long outage.
     late_evictions: IntCounter("causet_late_evictions_total");
+    /// Seconds since a shard lost writes that a member had reported, for three days.
+    data_loss_age: IntGaugeVec("causet_data_loss_age_seconds", &["shard"]);
     /// Slots that the active or the pending shard map assigns to this node.
     slots_assigned: IntGauge("causet_slots_assigned");
     /// Assigned slots that this node has not copied yet.

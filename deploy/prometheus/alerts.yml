@@ -315,8 +315,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            The tombstones of {{ $labels.instance }} are over their budget. A majority soon forgets
-            the members that are down, but a minority fills up. Start or forget the members that
+            The tombstones of {{ $labels.instance }} are over their budget. Half of the members soon
+            forget those that are down, but fewer fill up. Start or forget the members that
             `causet status` names.
 
       - alert: CausetDeletesDropped

@@ -83,7 +83,7 @@ pub struct StoreParts {
     pub digest_computed: Edge<DigestComputed>,
     /// The node's metrics.
     pub metrics: Metrics,
-    /// The observer of evictions without a write; `None` outside simulations.
+    /// The observer of removals without a write; `None` outside simulations.
     pub tap: Option<Rc<dyn WriteTap>>,
 }
 
@@ -254,7 +254,7 @@ impl Handler<Mail<ReadPart>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadPart>, ctx: &mut Context<Self>) {
         let ReadPart { read, reply } = mail.open();
-        let outcome = match read.run(&mut self.versions, reply.now(), &reply.admitted.stable) {
+        let outcome = match read.run(&mut self.versions, reply.now(), &reply.admitted.shared) {
             Ok(part) => ClientOutcome::Part(Box::new(part)),
             Err(error) => ClientOutcome::Refused(error.into()),
         };

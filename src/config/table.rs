@@ -267,7 +267,7 @@ pub static SETTINGS: &[Setting] = &[
 
     number!("suspicion-ms", "SUSPICION_MS", Millis, 10..=DAY_MS, U64 membership.suspicion_ms, "How long a member stays in the view while neither this node nor any peer hears it"),
     number!("startup-grace-ms", "STARTUP_GRACE_MS", Millis, 0..=DAY_MS, U64 membership.startup_grace_ms, "How long a configured member that has never been seen stays in the view"),
-    number!("forget-after-ms", "FORGET_AFTER_MS", Millis, 0..=1_000 * DAY_MS, U64 membership.forget_after_ms, "How long a member may be down before it is forgotten, provided that more than half of the members are up; 0 means never"),
+    number!("forget-after-ms", "FORGET_AFTER_MS", Millis, 0..=1_000 * DAY_MS, U64 membership.forget_after_ms, "How long a member may be down before it is forgotten, provided that most members, or the half with the lowest address, are up; 0 means never"),
     number!("members-max", "MEMBERS_MAX", Count("members"), 1..=10_000, Usize membership.members_max, "Most members and removal marks that are kept; a request to add one more is refused"),
 
     number!("connections-max", "CONNECTIONS_MAX", Count("connections"), 1..=MILLION, Usize limits.connections_max, "Most open connections of clients; further clients wait, and peers have slots of their own"),
@@ -278,7 +278,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("client-timeout-ms", "CLIENT_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 limits.client_timeout_ms, "How long a client may take to send a request's head, and again its body"),
     number!("store-max-bytes", "STORE_MAX_BYTES", Bytes, 1..=1_024 * TEBIBYTE, U64 limits.store_max_bytes, "Most bytes of keys, values and their metadata; beyond this PUTs get 507"),
     text!("evict", "CAUSET_EVICT", Prefixes, "Prefixes of the keys that the cluster may delete for room, such as cache/; comma-separated, or repeat the flag; * means all keys"),
-    number!("tombstones-max", "TOMBSTONES_MAX", Count("deletes"), 1..=1_000 * MILLION, U64 limits.tombstones_max, "Most tombstones kept for members that are down; beyond this, or half of the free store, a majority forgets those members"),
+    number!("tombstones-max", "TOMBSTONES_MAX", Count("deletes"), 1..=1_000 * MILLION, U64 limits.tombstones_max, "Most tombstones kept for members that are down; beyond this, or a third of the free store, half of the members suffice to forget them"),
     number!("replicas", "REPLICAS", Count("replicas"), 1..=1_000, Usize limits.replicas, "Replicas that must have a write before the response is sent, unless the request has `Prefer: replicas=`"),
     number!("parked-max", "PARKED_MAX", Count("requests"), 0..=1_000 * MILLION, Usize limits.parked_max, "Most requests that wait for their dependencies; further requests get 503 at once"),
     number!("watchers-max", "WATCHERS_MAX", Count("watches"), 0..=MILLION, Usize limits.watchers_max, "Most open watches, and at most half of `--connections-max`; further watches get 503"),

@@ -138,13 +138,25 @@ impl Metadata {
         }
     }
 
-    /// Shrinks the metadata. Drops the entries at or below the `stable` watermark, because all
-    /// owners have those writes. Also drops the entries for which `is_lost` returns true. If it
-    /// drops any entry, it raises `base` to the highest timestamp in `stable`.
-    pub fn prune(&mut self, stable: &Watermark, is_lost: impl Fn(&Writer, Timestamp) -> bool) {
-        let is_dropped = |writer: &Writer, timestamp| {
-            timestamp <= stable.get(&writer.member) || is_lost(writer, timestamp)
-        };
+    /// Combines the metadata of responses to parallel requests that all carried this metadata. An
+    /// entry that one of them has dropped stays dropped, although other shards pass it through.
+    /// Returns `None` without a response.
+    pub fn join<'a>(&self, responses: impl Iterator<Item = &'a Self> + Clone) -> Option<Self> {
+        let mut joined: Option<Self> = None;
+        for response in responses.clone() {
+            joined.get_or_insert_default().merge(response);
+        }
+        let clock = &mut Arc::make_mut(&mut joined.as_mut()?.deps).clock;
+        clock.retain(|writer, timestamp| {
+            let has_entry = |it: &Self| it.deps.clock.get(writer) > Timestamp::ZERO;
+            timestamp > self.deps.clock.get(writer) || responses.clone().all(has_entry)
+        });
+        joined
+    }
+
+    /// Drops the entries for which `is_dropped` is true, which must be stable or lost. If there are
+    /// any, it raises `base` to the highest timestamp in `stable`.
+    pub fn prune(&mut self, stable: &Watermark, is_dropped: impl Fn(&Writer, Timestamp) -> bool) {
         if self
             .deps
             .clock

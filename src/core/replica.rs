@@ -31,6 +31,7 @@ mod causes;
 mod checked_time;
 mod checkpoint;
 mod copies;
+mod data_losses;
 mod digests;
 mod effect;
 mod event;
@@ -66,6 +67,7 @@ use self::bootstrap::Bootstrap;
 use self::buffer::{BufferLimits, CausalBuffer};
 use self::catch_up::CatchUp;
 use self::copies::Copies;
+use self::data_losses::DataLosses;
 use self::digests::Digests;
 use self::garbage::Garbage;
 use self::held_slots::HeldSlots;
@@ -207,6 +209,7 @@ pub struct Replica {
     stable_clocks: StableClocks,
     merging: Merging,
     digests: Digests,
+    data_losses: DataLosses,
     retention: Retention,
     levels: Levels,
     watch_history: WatchHistory,
@@ -255,6 +258,7 @@ impl Replica {
             stable_clocks: StableClocks::new(config.clock_page_entries),
             merging: Merging::default(),
             digests: Digests::default(),
+            data_losses: DataLosses::default(),
             retention: Retention::new(),
             levels: Levels::new(),
             watch_history: WatchHistory::default(),
@@ -314,6 +318,7 @@ impl Replica {
             before,
             &cluster,
         );
+        self.data_losses.record_ended_runs(&self.peers, &cluster);
         self.retention.note_absences(before, &cluster);
         self.digests.prune(self.peers.own(), before, &cluster);
         self.copies.prune(before, &cluster);
@@ -504,6 +509,7 @@ impl Replica {
         self.buffer.discard_upto(self.watermarks.closed_timestamp());
         self.slots.compact_clocks(self.peers.cluster());
         self.register_own_clocks(now);
+        self.data_losses.review(&self.peers, &self.slots, now);
         // A page names the stable clocks of the time when it was read, however long it travels.
         let oldest_request = self.requests.oldest_sent_at();
         self.stable_clocks.prune(oldest_request.unwrap_or(now));

@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 
 pub use self::owner::{AdmittedQuery, PartContents};
 pub use self::sources::{PartSource, preferred_sources};
-use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
@@ -182,7 +181,7 @@ impl SnapshotRead {
     }
 
     /// Returns the entries that the read has done without.
-    pub fn waived(&self) -> &Clock {
+    pub fn waived(&self) -> &Dependencies {
         &self.waived.missing
     }
 
@@ -238,13 +237,11 @@ impl SnapshotRead {
     /// Records the responses to the [requests](Self::requests) of one round.
     pub fn receive(&mut self, parts: Vec<(ShardRange, Part)>) {
         self.rounds += 1;
-        if parts.is_empty() {
+        let Some(cut) = self.cut.join(parts.iter().map(|(_, part)| &part.metadata)) else {
             return;
-        }
-        // Each part includes the old cut, but without its stable and lost entries.
-        let sent = std::mem::take(&mut self.cut);
+        };
+        let sent = std::mem::replace(&mut self.cut, cut);
         for (range, part) in parts {
-            self.cut.merge(&part.metadata);
             self.now = self.now.max(part.now);
             self.lost.merge(part.lost);
             if let Some(shard) = self.shards.iter_mut().find(|it| it.range == range) {

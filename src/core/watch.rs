@@ -133,6 +133,7 @@ mod tests {
                 now: at(1),
                 time_limit: at(100_000),
                 stable: Arc::default(),
+                shared: Arc::default(),
                 merge_mark: Timestamp::ZERO,
                 horizon: Timestamp::ZERO,
                 witnesses: witnesses(1),
@@ -184,6 +185,7 @@ mod tests {
                 progress.now = at(now_ms);
                 progress.horizon = at(horizon_ms);
                 progress.stable = Arc::new(Watermark::from_iter([(member(1), at(horizon_ms))]));
+                progress.shared = progress.stable.clone();
             });
             self.store.recent_deletes_mut().advance(now_ms);
             self.store.expire(at(horizon_ms));

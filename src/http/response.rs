@@ -16,10 +16,10 @@ use serde::Serialize;
 pub(super) use self::budget::ResponseBudget;
 pub(super) use self::chunks::{CHUNK_BYTES, SharedBody};
 pub(super) use self::parts::JsonParts;
-use crate::core::clock::Clock;
 use crate::core::clock::losses::lost_to_json;
-use crate::core::metadata::{Metadata, clock_to_json};
+use crate::core::metadata::{Metadata, deps_to_json};
 use crate::core::wire::forward::LossReport;
+use crate::core::write::Dependencies;
 
 /// The header that can carry causal metadata, in requests and in responses.
 pub(super) const CAUSAL_METADATA: HeaderName = HeaderName::from_static("causal-metadata");
@@ -85,12 +85,12 @@ pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: 
 pub(super) fn push_causality(
     body: &mut String,
     metadata: &str,
-    missing: &Clock,
+    missing: &Dependencies,
     lost: &LossReport,
 ) {
     body.extend([r#","causal-metadata":"#, metadata]);
     if !missing.is_empty() {
-        body.extend([r#","missing":"#, &clock_to_json(missing)]);
+        body.extend([r#","missing":"#, &deps_to_json(missing)]);
     }
     if !lost.is_empty() {
         body.extend([r#","lost":"#, &lost_to_json(&lost.writes, lost.base)]);
@@ -101,7 +101,7 @@ pub(super) fn push_causality(
 pub(super) fn end_with_causality(
     body: &mut String,
     metadata: &Metadata,
-    missing: &Clock,
+    missing: &Dependencies,
     lost: &LossReport,
 ) -> String {
     let metadata = metadata.to_json();

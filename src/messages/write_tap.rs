@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::core::clock::wall_time::WallTime;
 use crate::core::gate::GateEffect;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::store::LateEviction;
 use crate::core::write::Write;
@@ -23,6 +24,8 @@ pub enum TapEvent<'a> {
     Read(Option<&'a Key>, WallTime),
     /// A repair has evicted a key, without a write.
     LateEviction(&'a LateEviction),
+    /// A part of this key that had ended at this time was collected. The event may be repeated.
+    Collected(&'a Key, Timestamp),
 }
 
 /// An observer of a node's writes and reads.

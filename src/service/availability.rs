@@ -25,7 +25,7 @@ pub async fn kvs(
         let mut lowered = request.clone();
         waiver.lower(&mut lowered.metadata);
         if let KvsOperation::Write(write) = &mut lowered.operation {
-            write.waive(waiver.missing.highest());
+            write.waive(waiver.missing.latest());
         }
         let mut response = router.kvs(lowered).await?;
         let write = request.operation.as_write();

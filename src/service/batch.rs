@@ -12,10 +12,11 @@ use super::scatter;
 use super::snapshot::RequestContext;
 use super::waiver::Served;
 use crate::core::batch::next_runs;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
-use crate::core::request::{ClientRefusal, ClientWrite};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, LossReport, RunResponse, Wait, WriteConcern, WriteReceipt,
     WriteRun,
@@ -64,7 +65,14 @@ impl<'a> BatchWriter<'a> {
         batch: &'a Batch,
         context: RequestContext,
     ) -> Self {
-        let waiver = context.waiver.unwrap_or_default();
+        let mut waiver = context.waiver.unwrap_or_default();
+        // A run names only the waived entries, so its owner could not restore a base.
+        let may_need_all = |it: &ClientWrite| {
+            !it.may_waive() || !it.options.force && it.is_waiver_voided_by(KeyOutcome::Absent)
+        };
+        if batch.writes.iter().any(may_need_all) {
+            waiver.missing.base = Timestamp::ZERO;
+        }
         let mut metadata = context.metadata;
         waiver.lower(&mut metadata);
         metadata.read_token = 0;
@@ -131,7 +139,7 @@ impl<'a> BatchWriter<'a> {
             writes: writes.collect(),
             is_ordered: self.batch.is_ordered,
             metadata: self.response.metadata.clone(),
-            waived: self.waiver.missing.clone(),
+            waived: self.waiver.missing.clock.clone(),
             wait: None,
             write_concern: self.batch.write_concern,
         });
@@ -148,15 +156,16 @@ impl<'a> BatchWriter<'a> {
         results: Vec<(Vec<usize>, Result<RunResponse, ServiceError>)>,
         may_move: bool,
     ) {
-        // Each response includes the old metadata, but without its stable and lost entries.
-        let mut metadata: Option<Metadata> = None;
+        let runs = results.iter().flat_map(|(_, result)| result);
+        if let Some(metadata) = self.response.metadata.join(runs.map(|it| &it.metadata)) {
+            self.response.metadata = metadata;
+        }
         for (indexes, result) in results {
             match result {
                 Ok(run) => {
                     for (index, receipt) in indexes.into_iter().zip(run.receipts) {
                         self.results[index] = receipt.map(Ok);
                     }
-                    metadata.get_or_insert_default().merge(&run.metadata);
                     let replicas = self.response.replicas.into_iter().chain(run.replicas);
                     self.response.replicas = replicas.min();
                     self.response.lost.merge(run.lost);
@@ -164,9 +173,6 @@ impl<'a> BatchWriter<'a> {
                 Err(ServiceError::Refused(ClientRefusal::Moved)) if may_move => {}
                 Err(error) => self.fail(&indexes, &error),
             }
-        }
-        if let Some(metadata) = metadata {
-            self.response.metadata = metadata;
         }
     }
 

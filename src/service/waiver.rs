@@ -2,34 +2,37 @@
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::clock::Clock;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
+use crate::core::write::Dependencies;
 
 /// A response, and the dependencies without which it was served.
 #[derive(Debug)]
 pub struct Served<T> {
     /// The response. Its metadata includes `missing`.
     pub response: T,
-    /// The waived entries of the request's metadata.
-    pub missing: Clock,
+    /// The waived part of the request's metadata.
+    pub missing: Dependencies,
 }
 
 impl<T> From<T> for Served<T> {
     fn from(response: T) -> Self {
-        let missing = Clock::default();
+        let missing = Dependencies::default();
         Self { response, missing }
     }
 }
 
-/// Returns the entries of `metadata` that only members which are down can satisfy.
+/// Returns the part of `metadata` that only members which are down can satisfy.
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.
 pub async fn waiver(handle: &NodeHandle, metadata: &Metadata) -> Result<Waiver, ServiceError> {
     let view = &handle.topology().view;
     let mut writers = metadata.deps.clock.iter().map(|(writer, _)| writer);
-    if writers.all(|writer| view.contains(&writer.member.address())) {
+    if metadata.deps.base == Timestamp::ZERO
+        && writers.all(|writer| view.contains(&writer.member.address()))
+    {
         return Ok(Waiver::default());
     }
     handle.waiver(metadata.deps.clone()).await

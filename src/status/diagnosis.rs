@@ -52,6 +52,7 @@ impl Diagnosis {
         let mut warnings = security::warnings(cluster);
         warnings.extend(outages::dropped_deletes(cluster));
         warnings.extend(outages::dropped_expired_keys(cluster));
+        warnings.extend(outages::lost_data(cluster));
         warnings.extend(unassigned_nodes(cluster));
         warnings.extend(confined_shards(cluster));
         warnings.extend(eviction::differing_prefixes(cluster));

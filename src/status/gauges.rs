@@ -48,6 +48,8 @@ pub(crate) struct Gauges {
     pub(super) are_tombstones_crowded: bool,
     pub(super) has_dropped_deletes: bool,
     pub(super) has_dropped_expired: bool,
+    /// The time since the latest loss of data, by shard.
+    pub(super) data_loss_ages_s: BTreeMap<String, u64>,
 
     pub(super) directory: Option<String>,
     pub(super) disk_bytes: Option<u64>,
@@ -149,6 +151,7 @@ impl Gauges {
             are_tombstones_crowded: is_set("causet_tombstones_crowded"),
             has_dropped_deletes: is_set("causet_deletes_dropped"),
             has_dropped_expired: is_set("causet_expired_dropped"),
+            data_loss_ages_s: data_loss_ages_s(samples),
             directory: info("causet_directory_info", "path"),
             disk_bytes: count("causet_directory_bytes"),
             disk_free_bytes,
@@ -209,6 +212,12 @@ impl Gauges {
         let refused = self.refusals(RejectionReason::Cluster);
         refused.filter_map(|(peer, _)| peer.parse().ok()).collect()
     }
+}
+
+fn data_loss_ages_s(samples: &Samples<'_>) -> BTreeMap<String, u64> {
+    let series = samples.series("causet_data_loss_age_seconds");
+    let ages = series.filter_map(|it| it.label("shard").zip(it.integer()));
+    ages.collect()
 }
 
 fn key_requests(samples: &Samples<'_>) -> u64 {

@@ -170,8 +170,8 @@ fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
         Finding::new(
             format!("tombstones for members that are down are filling the store of {names}"),
             format!(
-                "only a majority frees them by itself: bring back {missed}, or run causet forget \
-                 for each with --node {}",
+                "if this lasts, bring back {missed}, or run causet forget for each with \
+                 --node {}",
                 node.address
             ),
         )
@@ -206,4 +206,28 @@ pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding>
     let what = format!("{names} dropped expired keys that a member which is away may have touched");
     let next = "those keys end when it returns; raise --store-max-bytes to keep the others";
     (!names.is_empty()).then(|| Finding::new(what, next))
+}
+
+/// Warns of each shard that has lost writes which a member had reported.
+pub(super) fn lost_data(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let mut ages_s = BTreeMap::new();
+    for (shard, age_s) in cluster
+        .replicas
+        .iter()
+        .flat_map(|it| &it.gauges.data_loss_ages_s)
+    {
+        let latest = ages_s.entry(shard).or_insert(*age_s);
+        *latest = (*latest).min(*age_s);
+    }
+    let finding = |(shard, age_s)| {
+        Finding::new(
+            format!("shard {shard} lost data {} ago", format_duration(age_s)),
+            format!(
+                "the nodes with its only copies started without them, or were forgotten; unless \
+                 you have done so, bring back one of their disks, or restore a backup with causet \
+                 import --shard {shard} --missing"
+            ),
+        )
+    };
+    ages_s.into_iter().map(finding).collect()
 }

@@ -1,8 +1,11 @@
 //! Client metadata, timestamps and writes: their merge rules and their encodings.
 
+use std::sync::Arc;
+
 use causet::core::clock::watermark::Watermark;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::Metadata;
+use causet::core::replica::Admission;
 use causet::core::wire;
 use causet::core::write::{Value, Write};
 use proptest::collection::vec;
@@ -78,9 +81,13 @@ proptest! {
     fn pruning_drops_exactly_the_stable_entries_and_the_base_stands_for_them(
         before in any_metadata(), stable in vec((any_member(), any_timestamp()), 0..4),
     ) {
-        let mut after = before.clone();
-        let stable = Watermark::from_iter(stable);
-        after.prune(&stable, |_, _| false);
+        let stable = Arc::new(Watermark::from_iter(stable));
+        let admission = Admission {
+            stable: stable.clone(),
+            shared: stable.clone(),
+            ..Admission::default()
+        };
+        let after = admission.response_metadata(before.clone(), None);
         for (writer, timestamp) in before.deps.clock.iter() {
             if timestamp <= stable.get(&writer.member) {
                 prop_assert_eq!(after.deps.clock.get(&writer), Timestamp::ZERO);

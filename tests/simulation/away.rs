@@ -220,3 +220,44 @@ fn a_node_that_has_forgotten_the_other_erases_nothing_by_its_wrong_clock() {
         expect_everywhere(&cluster, &[older, newer].concat(), 200).await;
     });
 }
+
+#[test]
+fn either_of_two_regions_keeps_taking_cache_writes_counters_and_logins() {
+    for (lost, survivor) in [([0, 1], 2), ([2, 3], 0)] {
+        run(async move {
+            let mut cluster = start(4, 400_000).await;
+            for node in lost {
+                cluster.crash(node);
+            }
+            for second in 0..100 {
+                let new = |prefix, count: u64| keys(prefix, count * second..count * (second + 1));
+                write(
+                    &cluster,
+                    survivor,
+                    "PUT",
+                    &new("cache", 5),
+                    json!({"value": "x".repeat(1_000)}),
+                )
+                .await;
+                write(
+                    &cluster,
+                    survivor,
+                    "PATCH",
+                    &new("rate", 10),
+                    json!({"increment": 1, "ttl": 1}),
+                )
+                .await;
+                write(
+                    &cluster,
+                    survivor,
+                    "PUT",
+                    &new("login", 1),
+                    json!({"value": 1, "ttl": LOGIN_TTL}),
+                )
+                .await;
+                wait(1).await;
+            }
+            assert!(has_away_member(&cluster));
+        });
+    }
+}

@@ -120,7 +120,7 @@ impl Causality {
             GateEffect::Count(Occurrence::ParkingFull) => metrics.parked_overflows.inc(),
             GateEffect::Count(Occurrence::LostWrites) => {
                 metrics.responses_with_losses.inc();
-                log::info!("a client depends on lost writes");
+                log::debug!("a client depends on lost writes");
             }
         }
     }
@@ -227,7 +227,7 @@ impl Handler<Mail<ReadWaiver>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadWaiver>, _: &mut Context<Self>) {
         let ReadWaiver { deps, reply } = mail.open();
-        let _ = reply.send(self.replica.waiver(&deps.clock, self.now()));
+        let _ = reply.send(self.replica.waiver(&deps, self.now()));
     }
 }
 

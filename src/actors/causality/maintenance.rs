@@ -8,6 +8,7 @@ use prometheus::IntGaugeVec;
 
 use super::Causality;
 use crate::core::Millis;
+use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::replica::{ReplicaEvent, TickReport};
@@ -23,7 +24,30 @@ impl Causality {
         self.report_timestamps_ahead(tick.timestamps_ahead_ms);
         self.update_gc_gauges(&tick);
         self.update_lag_gauges(tick.lags_ms);
+        self.report_data_losses(tick.data_losses);
         self.update_buffer_gauges();
+    }
+
+    /// Logs each new loss of data, and updates the age of all.
+    fn report_data_losses(&mut self, losses: BTreeMap<ShardId, Millis>) {
+        let gauge = &self.parts.metrics.data_loss_age;
+        let known = &self.reported.data_losses;
+        for shard in known.keys().filter(|it| !losses.contains_key(it)) {
+            let _ = gauge.remove_label_values(&[&shard.to_string()]);
+        }
+        for (shard, lost_at) in &losses {
+            let age_s = (self.now() - lost_at) / 1_000;
+            gauge
+                .with_label_values(&[&shard.to_string()])
+                .set(as_gauge(age_s));
+            if known.get(shard) < Some(lost_at) {
+                log::warn!(
+                    "shard {shard} has just lost data: the nodes with its only copies started \
+                     without them, or were forgotten"
+                );
+            }
+        }
+        self.reported.data_losses = losses;
     }
 
     /// Updates the gauges about the collection of tombstones: whether it is stuck at their limit,

@@ -14,6 +14,7 @@ use crate::messages::causality::{DigestComputed, DigestReport, EvictKeys};
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
 use crate::messages::store::{CollectGarbage, ComputeDigest, ReadSummary};
 use crate::messages::turn;
+use crate::messages::write_tap::TapEvent;
 use crate::metrics::as_gauge;
 
 /// A [`ReadSummary`] whose keys are being counted. It still takes its room in the mailbox.
@@ -80,6 +81,12 @@ impl Store {
     }
 
     fn report_collection(&self, collection: Collection, retention: DeleteRetention) {
+        if let Some(tap) = &self.parts.tap {
+            let deletes = self.versions.recent_deletes().newest_first();
+            for (key, ended) in deletes.take(collection.tombstones) {
+                tap.record(TapEvent::Collected(key, ended));
+            }
+        }
         let metrics = &self.parts.metrics;
         metrics
             .tombstones_collected

@@ -72,6 +72,11 @@ impl StableClock {
         &self.entries
     }
 
+    /// Returns the largest timestamp of any entry, or zero.
+    pub fn highest(&self) -> Timestamp {
+        self.id.highest
+    }
+
     /// True if this value holds its entries. A value that was just decoded holds only their ID.
     pub fn is_resolved(&self) -> bool {
         self.entries.len() == self.id.len
@@ -218,6 +223,24 @@ impl VectorClock {
     /// True if this clock covers every write in `slots` that `other` covers.
     pub fn covers_clock(&self, other: &Self, slots: &SlotSet) -> bool {
         self.covers_entries(&other.recent, slots) && self.covers_stable(&other.stable, slots)
+    }
+
+    /// Like [`Self::covers_clock`], but a stable part that is not resolved counts as covering all
+    /// writes up to its largest timestamp. A node resolves only the clocks of its own shard.
+    pub fn may_cover(&self, other: &Self, slots: &SlotSet) -> bool {
+        if self.stable.is_resolved() && other.stable.is_resolved() {
+            return self.covers_clock(other, slots);
+        }
+        let may_be_stable = |timestamp| timestamp <= self.stable.highest();
+        let their_last = other.stable.highest();
+        let mut lacking = self.behind_on(&other.recent, slots);
+        lacking.all(|writer| may_be_stable(other.recent.get(&writer)))
+            && (may_be_stable(their_last) || self.recent.iter().any(|(_, it)| it == their_last))
+    }
+
+    /// Returns the largest timestamp of any entry, or zero.
+    pub fn highest(&self) -> Timestamp {
+        self.recent.highest().max(self.stable.highest())
     }
 
     /// Merges `other` by taking the larger entry of each writer. Both clocks must be resolved: the

@@ -113,6 +113,8 @@ pub struct Membership {
     /// The start of the delay before this node may automatically forget another member. The delay
     /// restarts whenever this node forgets a member or finds that it is not allowed to.
     forget_delay_start: Millis,
+    /// The last time at which this node found that it is not on the larger side.
+    outnumbered_at: Millis,
     /// This node probes the forgotten members in turn. This is the member that had the last turn,
     /// or `None` if the next turn goes to the first member.
     last_probed: Option<Member>,
@@ -164,6 +166,7 @@ impl Membership {
             is_disk_hung: false,
             events: Vec::new(),
             forget_delay_start: now,
+            outnumbered_at: now,
             last_probed: None,
             round_due: now,
             next_deadline: None,

@@ -6,29 +6,32 @@
 
 use std::sync::Arc;
 
-use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
+use crate::core::write::Dependencies;
 
-/// The clock entries of a request that no reachable owner can satisfy.
+/// The dependencies of a request that no reachable owner can satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Waiver {
-    /// The entries as the client sent them.
-    pub missing: Clock,
-    /// For the same writers, the last write that a reachable owner has.
-    pub available: Clock,
+    /// The entries as the client sent them. The base is zero unless it is missing too.
+    pub missing: Dependencies,
+    /// The replacement of each missing dependency: the most that a reachable owner has.
+    pub available: Dependencies,
 }
 
 impl Waiver {
-    /// Lowers the missing entries of `metadata` to the available ones.
+    /// Lowers the missing dependencies of `metadata` to the available ones.
     pub fn lower(&self, metadata: &mut Metadata) {
-        let clock = &mut Arc::make_mut(&mut metadata.deps).clock;
-        clock.retain(|writer, _| self.missing.get(writer) == Timestamp::ZERO);
-        clock.merge(&self.available);
+        let Dependencies { base, clock } = Arc::make_mut(&mut metadata.deps);
+        clock.retain(|writer, _| self.missing.clock.get(writer) == Timestamp::ZERO);
+        clock.merge(&self.available.clock);
+        if self.missing.base > Timestamp::ZERO {
+            *base = self.available.base;
+        }
     }
 
-    /// Adds the missing entries to the metadata of a response.
+    /// Adds the missing dependencies to the metadata of a response.
     pub fn restore(&self, metadata: &mut Metadata) {
-        Arc::make_mut(&mut metadata.deps).clock.merge(&self.missing);
+        Arc::make_mut(&mut metadata.deps).merge(&self.missing);
     }
 }

@@ -6,22 +6,32 @@
 //!
 //! An entry of the metadata stands for all writes of its writer up to its timestamp, in any slot.
 //! A loss must not free the client from those of them that have survived.
+//!
+//! A `base` names no write, so no loss can be reported for an entry that has left the metadata. A
+//! stable entry is therefore *in doubt*, and stays, if some replica may yet turn out to lack it.
 
 use std::sync::Arc;
 
 use super::held_slots::HeldSlots;
 use super::peers::Peers;
 use super::writer::LocalWriter;
+use crate::core::clock::Clock;
 use crate::core::clock::losses::LostWrites;
 use crate::core::clock::range_state::RangeState;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, WriteId, Writer};
+use crate::core::id::writer::{Generation, ShardRange, WriteId, Writer};
+use crate::core::membership::cluster::NodeIdentity;
 use crate::core::metadata::Metadata;
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::wire::forward::LossReport;
 use crate::core::write::{Dependencies, Version};
+
+/// Metadata keeps this many entries in doubt, the newest. They fit into a cookie with room to spare.
+const DOUBTS_MAX: usize = 16;
+/// An entry in doubt goes after ten days, the lifetime of a cookie.
+const DOUBT_MAX_MS: u64 = 10 * 86_400_000;
 
 /// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
 /// with this timestamp. With `None`, it waits until the replica's watermark reaches the timestamp.
@@ -38,11 +48,15 @@ pub enum AdmitError {
 
 /// The result of a successful check of a request's dependencies. It holds the information needed to
 /// build the response's metadata.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
     /// The stable watermark. All owners have the writes at or below it, so the response's metadata
     /// need not list those writes.
     pub stable: Arc<Watermark>,
+    /// The part of `stable` that holds for the members that are away too.
+    pub shared: Arc<Watermark>,
+    /// The request's entries of ended writers that this replica cannot confirm, and placeholders.
+    pub unchecked: Clock,
     /// The writes in the request's metadata that are lost: the replica lacks them and no longer
     /// waits for them.
     pub lost: LostWrites,
@@ -57,6 +71,21 @@ pub struct Admission {
     pub now: Timestamp,
 }
 
+impl Default for Admission {
+    fn default() -> Self {
+        let stable = Arc::<Watermark>::default();
+        Self {
+            shared: stable.clone(),
+            stable,
+            unchecked: Clock::default(),
+            lost: LostWrites::new(),
+            base_is_lost: false,
+            gc_horizon: Timestamp::ZERO,
+            now: Timestamp::ZERO,
+        }
+    }
+}
+
 impl Admission {
     /// True if the response has to report lost writes.
     pub fn has_losses(&self) -> bool {
@@ -65,10 +94,18 @@ impl Admission {
 
     /// Returns the lost writes to report to a client whose request had the metadata `sent`.
     pub fn loss_report(&self, sent: &Metadata) -> LossReport {
-        LossReport {
-            writes: self.lost.clone(),
+        let mut report = LossReport {
+            writes: LostWrites::new(),
             base: self.base_is_lost.then_some(sent.deps.base),
+        };
+        for (writer, (after, upto)) in &self.lost {
+            if writer.generation == Generation::OF_BASE {
+                report.base = report.base.max(Some(*upto));
+            } else {
+                report.writes.insert(*writer, (*after, *upto));
+            }
         }
+        report
     }
 
     /// Removes the lost writes from a request's metadata. Otherwise the request's own write would
@@ -93,6 +130,12 @@ impl Admission {
             let deps = Arc::make_mut(&mut metadata.deps);
             deps.base = deps.base.max(self.stable.highest());
         }
+        if !self.unchecked.is_empty() {
+            Arc::make_mut(&mut metadata.deps)
+                .clock
+                .merge(&self.unchecked);
+            metadata.timestamp = metadata.timestamp.max(self.unchecked.highest());
+        }
         if let Some(version) = seen {
             metadata.observe(version);
             metadata.timestamp = metadata.timestamp.max(version.changed_at(self.now));
@@ -101,8 +144,34 @@ impl Admission {
             let lost = self.lost.get(writer);
             lost.is_some_and(|(_, upto)| timestamp <= *upto)
         };
-        metadata.prune(&self.stable, is_lost);
+        let kept_after = self.doubts_kept_after(&metadata.deps.clock);
+        metadata.prune(&self.stable, |writer, timestamp| {
+            let is_kept = || timestamp > kept_after && self.is_in_doubt(writer, timestamp);
+            self.is_stable(writer, timestamp) && !is_kept() || is_lost(writer, timestamp)
+        });
         metadata
+    }
+
+    fn is_stable(&self, writer: &Writer, timestamp: Timestamp) -> bool {
+        timestamp <= self.stable.get(&writer.member)
+    }
+
+    fn is_in_doubt(&self, writer: &Writer, timestamp: Timestamp) -> bool {
+        timestamp > self.shared.get(&writer.member) || self.unchecked.get(writer) > Timestamp::ZERO
+    }
+
+    /// Returns the timestamp up to which even the entries in doubt leave `clock`.
+    fn doubts_kept_after(&self, clock: &Clock) -> Timestamp {
+        if self.unchecked.is_empty() && Arc::ptr_eq(&self.shared, &self.stable) {
+            return Timestamp::MAX;
+        }
+        let stable = clock.iter().filter(|(it, at)| self.is_stable(it, *at));
+        let doubted = stable.filter(|(it, at)| self.is_in_doubt(it, *at));
+        let mut timestamps: Vec<Timestamp> = doubted.map(|(_, at)| at).collect();
+        timestamps.sort_unstable();
+        let by_count = timestamps.into_iter().nth_back(DOUBTS_MAX);
+        let by_age = Timestamp::from_ms(self.stable.highest().ms().saturating_sub(DOUBT_MAX_MS));
+        by_age.max(by_count.unwrap_or_default())
     }
 }
 
@@ -123,6 +192,7 @@ pub(super) struct DependencyCheck<'a> {
     pub(super) slots: &'a HeldSlots,
     pub(super) writer: &'a LocalWriter,
     pub(super) stable: &'a Arc<Watermark>,
+    pub(super) shared: &'a Arc<Watermark>,
 }
 
 impl<'a> DependencyCheck<'a> {
@@ -139,7 +209,12 @@ impl<'a> DependencyCheck<'a> {
     ) -> Result<Admission, AdmitError> {
         let mut admission = Admission {
             stable: self.stable.clone(),
-            ..Admission::default()
+            shared: self.shared.clone(),
+            unchecked: self.unchecked(&metadata.deps.clock),
+            lost: LostWrites::new(),
+            base_is_lost: false,
+            gc_horizon: Timestamp::ZERO,
+            now: Timestamp::ZERO,
         };
         let mut is_held = matches!(scope, RequestScope::Any);
         for (range_state, slot) in self.states_in_scope(scope) {
@@ -162,7 +237,48 @@ impl<'a> DependencyCheck<'a> {
                 }
             }
         }
+        if !admission.base_is_lost && metadata.deps.base > Timestamp::ZERO {
+            self.add_placeholders(metadata.deps.base, &mut admission.unchecked);
+        }
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
+    }
+
+    /// Adds an entry for each shard that has lost the writes up to `base`, because the response may
+    /// raise the base. No clock covers a placeholder, so the owners report it as lost.
+    fn add_placeholders(&self, base: Timestamp, entries: &mut Clock) {
+        for range in self.peers.emptied_since(base) {
+            let writer = Writer {
+                range,
+                member: self.peers.own(),
+                generation: Generation::OF_BASE,
+            };
+            entries.raise(writer, base);
+        }
+    }
+
+    /// Returns the stable entries whose writers have ended, unless all of this replica's slots cover
+    /// them. The stable watermark proves only that the writes of running generations have survived.
+    fn unchecked(&self, clock: &Clock) -> Clock {
+        let mut unchecked = Clock::default();
+        for (writer, timestamp) in clock.iter() {
+            let run = NodeIdentity {
+                member: writer.member,
+                generation: writer.generation,
+            };
+            let applied = |it: &RangeState| {
+                it.coverage
+                    .clock
+                    .get(&writer)
+                    .max(it.history.untracked_upto)
+            };
+            if timestamp <= self.stable.highest()
+                && self.peers.cluster().has_ended(run)
+                && self.slots.assigned().iter().map(applied).min() < Some(timestamp)
+            {
+                unchecked.raise(writer, timestamp);
+            }
+        }
+        unchecked
     }
 
     /// Returns the writes that all owned slots have: their least clock, and their least watermark

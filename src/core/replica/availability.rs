@@ -7,23 +7,23 @@ use super::held_slots::HeldSlots;
 use super::peers::Peers;
 use super::stable_clocks::StableClocks;
 use crate::core::Millis;
-use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::metadata::waiver::Waiver;
+use crate::core::write::Dependencies;
 
-/// Returns the entries of a request's `clock` that the request should not wait for.
+/// Returns the part of a request's `deps` that the request should not wait for.
 pub(super) fn waiver(
     peers: &Peers,
     slots: &HeldSlots,
     stable_clocks: &StableClocks,
     stable: &Watermark,
-    clock: &Clock,
+    deps: &Dependencies,
     now: Millis,
 ) -> Waiver {
     let mut waiver = Waiver::default();
-    for (writer, timestamp) in clock.iter() {
+    for (writer, timestamp) in deps.clock.iter() {
         // No owner waits for a write behind the stable watermark: it is there, or lost.
         let is_decided = peers.has_passed(stable, &WriteId { timestamp, writer });
         if is_decided || peers.is_up(writer.member) {
@@ -31,11 +31,32 @@ pub(super) fn waiver(
         }
         let available = last_available(peers, slots, stable_clocks, writer, now);
         if available < timestamp {
-            waiver.missing.raise(writer, timestamp);
-            waiver.available.raise(writer, available);
+            waiver.missing.clock.raise(writer, timestamp);
+            waiver.available.clock.raise(writer, available);
         }
     }
+    if deps.base > stable.highest() && is_base_out_of_reach(peers, slots, deps.base, now) {
+        waiver.missing.base = deps.base;
+        waiver.available.base = stable.highest();
+    }
     waiver
+}
+
+/// True if `base` stems from absent members that have stopped waiting for the reachable ones. Some
+/// reachable owner has then not reached it, and none can pass it on by a repair.
+fn is_base_out_of_reach(peers: &Peers, slots: &HeldSlots, base: Timestamp, now: Millis) -> bool {
+    let states = || {
+        let up = peers
+            .reachable(now)
+            .filter(|it| peers.is_up(it.latest.from.member));
+        let reported = up.flat_map(|it| &it.latest.report.range_states);
+        reported
+            .chain(slots.assigned().iter())
+            .filter(|it| it.bootstrapped)
+    };
+    (peers.held_back_by().is_some() || peers.cluster().away_members().next().is_some())
+        && states().any(|it| it.coverage.watermark.highest() < base)
+        && states().all(|it| it.gc_horizon.highest() < base)
 }
 
 /// Returns the last write of `writer` that this replica has, or that a reachable peer reports.

@@ -6,6 +6,7 @@ use super::checkpoint::ReplicaCheckpoint;
 use super::event::{Continuation, Replies};
 use crate::core::Millis;
 use crate::core::clock::wall_time::WallTime;
+use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::MapId;
@@ -157,4 +158,6 @@ pub struct TickReport {
     pub is_at_tombstone_limit: bool,
     /// For how long each recipient of this node's pushes has lacked a write.
     pub lags_ms: BTreeMap<Member, Millis>,
+    /// The time of each shard's latest loss of data, by the monotonic clock.
+    pub data_losses: BTreeMap<ShardId, Millis>,
 }

@@ -11,7 +11,7 @@ use crate::core::Millis;
 use crate::core::clock::range_state::RangeStates;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Generation, Member, WriteId};
+use crate::core::id::writer::{Generation, Member, ShardRange, WriteId};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::sharding::slots::SlotSet;
@@ -120,10 +120,14 @@ impl Peers {
             .closed_and_covered(self.own.member, closed, assigned, &self.cluster)
     }
 
-    /// Raises and returns the stable watermark, given this node's watermark and latest origin.
-    pub(super) fn raise_stable(&mut self, watermark: &Watermark, origin: Timestamp) -> &Watermark {
+    /// Raises and returns the stable watermark, given this node's watermark and slots.
+    pub(super) fn raise_stable(
+        &mut self,
+        watermark: &Watermark,
+        assigned: &RangeStates,
+    ) -> &Watermark {
         self.stability
-            .stable(self.own.member, watermark, origin, &self.cluster)
+            .stable(self.own.member, watermark, assigned, &self.cluster)
     }
 }
 
@@ -258,6 +262,17 @@ impl Peers {
     pub(super) fn slowest_reachable_clock_ms(&self, own_ms: u64, now: Millis) -> u64 {
         let clocks = self.reachable(now).map(|peer| peer.latest.report.wall_ms);
         clocks.fold(own_ms, u64::min)
+    }
+
+    /// Returns the ranges of the active map with slots that have started empty at or after `time`.
+    pub(super) fn emptied_since(&self, time: Timestamp) -> impl Iterator<Item = ShardRange> {
+        self.stability.emptied_since(time).flat_map(|slots| {
+            let map = self.cluster.active_map();
+            let ranges = map
+                .shards()
+                .filter_map(|it| ShardRange::new(it, map.shard_count()));
+            ranges.filter(|range| slots.intersects_range(*range))
+        })
     }
 
     /// Returns the highest watermark in `assigned` or in any report.

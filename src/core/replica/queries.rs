@@ -12,7 +12,6 @@ use super::short_wait::ShortWait;
 use super::stability::PeerReports;
 use super::{Replica, availability, member_progress};
 use crate::core::Millis;
-use crate::core::clock::Clock;
 use crate::core::clock::range_state::{RangeState, RangeStates};
 use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::clock::watermark::Watermark;
@@ -58,6 +57,7 @@ impl Replica {
             slots: &self.slots,
             writer: &self.writer,
             stable: self.stable(),
+            shared: self.retention.shared(&self.watermarks),
         }
     }
 
@@ -72,14 +72,14 @@ impl Replica {
         rule.duration_ms(missing)
     }
 
-    /// Returns the entries of a request's `clock` that the request should not wait for.
-    pub fn waiver(&self, clock: &Clock, now: Millis) -> Waiver {
+    /// Returns the part of a request's `deps` that the request should not wait for.
+    pub fn waiver(&self, deps: &Dependencies, now: Millis) -> Waiver {
         availability::waiver(
             &self.peers,
             &self.slots,
             &self.stable_clocks,
             self.stable(),
-            clock,
+            deps,
             now,
         )
     }
@@ -120,6 +120,7 @@ impl Replica {
             now: self.expiry_time(wall),
             time_limit: self.time.time_limit(wall),
             stable: self.stable().clone(),
+            shared: self.retention.shared(&self.watermarks).clone(),
             merge_mark: self
                 .merging
                 .marks()

@@ -10,10 +10,12 @@
 //! before the *cut*: the last time that it was in the view, or else the time of its forgetting.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::peers::Peers;
 use super::watermarks::Watermarks;
 use crate::core::Millis;
+use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
@@ -31,6 +33,8 @@ pub(super) struct Retention {
     last_in_view: BTreeMap<Member, Timestamp>,
     /// The latest cut of the absences for which tombstones are being kept, if there is one.
     cut: Option<Timestamp>,
+    /// The last stable watermark from before those absences; empty if they predate this run.
+    stable_before_cut: Arc<Watermark>,
 }
 
 impl Retention {
@@ -39,6 +43,7 @@ impl Retention {
             keep_deletes_until: Timestamp::MAX,
             last_in_view: BTreeMap::new(),
             cut: None,
+            stable_before_cut: Arc::default(),
         }
     }
 
@@ -73,6 +78,14 @@ impl Retention {
         self.cut
     }
 
+    /// Returns the part of the stable watermark that holds for the absent members too.
+    pub(super) fn shared<'a>(&'a self, watermarks: &'a Watermarks) -> &'a Arc<Watermark> {
+        match self.cut {
+            Some(_) => &self.stable_before_cut,
+            None => watermarks.stable(),
+        }
+    }
+
     /// Returns whether the store must keep the deletes.
     pub(super) fn decide(
         &mut self,
@@ -89,12 +102,14 @@ impl Retention {
         let present = Timestamp::from_ms(peers.slowest_reachable_clock_ms(wall_ms, now));
         self.keep_deletes_until =
             (self.keep_deletes_until).min(present.max(watermarks.closed_timestamp()));
-        if watermarks.stable_upto(peers.cluster()) <= self.keep_deletes_until {
+        let retention = if watermarks.stable_upto(peers.cluster()) <= self.keep_deletes_until {
             DeleteRetention::AwaitingWatermark
         } else {
             self.cut = None;
             DeleteRetention::Unneeded
-        }
+        };
+        self.stable_before_cut = self.shared(watermarks).clone();
+        retention
     }
 }
 

@@ -23,6 +23,10 @@ pub struct StabilityTracker {
     peers: BTreeMap<Member, PeerReports>,
     /// The stable watermark: the least watermark of all members. It never decreases.
     stable: Watermark,
+    /// The latest origin in any report, for which `origins` was computed.
+    latest_origin: Timestamp,
+    /// All slots of the cluster, grouped by their origins in ascending order.
+    origins: Vec<(Timestamp, SlotSet)>,
     /// The slots that the last call of `set_held_slots` has named.
     held_slots: SlotSet,
     /// The peers whose latest report names any of `held_slots`.
@@ -196,13 +200,13 @@ impl StabilityTracker {
     /// A peer's watermark counts only once this node awaits none of the writes that came with it.
     /// One of them may be a touch of a key that would otherwise be collected.
     ///
-    /// It waits until it can pass `origin` and the origins of the peers' slots. A client's `base`
+    /// It waits until it can pass the origins of all members' slots. A client's `base`
     /// comes from it, and would otherwise be taken for one from before those slots started empty.
     pub fn stable(
         &mut self,
         own: Member,
         watermark: &Watermark,
-        mut origin: Timestamp,
+        own_states: &RangeStates,
         cluster: &ClusterState,
     ) -> &Watermark {
         let mut least = watermark.clone();
@@ -218,13 +222,32 @@ impl StabilityTracker {
                 (states.iter().flat_map(RangeState::unstable_writes)).all(is_passed);
             let counted = if has_passed_all { agreed } else { covered };
             least = least.meet(&counted.report.watermark);
-            let origins = states.iter().map(|it| it.history.origin);
-            origin = origins.fold(origin, Timestamp::max);
+        }
+        let agreed = self.peers.values().filter_map(|it| it.agreed.as_ref());
+        let reported = agreed.flat_map(|it| &it.report.range_states);
+        let states: Vec<&RangeState> = reported.chain(own_states.iter()).collect();
+        let origin = states
+            .iter()
+            .map(|it| it.history.origin)
+            .max()
+            .unwrap_or_default();
+        if std::mem::replace(&mut self.latest_origin, origin) != origin {
+            self.origins = slots_by_origin(states);
         }
         if least.highest() > origin {
             self.stable.merge(&least);
         }
         &self.stable
+    }
+
+    /// Returns the groups of slots, in any shard, that have started empty at or after `time`.
+    pub fn emptied_since(&self, time: Timestamp) -> impl Iterator<Item = &SlotSet> {
+        let later = self
+            .origins
+            .iter()
+            .rev()
+            .take_while(move |(origin, _)| *origin >= time);
+        later.map(|(_, slots)| slots)
     }
 
     /// Returns the highest watermark of any slot, in `own` or in the peers' latest reports. No
@@ -287,6 +310,22 @@ impl PeerReports {
         }
         self.covered_upto
     }
+}
+
+/// Groups slots by their origins. Of several holders of a slot, the earliest counts.
+fn slots_by_origin(mut states: Vec<&RangeState>) -> Vec<(Timestamp, SlotSet)> {
+    states.retain(|it| it.history.origin > Timestamp::ZERO);
+    states.sort_by_key(|it| it.history.origin);
+    let mut dated = SlotSet::empty();
+    let mut groups = Vec::new();
+    for state in states {
+        let slots = state.slots.difference(&dated);
+        if !slots.is_empty() {
+            dated = dated.union(&slots);
+            groups.push((state.history.origin, slots));
+        }
+    }
+    groups
 }
 
 /// True if the range states `ours` include every write of `theirs`. Compares only the slots that
@@ -425,7 +464,7 @@ mod tests {
                 .stable(
                     member(1),
                     &watermark(900),
-                    Timestamp::ZERO,
+                    &RangeStates::default(),
                     replica.cluster(),
                 )
                 .clone()

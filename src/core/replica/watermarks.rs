@@ -92,8 +92,7 @@ impl Watermarks {
 
     fn raise_stable(&mut self, peers: &mut Peers, slots: &HeldSlots) {
         let watermark = self.watermark(peers, slots);
-        let origins = slots.assigned().iter().map(|it| it.history.origin);
-        let stable = peers.raise_stable(&watermark, origins.max().unwrap_or_default());
+        let stable = peers.raise_stable(&watermark, slots.assigned());
         if *stable != *self.stable {
             self.stable = Arc::new(stable.clone());
         }

@@ -113,8 +113,9 @@ impl StoreUsage<'_> {
             return FreeBytes::of(limits.bytes.saturating_sub(owned));
         }
         // Each further evictable key would become a tombstone that takes the room of other keys.
+        // The margin above the budget covers the seconds that the cluster takes to forget.
         let is_clogged = self.is_collection_held_back
-            && self.budgeted().bytes >= self.tombstone_bytes_max(limits);
+            && self.budgeted().bytes >= self.tombstone_bytes_max(limits) / 2 * 3;
         let ceiling = if is_clogged {
             0
         } else {
@@ -162,11 +163,11 @@ impl StoreUsage<'_> {
         }
     }
 
-    /// Returns half of the bytes that lasting values leave free, but at least a sixteenth of the
-    /// limit.
+    /// Returns a third of the bytes that lasting values leave free, but at least a sixteenth of the
+    /// limit. A heal unites the tombstones of two sides, and must still leave room for writes.
     fn tombstone_bytes_max(&self, limits: StoreLimits) -> u64 {
         let values = self.lasting_bytes();
-        (limits.bytes.saturating_sub(values) / 2).max(limits.bytes.div_ceil(16))
+        (limits.bytes.saturating_sub(values) / 3).max(limits.bytes.div_ceil(16))
     }
 }
 

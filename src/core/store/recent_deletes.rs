@@ -81,6 +81,14 @@ impl RecentDeletes {
         (since >= self.complete_after).then(|| later.map(|entry| &entry.key))
     }
 
+    /// Returns each key with the time of its delete or expiry, starting with the last one recorded.
+    pub fn newest_first(&self) -> impl Iterator<Item = (&Key, Timestamp)> {
+        self.entries
+            .iter()
+            .rev()
+            .map(|it| (&it.key, it.absent_from))
+    }
+
     /// Records that tombstones at or below `horizon` may have been collected without an entry.
     pub fn mark_incomplete_upto(&mut self, horizon: Timestamp) {
         self.complete_after = self.complete_after.max(horizon);

@@ -42,6 +42,8 @@ pub struct FeedProgress {
     pub time_limit: Timestamp,
     /// The stable watermark, which shortens the metadata of events.
     pub stable: Arc<Watermark>,
+    /// The part of `stable` that holds for the members that are away too.
+    pub shared: Arc<Watermark>,
     /// The latest merge mark of any member; zero if old data has never returned.
     pub merge_mark: Timestamp,
     /// The GC horizon; zero while a merge is pending, because that can still change old keys.
@@ -170,6 +172,7 @@ impl Feed {
             cost: EXAMINED_COST,
             now: self.time_at(progress.now),
             stable: &progress.stable,
+            shared: &progress.shared,
             collected_upto: store.recent_deletes().collected_upto(),
             values: self.query.values,
         };
@@ -244,6 +247,7 @@ struct BatchBuilder<'a> {
     cost: usize,
     now: Timestamp,
     stable: &'a Watermark,
+    shared: &'a Watermark,
     collected_upto: Timestamp,
     values: bool,
 }
@@ -272,7 +276,7 @@ impl BatchBuilder<'_> {
             self.batch.sent.record(version, self.now);
             metadata.observe(version);
             metadata.timestamp = version.changed_at(self.now);
-            metadata.prune(self.stable, |_, _| false);
+            metadata.prune(self.stable, |it, at| at <= self.shared.get(&it.member));
         } else {
             // After a repair, the store can have collected tombstones above the stable watermark.
             let base = self.stable.highest().max(self.collected_upto);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use causet::core::clock::Clock;
 use causet::core::id::writer::WriteId;
 use causet::core::metadata::waiver::Waiver;
 use causet::core::write::Dependencies;
@@ -12,15 +11,15 @@ use super::fixtures::{id, write};
 use super::harness::Harness;
 use crate::support::in_virtual_time;
 
-fn clock(writes: &[WriteId]) -> Clock {
-    writes.iter().map(|it| (it.writer, it.timestamp)).collect()
+fn deps(writes: &[WriteId]) -> Dependencies {
+    Dependencies {
+        clock: writes.iter().map(|it| (it.writer, it.timestamp)).collect(),
+        ..Dependencies::default()
+    }
 }
 
 async fn waiver(node: &Harness, writes: &[WriteId]) -> Waiver {
-    let deps = Arc::new(Dependencies {
-        clock: clock(writes),
-        ..Dependencies::default()
-    });
+    let deps = Arc::new(deps(writes));
     node.actor.ask(|reply| ReadWaiver { deps, reply }).await
 }
 
@@ -35,8 +34,8 @@ fn only_writes_of_a_member_that_is_down_are_waived_down_to_what_an_owner_has() {
 
         node.set_down(&[3]).await;
         let lowered_to = |available| Waiver {
-            missing: clock(&[id(3, 5)]),
-            available: clock(&[available]),
+            missing: deps(&[id(3, 5)]),
+            available: deps(&[available]),
         };
         assert_eq!(waiver(&node, &sent).await, lowered_to(id(3, 1)));
         node.hear(2, &[id(3, 2)]).await;

@@ -25,6 +25,7 @@ fn progress(now_ms: u64) -> FeedProgress {
         now: at(now_ms),
         time_limit: Timestamp::MAX,
         stable: Arc::default(),
+        shared: Arc::default(),
         merge_mark: Timestamp::ZERO,
         horizon: Timestamp::ZERO,
         witnesses: [generation(1).into(); 2],

@@ -21,8 +21,9 @@ use std::time::Duration;
 
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::plan::Plan;
-use causet_simulator::run::{RunReport, run};
+use causet_simulator::run::run;
 use causet_simulator::shrink::shrink;
+use causet_simulator::site::simulation::SitePlan;
 use clap::Parser;
 
 #[global_allocator]
@@ -48,6 +49,9 @@ struct Arguments {
     seconds: Option<u64>,
     #[command(flatten)]
     kind: PlanKind,
+    /// Run a web site in two regions with tiny budgets, and judge it by what its users expect
+    #[arg(long, conflicts_with = "PlanKind")]
+    site: bool,
     /// Stop at the first seed that fails
     #[arg(long)]
     first: bool,
@@ -223,9 +227,33 @@ fn main() -> ExitCode {
         .format_timestamp(None)
         .init();
     match arguments.seed {
+        Some(seed) if arguments.site => replay_site(seed),
         Some(seed) => replay(&arguments, seed),
         None => run_all(&arguments),
     }
+}
+
+fn replay_site(seed: u64) -> ExitCode {
+    let plan = SitePlan::from_seed(seed);
+    let report = plan.run();
+    println!("{:#?}\n{plan:?}", report.counts);
+    if let Some(violation) = report.violations.first() {
+        println!("{}: {}", violation.name, violation.text);
+        return ExitCode::FAILURE;
+    }
+    println!("seed {seed}: no violations");
+    ExitCode::SUCCESS
+}
+
+fn run_one(arguments: &Arguments, seed: u64) -> BatchSummary {
+    let mut result = BatchSummary::default();
+    if arguments.site {
+        result.add_report(seed, SitePlan::from_seed(seed).run());
+    } else {
+        let plan = arguments.kind.plan(seed);
+        result.add(&plan, run(&plan));
+    }
+    result
 }
 
 fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
@@ -299,7 +327,7 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     let next = AtomicU64::new(arguments.from);
     let stop = AtomicBool::new(false);
     let end = arguments.from + arguments.seeds;
-    let (done, reports) = mpsc::channel::<(Plan, RunReport)>();
+    let (done, reports) = mpsc::channel();
     let started = tokio::time::Instant::now();
     let mut batch = BatchSummary::default();
     std::thread::scope(|scope| {
@@ -313,9 +341,7 @@ fn run_all(arguments: &Arguments) -> ExitCode {
                     if seed >= end {
                         break;
                     }
-                    let plan = arguments.kind.plan(seed);
-                    let report = run(&plan);
-                    if done.send((plan, report)).is_err() {
+                    if done.send(run_one(arguments, seed)).is_err() {
                         break;
                     }
                 }
@@ -323,9 +349,9 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         }
         drop(done);
         let mut reported = Duration::ZERO;
-        for (plan, report) in reports {
-            report_failure(&plan, &report, &arguments.kind.flags());
-            batch.add(&plan, report);
+        for result in reports {
+            report_failures(&result, arguments);
+            batch.merge(result);
             let elapsed = started.elapsed();
             if elapsed > reported + Duration::from_secs(10) {
                 reported = elapsed;
@@ -337,14 +363,21 @@ fn run_all(arguments: &Arguments) -> ExitCode {
             }
         }
     });
-    finish(&batch, started.elapsed(), threads)
+    let gaps = if arguments.site {
+        batch.site_coverage_gaps()
+    } else {
+        batch.coverage_gaps()
+    };
+    finish(&batch, &gaps, started.elapsed(), threads)
 }
 
-fn report_failure(plan: &Plan, report: &RunReport, flags: &str) {
-    if let Some(violation) = report.violations.first() {
-        println!("seed {}: {}", plan.seed, violation.name);
-        println!("  {}", violation.text.replace('\n', "\n  "));
-        println!("  replay: cargo simulate --seed {}{flags}", plan.seed);
+fn report_failures(result: &BatchSummary, arguments: &Arguments) {
+    let site = if arguments.site { " --site" } else { "" };
+    let flags = arguments.kind.flags();
+    for (seed, violations) in &result.failures {
+        println!("seed {seed}: {}", violations[0].name);
+        println!("  {}", violations[0].text.replace('\n', "\n  "));
+        println!("  replay: cargo simulate --seed {seed}{site}{flags}");
     }
 }
 
@@ -365,15 +398,14 @@ fn progress(batch: &BatchSummary, elapsed: Duration, total: u64) {
     let _ = std::io::stdout().flush();
 }
 
-fn finish(batch: &BatchSummary, elapsed: Duration, threads: usize) -> ExitCode {
+fn finish(batch: &BatchSummary, gaps: &[String], elapsed: Duration, threads: usize) -> ExitCode {
     progress(batch, elapsed, batch.seeds);
     println!("on {threads} threads; events:");
     for (name, count) in batch.kinds.iter().chain(&batch.counts) {
         println!("  {count:>12}  {name}");
     }
     write_summary(batch);
-    let gaps = batch.coverage_gaps();
-    for name in &gaps {
+    for name in gaps {
         println!("not covered, because it never occurred: {name}");
     }
     if batch.failures.is_empty() && gaps.is_empty() {

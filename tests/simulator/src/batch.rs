@@ -91,6 +91,18 @@ const PATCH_EVENTS: [&str; 8] = [
     "increments erased by a concurrent reset",
 ];
 
+/// Events that must occur in a batch of sites.
+const SITE_EVENTS: [&str; 8] = [
+    "members_forgotten reason=\"room\"",
+    "merges",
+    "evictions",
+    "late_evictions",
+    "logins extended",
+    "contested logouts",
+    "cache hits",
+    "flagged answers",
+];
+
 /// The totals of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct BatchSummary {
@@ -113,18 +125,23 @@ pub struct BatchSummary {
 impl BatchSummary {
     /// Adds the result of one run.
     pub fn add(&mut self, plan: &Plan, report: RunReport) {
-        self.seeds += 1;
         self.watchers += plan.watchers.len();
         self.patch_requests += plan.patch_requests.len();
+        for kind in &plan.kinds {
+            *self.kinds.entry(format!("{kind:?}")).or_default() += 1;
+        }
+        self.add_report(plan.seed, report);
+    }
+
+    /// Adds the result of a run without a [`Plan`], such as that of a site.
+    pub fn add_report(&mut self, seed: u64, report: RunReport) {
+        self.seeds += 1;
         self.simulated_ms += report.simulated_ms;
         for (name, value) in report.counts {
             *self.counts.entry(name).or_default() += value;
         }
-        for kind in &plan.kinds {
-            *self.kinds.entry(format!("{kind:?}")).or_default() += 1;
-        }
         if !report.violations.is_empty() {
-            self.failures.insert(plan.seed, report.violations);
+            self.failures.insert(seed, report.violations);
         }
     }
 
@@ -141,6 +158,16 @@ impl BatchSummary {
             *self.kinds.entry(name).or_default() += value;
         }
         self.failures.extend(other.failures);
+    }
+
+    /// Like [`Self::coverage_gaps`], for a batch of sites.
+    pub fn site_coverage_gaps(&self) -> Vec<String> {
+        let gaps = SITE_EVENTS.into_iter().filter(|name| self.lacks(name));
+        gaps.map(str::to_owned).collect()
+    }
+
+    fn lacks(&self, event: &str) -> bool {
+        self.counts.get(event).is_none_or(|count| *count == 0)
     }
 
     /// Returns the names of the required events and fault kinds that never occurred in the batch.
@@ -171,7 +198,7 @@ impl BatchSummary {
         if self.patch_requests > 0 {
             events.extend(PATCH_EVENTS);
         }
-        events.retain(|name| self.counts.get(*name).is_none_or(|count| *count == 0));
+        events.retain(|name| self.lacks(name));
         kinds.retain(|kind| !occurred(kind));
         let kinds: BTreeSet<String> = kinds.iter().map(|kind| format!("{kind:?}")).collect();
         events.into_iter().map(str::to_owned).chain(kinds).collect()

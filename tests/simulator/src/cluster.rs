@@ -13,7 +13,7 @@ use causet::core::wire::link::VersionRange;
 use causet::messages::causality::DigestReport;
 use causet::messages::write_tap::WriteTap;
 use causet::node::{Environment, Node};
-use causet::service::{NodeHandle, ServiceError};
+use causet::service::{NodeHandle, ServiceError, admin, catch_up};
 use causet::time::WallClock;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -312,6 +312,12 @@ impl Cluster {
     pub fn metrics(&self) -> Vec<String> {
         self.processes().map(NodeHandle::metrics_text).collect()
     }
+}
+
+/// True if `/ready?caught-up` passes.
+pub(super) async fn has_caught_up(handle: &NodeHandle) -> bool {
+    admin::check_ready(handle).await.is_ok()
+        && matches!(catch_up::awaited_members(handle).await, Ok(None))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! also has those whose clients got no response.
 
 use std::cell::{Ref, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use causet::core::clock::wall_time::WallTime;
@@ -136,6 +137,7 @@ pub(super) struct Ledger {
     writes: RefCell<Vec<RecordedWrite>>,
     reads: RefCell<Vec<RecordedRead>>,
     late_evictions: RefCell<Vec<(u64, LateEviction)>>,
+    collections: RefCell<BTreeMap<Key, BTreeSet<u64>>>,
 }
 
 impl WriteTap for Ledger {
@@ -148,6 +150,13 @@ impl WriteTap for Ledger {
             }
             TapEvent::LateEviction(it) => {
                 self.late_evictions.borrow_mut().push((at_ms, it.clone()));
+            }
+            TapEvent::Collected(key, ended) => {
+                let mut collections = self.collections.borrow_mut();
+                collections
+                    .entry(key.clone())
+                    .or_default()
+                    .insert(ended.ms());
             }
             TapEvent::Read(key, wall) => {
                 let key = key.cloned();
@@ -166,12 +175,22 @@ impl Ledger {
             writes: RefCell::default(),
             reads: RefCell::default(),
             late_evictions: RefCell::default(),
+            collections: RefCell::default(),
         }
     }
 
     /// Returns the evictions that repairs have made so far, with their virtual times.
     pub(super) fn late_evictions(&self) -> Vec<(u64, LateEviction)> {
         self.late_evictions.borrow().clone()
+    }
+
+    /// Returns the wall times at which the parts of a key had ended that any replica has collected.
+    pub(super) fn collected_ends_ms(&self, key: &Key) -> BTreeSet<u64> {
+        self.collections
+            .borrow()
+            .get(key)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Returns the reads so far, in their order.

@@ -26,6 +26,7 @@ mod reach;
 pub mod run;
 mod samples;
 pub mod shrink;
+pub mod site;
 pub mod steady;
 #[cfg(test)]
 mod testing;

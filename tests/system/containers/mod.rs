@@ -12,11 +12,13 @@
 
 mod cluster;
 pub(crate) mod docker;
+mod drill;
 pub(crate) mod image;
 mod lost_writes;
 mod membership;
 mod overload;
 mod partition;
+mod project;
 mod restart;
 mod secured;
 mod shards;

@@ -5,6 +5,8 @@
 //! forgot each other, they might never make contact again. To prevent this, a node probes one
 //! forgotten address in each round. It skips the addresses that an operator has forgotten.
 
+use std::cmp::Ordering;
+
 use super::peer::PeerRecord;
 use super::{
     ForgetBlocker, ForgetReason, Membership, MembershipEffect, MembershipEvent, RemoveOutcome,
@@ -64,9 +66,13 @@ impl Membership {
         if !self.may_forget() {
             self.forget_delay_start = now;
         }
+        if !self.is_on_larger_side() {
+            self.outnumbered_at = now;
+        }
+        let allowed_ms = now - self.forget_delay_start.max(self.outnumbered_at);
         // When a partition heals, members return one by one. The first to return may complete a
         // majority, which must not forget the others just before they return too.
-        if after == 0 || now - self.forget_delay_start < after.min(FORGET_STAGGER_MS) {
+        if after == 0 || allowed_ms < after.min(FORGET_STAGGER_MS) {
             return Vec::new();
         }
         let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
@@ -126,25 +132,36 @@ impl Membership {
     }
 
     /// True if this node may forget members without an operator's request. The node must be a
-    /// member, be in the view, and have its initial data and a working disk. It must also be on the
-    /// larger side of any partition. Of equal sides, that with the lowest address counts as larger.
+    /// member, be in the view, and have its initial data and a working disk. At least half of the
+    /// members must be up, so that either of two equal regions can run alone.
     fn may_forget(&self) -> bool {
         let own = Member::new(self.own_address);
-        let members: Vec<(Member, bool)> = self
-            .cluster
-            .members()
-            .map(|member| (member, member == own || self.is_up(member)))
-            .collect();
-        let all = members.len();
-        let up = members.iter().filter(|(_, up)| *up).count();
-        let has_lowest_address = members.first().is_some_and(|(_, up)| *up);
-        let is_majority = 2 * up > all || (2 * up == all && has_lowest_address);
-        is_majority
+        self.compare_with_half().is_ge()
             && self.bootstrapped
             && !self.is_disk_hung
             && !self.left
             && !self.is_removed()
             && self.cluster.is_member(own)
+    }
+
+    /// True if most members are up, or the half with the lowest address. Mere age is no reason for
+    /// two sides to forget each other, so it needs this too.
+    fn is_on_larger_side(&self) -> bool {
+        let lowest = self.cluster.members().next();
+        match self.compare_with_half() {
+            Ordering::Equal => lowest.is_some_and(|it| self.is_on_own_side(it)),
+            unequal => unequal.is_gt(),
+        }
+    }
+
+    /// Compares the number of members that are up with half of all members.
+    fn compare_with_half(&self) -> Ordering {
+        let up = self.cluster.members().filter(|it| self.is_on_own_side(*it));
+        (2 * up.count()).cmp(&self.cluster.members().count())
+    }
+
+    fn is_on_own_side(&self, member: Member) -> bool {
+        member.address() == self.own_address || self.is_up(member)
     }
 
     pub(super) fn is_up(&self, member: Member) -> bool {

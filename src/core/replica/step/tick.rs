@@ -63,6 +63,10 @@ impl<R: Replies> Step<'_, R> {
             held_back_by,
             is_at_tombstone_limit: blocked_ms.is_some(),
             lags_ms: self.replica.measure_lags(recipients, wall.ms, now),
+            data_losses: self
+                .replica
+                .data_losses
+                .by_shard(self.replica.cluster().active_map()),
         };
         self.report(Observation::Ticked(Box::new(report)));
         self.notify_gate(GateNotice::Tick, Remainder::EndWaits);

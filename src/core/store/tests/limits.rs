@@ -8,13 +8,13 @@ fn limits(bytes: usize) -> StoreLimits {
 }
 
 #[test]
-fn tombstones_get_half_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit() {
+fn tombstones_get_a_third_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit() {
     let mut store = Store::default();
     let tombstone = weight(&delete(1, 1, 1));
     let value = weight(&put(2, 1, 2));
     store.apply_all(vec![delete(1, 1, 1), put(2, 1, 2)]);
-    assert!(store.usage().is_crowded(limits(value + 2 * tombstone)));
-    assert!(!store.usage().is_crowded(limits(value + 2 * tombstone + 2)));
+    assert!(store.usage().is_crowded(limits(value + 3 * tombstone)));
+    assert!(!store.usage().is_crowded(limits(value + 3 * tombstone + 3)));
     store.apply_all((3..30).map(|key| put(key, 1, key)).collect());
     assert!(store.usage().is_crowded(limits(16 * tombstone)));
     assert!(!store.usage().is_crowded(limits(17 * tombstone)));
@@ -24,7 +24,7 @@ fn tombstones_get_half_of_the_free_bytes_and_at_least_a_sixteenth_of_the_limit()
 fn retained_deletes_get_half_of_the_bytes_of_the_budget() {
     let mut store = Store::default();
     store.apply_all((1..10).map(|key| delete(key, 1, key)).collect());
-    let limits = limits(8 * weight(&delete(1, 1, 1)));
+    let limits = limits(12 * weight(&delete(1, 1, 1)));
     let mut collect = |upto| {
         store
             .collect_garbage(&bounds(upto, DeleteRetention::MemberAway), limits)

@@ -32,6 +32,7 @@ fn stable_dependencies_become_a_base_and_the_response_stays_the_same() {
     };
     assert_eq!(*pruned.deps, expected);
     let admission = Admission {
+        shared: Arc::new(stable.clone()),
         stable: Arc::new(stable),
         ..Admission::default()
     };

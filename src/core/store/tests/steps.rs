@@ -233,6 +233,7 @@ fn the_update_of_many_feeds_after_changes_and_expiries() {
         now,
         time_limit: Timestamp::MAX,
         stable: Arc::default(),
+        shared: Arc::default(),
         merge_mark: Timestamp::ZERO,
         horizon: Timestamp::ZERO,
         witnesses: [writer(1).generation.into(); 2],

@@ -122,10 +122,18 @@ fn writes_go_on_in_the_half_that_has_the_lowest_address() {
 }
 
 #[test]
-fn the_other_half_removes_expired_values_but_leaves_forgetting_to_the_operator() {
+fn writes_go_on_in_the_other_half() {
     let mut cluster = four_nodes(TWO_ZONES);
-    let down = cluster.names_of(&[0, 1]);
-    let mut survivors = Survivors::of(&mut cluster, 2..4);
+    Survivors::of(&mut cluster, 2..4).write_percent(115, 0);
+    await_problem(&cluster[2], &["zone east"]);
+}
+
+#[test]
+fn a_minority_removes_expired_values_but_leaves_forgetting_to_the_operator() {
+    let zones = ["east", "east", "east", "west", "west"];
+    let mut cluster = start(zones.map(|_| limited_node(STORE_MAX_BYTES)), &zones);
+    let down = cluster.names_of(&[0, 1, 2]);
+    let mut survivors = Survivors::of(&mut cluster, 3..5);
     let node = survivors.nodes[0];
     survivors.write_percent(150, 1_800);
     await_problem(node, &["zone east"]);
@@ -145,7 +153,7 @@ fn the_other_half_removes_expired_values_but_leaves_forgetting_to_the_operator()
     until_slowly("the tombstones are collected", || {
         survivors.largest_store() == 0
     });
-    assert!(forget_decisions(&cluster, &[2, 3]) < 1.0);
+    assert!(forget_decisions(&cluster, &[3, 4]) < 1.0);
 }
 
 /// Writes values of `limit` bytes in total to each shard. Their tombstones take a quarter of

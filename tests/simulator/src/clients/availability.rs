@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causet::checker::OperationId;
+use causet::core::id::timestamp::Timestamp;
 use causet::core::metadata::waiver::Waiver;
 use causet::core::wire::forward::KvsResponse;
 
@@ -47,8 +48,10 @@ impl Clients {
     /// Returns the latest operations among `parents` and their causes that need no waived write.
     pub(super) fn unwaived(&self, parents: &[OperationId], waiver: &Waiver) -> Vec<OperationId> {
         let is_available = |id: &OperationId| {
-            let mut writers = waiver.missing.iter().map(|(writer, _)| writer);
-            writers.all(|it| self.needs[id].clock.get(&it) <= waiver.available.get(&it))
+            let mut writers = waiver.missing.clock.iter().map(|(writer, _)| writer);
+            writers.all(|it| self.needs[id].clock.get(&it) <= waiver.available.clock.get(&it))
+                && (waiver.missing.base == Timestamp::ZERO
+                    || self.needs[id].base <= waiver.available.base)
         };
         let mut open = parents.to_vec();
         let mut visited = BTreeSet::new();

@@ -48,7 +48,11 @@ impl Ends<'_> {
         let ends = older.map(|it| with_version(Some(it))).reduce(Deadline::or);
         // A late patch may arrive after the version was collected. So may one that a node has made
         // before its merge.
-        let has_ended = |it: &&Write| self.of_version(it).earliest_ms <= write.id.timestamp.ms();
+        let has_ended = |it: &&Write| {
+            write
+                .excuses
+                .was_collected(self.of_version(it).earliest_ms..=write.id.timestamp.ms())
+        };
         let may_be_collected = !write.excuses.separations.is_empty()
             || write.excuses.may_be_late && self.versions.iter().any(has_ended);
         match ends {
@@ -99,21 +103,78 @@ impl Ends<'_> {
                 touch.deadline
             };
             let may_be_erased = |it: &&Write| touch.id < it.id && it.id < write.id;
-            // In a merge, the life may have been collected before it met the touch, or the lease
-            // before it met the write.
-            let had_ended = ends.earliest_ms <= touch.id.timestamp.ms()
-                || touch.deadline.earliest_ms <= write.id.timestamp.ms();
-            let may_be_too_late = !touch.excuses.separations.is_empty()
-                || !write.excuses.separations.is_empty()
-                || touch.excuses.may_be_late && had_ended;
             ends = if self.versions.iter().any(may_be_erased) {
                 ends.or(new).or(own)
-            } else if *is_required && !may_be_too_late {
+            } else if *is_required && !may_be_too_late(touch, write, ends) {
                 new
             } else {
                 ends.or(new)
             };
         }
         ends
+    }
+}
+
+/// True if a merge may have kept `touch` from extending `write`, which otherwise `ends` then. Some
+/// replica must have collected the life under that deadline, or the lease before it met the write.
+fn may_be_too_late(touch: &Write, write: &Write, ends: Deadline) -> bool {
+    let excuses = &touch.excuses;
+    let touched_ms = touch.id.timestamp.ms();
+    let is_separated = |it: &Write| !it.excuses.separations.is_empty();
+    let misses_life = is_separated(touch)
+        || is_separated(write)
+        || excuses.may_be_late && ends.earliest_ms <= touched_ms;
+    let misses_lease = is_separated(write)
+        || excuses.may_be_late && touch.deadline.earliest_ms <= write.id.timestamp.ms();
+    misses_life && excuses.was_collected(ends.earliest_ms..touch.deadline.latest_ms)
+        || misses_lease && excuses.was_collected(touched_ms..)
+}
+
+#[cfg(test)]
+mod tests {
+    use causet::core::id::timestamp::Timestamp;
+    use causet::core::id::writer::WriteId;
+
+    use super::super::parts::{Effect, patch_key};
+    use super::super::writes::Excuses;
+    use super::*;
+    use crate::plan::Edit;
+    use crate::testing::write_id;
+
+    fn write(at_ms: u64, deadline_ms: u64, collected_ends_ms: &[u64]) -> Write {
+        let id = WriteId {
+            timestamp: Timestamp::from_ms(at_ms),
+            ..write_id(1, 1)
+        };
+        Write {
+            request: 0,
+            is_eviction: false,
+            id,
+            key: patch_key(0),
+            at_ms,
+            effect: Effect::of(&Edit::Increment(0)),
+            deadline: Deadline {
+                earliest_ms: deadline_ms,
+                latest_ms: deadline_ms,
+            },
+            tag: None,
+            leases: Vec::new(),
+            dated: id,
+            excuses: Excuses {
+                may_be_late: true,
+                collected_ends_ms: collected_ends_ms.iter().copied().collect(),
+                ..Excuses::default()
+            },
+        }
+    }
+
+    #[test]
+    fn a_merge_excuses_a_touch_only_if_its_life_was_collected_under_the_old_deadline() {
+        let patch = write(10, 20, &[]);
+        let is_excused =
+            |ends: &[u64]| may_be_too_late(&write(25, 90, ends), &patch, patch.deadline);
+        assert!(is_excused(&[20]));
+        assert!(!is_excused(&[]));
+        assert!(!is_excused(&[5, 90]));
     }
 }

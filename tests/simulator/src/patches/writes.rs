@@ -2,6 +2,7 @@
 //! when each write may expire and which resets may erase it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 
 use causet::core::id::Key;
 use causet::core::id::timestamp::Timestamp;
@@ -32,6 +33,15 @@ pub(crate) struct Excuses {
     pub(crate) was_over_budget: bool,
     /// True if the run had a merge. A touch may then have met a key that was collected elsewhere.
     pub(crate) may_be_late: bool,
+    /// The times at which the parts of the key had ended that any replica has collected.
+    pub(crate) collected_ends_ms: BTreeSet<u64>,
+}
+
+impl Excuses {
+    /// True if a replica has collected a part of the key whose end was within `span_ms`.
+    pub(super) fn was_collected(&self, span_ms: impl RangeBounds<u64>) -> bool {
+        self.collected_ends_ms.iter().any(|it| span_ms.contains(it))
+    }
 }
 
 /// The bounds of the time at which the parts of a write expire.

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use causet::core::id::{Address, ShardId};
 use causet::core::sharding::map::ShardMap;
-use causet::service::{NodeHandle, Router, SharedPoll, admin, catch_up};
+use causet::service::{Router, SharedPoll, admin};
 use causet::time::WallClock;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
-use super::super::cluster::Cluster;
+use super::super::cluster::{Cluster, has_caught_up};
 use super::{Claim, Run};
 
 /// The pause between two attempts of a check that the operator waits for.
@@ -99,12 +99,6 @@ impl Run {
         }
         self.cluster.running().count() == self.cluster.addresses.len()
     }
-}
-
-/// True if `/ready?caught-up` passes.
-async fn has_caught_up(handle: &NodeHandle) -> bool {
-    admin::check_ready(handle).await.is_ok()
-        && matches!(catch_up::awaited_members(handle).await, Ok(None))
 }
 
 /// The fields of `GET /status` that the operator reads.

@@ -60,6 +60,7 @@ impl Run {
             separations: self.separations(write),
             was_over_budget: self.reach.was_over_budget(&write.id),
             may_be_late,
+            collected_ends_ms: self.ledger.collected_ends_ms(&write.key),
         });
         self.violations.extend(verdict.violations);
         let counts = verdict.counts.into_iter();

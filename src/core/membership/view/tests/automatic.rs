@@ -92,10 +92,22 @@ fn the_smaller_side_of_a_partition_forgets_no_member() {
 }
 
 #[test]
-fn of_two_equal_sides_only_the_one_with_the_lowest_address_forgets_the_other() {
+fn of_two_equal_sides_only_the_one_with_the_lowest_address_forgets_the_other_by_age() {
     let mut with_lowest = after_outage(&[2, 3, 4], &[2]);
     assert_eq!(forgets_by_age(&mut with_lowest, OVERDUE), view(&[3, 4]));
-    assert_blocked(&mut after_outage(&[0, 2, 3], &[2]), ForgetBlocker::Minority);
+    assert_eq!(
+        forgets_by_age(&mut after_outage(&[0, 2, 3], &[2]), OVERDUE),
+        []
+    );
+}
+
+#[test]
+fn at_the_tombstone_limit_either_half_forgets_the_other() {
+    for down in [[0, 3], [3, 4]] {
+        let mut node = after_outage(&[2, down[0], down[1]], &[2]);
+        assert_eq!(forgets_by_age(&mut node, 25_000), []);
+        assert_eq!(forgets_at_limit(&mut node, 5_000, 25_000), view(&down));
+    }
 }
 
 #[test]

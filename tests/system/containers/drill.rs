@@ -1,0 +1,179 @@
+//! The drill: a web site on 2 + 2 containers of 256 MiB, with disks and TLS, goes through cuts, the
+//! loss of each region and restarts. The load and the oracle are those of the simulator's sites.
+//!
+//! The short form has a small budget for tombstones. The long form has the default limits, and
+//! repeats the incidents for at least the given time:
+//!
+//! ```sh
+//! CAUSET_DRILL_MINUTES=20 cargo test --test system containers::drill:: -- --nocapture
+//! ```
+
+mod connections;
+mod machines;
+
+use std::collections::BTreeMap;
+use std::thread;
+
+use causet_simulator::site::Incident::{
+    AwaitForgetting, Cut, Heal, Lose, Reboot, Restore, Roll, Settle, Wait,
+};
+use causet_simulator::site::Region::{East, West};
+use causet_simulator::site::{Incident, Load, Operator, Region, Site, Situation, Timer};
+use causet_simulator::violation::Violation;
+use futures::executor::block_on;
+
+use self::machines::Containers;
+use super::number_from;
+
+/// The allocator's caches make a node's memory vary by less than this.
+const MEMORY_SLACK_MIB: u64 = 12;
+
+/// The size of a drill.
+struct Form {
+    sites: u64,
+    load: Load,
+    /// The time for which a region runs alone, after it has forgotten the other.
+    alone_ms: u64,
+    variables: &'static [(&'static str, &'static str)],
+}
+
+const LONG: Form = Form {
+    sites: 4,
+    load: Load {
+        users: 150,
+        login_ttl_ms: 30_000,
+        page_bytes_max: 20_000,
+        pause_ms: 5,
+        patience_ms: 60_000,
+        east_share: 0.5,
+    },
+    alone_ms: 120_000,
+    variables: &[],
+};
+
+const SHORT: Form = Form {
+    sites: 2,
+    load: Load {
+        users: 20,
+        login_ttl_ms: 12_000,
+        pause_ms: 20,
+        ..LONG.load
+    },
+    alone_ms: 6_000,
+    variables: &[
+        ("CAUSET_TOMBSTONES_MAX", "20"),
+        ("CAUSET_STORE_MAX_BYTES", "4000000"),
+        ("CAUSET_BODY_MAX_BYTES", "100000"),
+    ],
+};
+
+#[test]
+fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
+    let minutes = number_from("CAUSET_DRILL_MINUTES");
+    let form = if minutes.is_some() { LONG } else { SHORT };
+    let Some(machines) = Containers::launch(form.variables) else {
+        return;
+    };
+    let situation = &Situation::default();
+    let site = |seed| Site::new(machines.connections(), situation, form.load, seed);
+    let mut sites: Vec<_> = (0..form.sites).map(site).collect();
+    let mut drill = Drill {
+        operator: Operator {
+            machines,
+            situation,
+            patience_ms: 600_000,
+        },
+        alone_ms: form.alone_ms,
+    };
+    thread::scope(|scope| {
+        let _guard = EndOnDrop(situation);
+        for site in &mut sites {
+            scope.spawn(move || {
+                let _guard = EndOnDrop(situation);
+                expect(site.serve());
+            });
+        }
+        drill.perform(&[Settle]);
+        drill.round();
+        let end_ms = u64::from(minutes.unwrap_or(0)) * 60_000;
+        while drill.operator.machines.now_ms() < end_ms && !situation.is_over() {
+            drill.round();
+        }
+    });
+    expect(drill.operator.settle());
+    let mut counts = BTreeMap::<String, u64>::new();
+    for site in &mut sites {
+        expect(site.audit());
+        for (event, count) in site.counts() {
+            *counts.entry(event.clone()).or_default() += count;
+        }
+    }
+    println!("{counts:#?}");
+    for event in ["logins extended", "other logouts", "cache hits"] {
+        assert!(counts.contains_key(event), "no {event}");
+    }
+    drill.operator.machines.assert_alive();
+}
+
+struct Drill<'a> {
+    operator: Operator<'a, Containers>,
+    alone_ms: u64,
+}
+
+impl Drill<'_> {
+    fn round(&mut self) {
+        self.perform(&[Cut, Wait(3_000), Heal, Settle]);
+        self.perform(&[Cut, AwaitForgetting(East), AwaitForgetting(West)]);
+        self.perform(&[Wait(self.alone_ms / 2), Heal, Settle]);
+        self.run_alone(West);
+        self.perform(&[Reboot(West), Wait(self.alone_ms / 2), Restore(East), Settle]);
+        self.run_alone(East);
+        self.perform(&[Restore(West), Roll(East), Roll(West)]);
+    }
+
+    /// Kills the other region, and asserts that the memory of the survivor stays flat.
+    fn run_alone(&mut self, survivor: Region) {
+        self.perform(&[Lose(survivor.other()), AwaitForgetting(survivor)]);
+        let earlier = self.peak_memory_mib(survivor);
+        let later = self.peak_memory_mib(survivor);
+        println!("{survivor:?} alone: at most {earlier} MiB, and then {later} MiB");
+        assert!(earlier > 0 && later <= earlier + MEMORY_SLACK_MIB);
+    }
+
+    /// Watches the region's nodes for half of their time alone.
+    fn peak_memory_mib(&mut self, region: Region) -> u64 {
+        let mut peak = 0;
+        for _ in 0..self.alone_ms / 2_000 {
+            expect(self.operator.perform(&[Wait(1_000)]));
+            for node in region.nodes() {
+                peak = peak.max(self.operator.sum(node, "process_resident_memory_bytes"));
+            }
+        }
+        peak >> 20
+    }
+
+    fn perform(&mut self, incidents: &[Incident]) {
+        println!(
+            "{} s: {incidents:?}",
+            self.operator.machines.now_ms() / 1_000
+        );
+        expect(self.operator.perform(incidents));
+        self.operator.machines.assert_alive();
+    }
+}
+
+/// Ends the drill when a thread does, also by a panic.
+struct EndOnDrop<'a>(&'a Situation);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
+#[track_caller]
+fn expect(step: impl Future<Output = Result<(), Violation>>) {
+    if let Err(Violation { name, text }) = block_on(step) {
+        panic!("{name}: {text}");
+    }
+}
