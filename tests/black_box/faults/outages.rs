@@ -3,4 +3,5 @@
 //! A low limit stands in for a large store.
 
 mod hung_disk;
+mod lost_data;
 mod sessions;
