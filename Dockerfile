@@ -37,8 +37,6 @@ COPY LICENSE-MIT LICENSE-APACHE /usr/share/doc/causet/
 USER 999:999
 # Flags without a command start one replica, which runs alone unless SOCKET_ADDRESS or VIEW is set.
 ENV CAUSET_ALONE_AT=127.0.0.1:8090
-# By default, the allocator keeps freed memory for a second. Large requests would fill a small limit.
-ENV MIMALLOC_PURGE_DELAY=10
 EXPOSE 8090/tcp
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=3 CMD ["/usr/local/bin/causet", "health"]
 ENTRYPOINT ["/usr/local/bin/causet"]

@@ -1,10 +1,34 @@
-//! The `causet` command. All of its code is in the library, so that the tests can share one build.
+//! The `causet` command and its allocator. All other code is in the library, so that the tests can
+//! share one build.
+
+use std::ffi::{c_int, c_long};
 
 /// Replaces the system allocator, which is slow at freeing memory that another thread allocated. A
 /// request frees most of its memory in that way.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The position of `mi_option_purge_delay` in `mimalloc.h`, for which the crate has no constant.
+const PURGE_DELAY: c_int = 15;
+/// The allocator's own default is a second, in which large requests would fill a small machine.
+const PURGE_DELAY_MS: c_long = 10;
+
 fn main() -> std::process::ExitCode {
+    configure_allocator();
     causet::cli::run()
+}
+
+/// Keeps the resident memory close to the allocated memory. `MIMALLOC_PURGE_DELAY` takes precedence.
+#[expect(unsafe_code, reason = "mimalloc has no safe interface to its options")]
+fn configure_allocator() {
+    unsafe extern "C" {
+        fn mi_option_set_default(option: c_int, value: c_long);
+    }
+    // SAFETY: The function checks the option's range, and stores one number without a lock. No
+    // other thread runs yet.
+    unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
+    // A host that always uses huge pages would round each touched region up to 2 MiB. If a sandbox
+    // refuses the call, the node only takes more memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }

@@ -2,10 +2,16 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 /// Returns the machine's memory in bytes, or the process's cgroup limit if that is lower, as in a
-/// container or a systemd service. Returns `None` if `/proc/meminfo` cannot be read.
+/// container or a systemd service. Returns `None` if the system does not tell.
 pub(super) fn usable() -> Option<u64> {
+    if cfg!(target_os = "macos") {
+        let mut sysctl = Command::new("/usr/sbin/sysctl");
+        let output = sysctl.args(["-n", "hw.memsize"]).output().ok()?;
+        return str::from_utf8(&output.stdout).ok()?.trim().parse().ok();
+    }
     usable_from(|path| fs::read_to_string(path).ok())
 }
 

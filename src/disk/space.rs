@@ -10,7 +10,7 @@
 //! vanishes with the process.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FallocateFlags;
@@ -59,6 +59,18 @@ pub fn margin_bytes(directory: &Path) -> u64 {
     let mut space = Space::new(directory);
     space.sizes = Sizes::of(directory);
     space.margin()
+}
+
+/// Extends a file of `length` bytes by one step of allocated blocks.
+fn allocate_step(mut file: &File, length: u64) -> io::Result<()> {
+    if cfg!(target_vendor = "apple") {
+        // There, `fallocate` would add blocks for the whole new length to those that the file has.
+        file.seek(SeekFrom::Start(length))?;
+        io::copy(&mut io::repeat(0).take(STEP_BYTES), &mut file)?;
+    } else {
+        rustix::fs::fallocate(file, FallocateFlags::empty(), length, STEP_BYTES)?;
+    }
+    Ok(())
 }
 
 /// The room on the file system of a data directory.
@@ -119,7 +131,7 @@ impl Space {
         };
         // The last free blocks stay free, because a sync may need some for metadata.
         while self.reserved < self.target && self.sizes.free > STEP_BYTES + self.margin() / 16 {
-            rustix::fs::fallocate(file, FallocateFlags::empty(), self.reserved, STEP_BYTES)
+            allocate_step(file, self.reserved)
                 // A failed call may keep the blocks that it has found.
                 .inspect_err(|_| drop(file.set_len(self.reserved)))?;
             self.reserved += STEP_BYTES;

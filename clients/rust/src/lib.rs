@@ -90,6 +90,8 @@
 //! spawns a task. The client looks up host names on short-lived threads, which hold up neither a
 //! call's deadline nor the shutdown of the runtime.
 
+#![forbid(unsafe_code)]
+
 mod access_token;
 mod attempt;
 mod batch;

@@ -5,6 +5,7 @@
 //! the speed of the machine and of the build cancel out.
 
 mod admission;
+mod allocator;
 mod background;
 mod footprint;
 mod merges;
