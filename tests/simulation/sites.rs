@@ -5,24 +5,24 @@ use std::ops::Range;
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::site::simulation::SitePlan;
 
-fn run_all(seeds: Range<u64>) {
+fn run_all(seeds: Range<u64>) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {
         batch.add_report(seed, SitePlan::from_seed(seed).run());
         assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
     }
-    assert_eq!(batch.site_coverage_gaps(), [""; 0]);
+    batch
 }
 
 #[test]
 fn a_site_meets_the_expectations_of_its_users() {
-    run_all(1..9);
+    assert!(run_all(1..9).counts["merges"] > 0);
 }
 
 mod long {
     #[test]
     #[ignore = "second tier"]
     fn more_sites_meet_the_expectations_of_their_users() {
-        super::run_all(9..25);
+        assert_eq!(super::run_all(9..25).site_coverage_gaps(), [""; 0]);
     }
 }

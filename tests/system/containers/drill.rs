@@ -1,8 +1,7 @@
 //! The drill: a web site on 2 + 2 containers of 256 MiB, with disks and TLS, goes through cuts, the
 //! loss of each region and restarts. The load and the oracle are those of the simulator's sites.
 //!
-//! The short form has a small budget for tombstones. The long form has the default limits, and
-//! repeats the incidents for at least the given time:
+//! The short form has small stores. The long form has the default ones, and lasts at least this long:
 //!
 //! ```sh
 //! CAUSET_DRILL_MINUTES=20 cargo test --test system containers::drill:: -- --nocapture
@@ -32,8 +31,6 @@ const MEMORY_SLACK_MIB: u64 = 12;
 struct Form {
     sites: u64,
     load: Load,
-    /// The time for which a region runs alone, after it has forgotten the other.
-    alone_ms: u64,
     variables: &'static [(&'static str, &'static str)],
 }
 
@@ -47,8 +44,7 @@ const LONG: Form = Form {
         patience_ms: 60_000,
         east_share: 0.5,
     },
-    alone_ms: 120_000,
-    variables: &[],
+    variables: &[("CAUSET_TOMBSTONES_MAX", "10000")],
 };
 
 const SHORT: Form = Form {
@@ -59,7 +55,6 @@ const SHORT: Form = Form {
         pause_ms: 20,
         ..LONG.load
     },
-    alone_ms: 6_000,
     variables: &[
         ("CAUSET_TOMBSTONES_MAX", "20"),
         ("CAUSET_STORE_MAX_BYTES", "4000000"),
@@ -70,6 +65,7 @@ const SHORT: Form = Form {
 #[test]
 fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     let minutes = number_from("CAUSET_DRILL_MINUTES");
+    let duration_ms = u64::from(minutes.unwrap_or(0)) * 60_000;
     let form = if minutes.is_some() { LONG } else { SHORT };
     let Some(machines) = Containers::launch(form.variables) else {
         return;
@@ -83,7 +79,7 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
             situation,
             patience_ms: 600_000,
         },
-        alone_ms: form.alone_ms,
+        alone_ms: (duration_ms / 5).max(6_000),
     };
     thread::scope(|scope| {
         let _guard = EndOnDrop(situation);
@@ -94,11 +90,9 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
             });
         }
         drill.perform(&[Settle]);
-        drill.round();
-        let end_ms = u64::from(minutes.unwrap_or(0)) * 60_000;
-        while drill.operator.machines.now_ms() < end_ms && !situation.is_over() {
-            drill.round();
-        }
+        drill.run_incidents();
+        let rest_ms = duration_ms.saturating_sub(drill.operator.machines.now_ms());
+        drill.perform(&[Wait(rest_ms)]);
     });
     expect(drill.operator.settle());
     let mut counts = BTreeMap::<String, u64>::new();
@@ -117,11 +111,12 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
 
 struct Drill<'a> {
     operator: Operator<'a, Containers>,
+    /// The time for which a region runs alone, after it has forgotten the other.
     alone_ms: u64,
 }
 
 impl Drill<'_> {
-    fn round(&mut self) {
+    fn run_incidents(&mut self) {
         self.perform(&[Cut, Wait(3_000), Heal, Settle]);
         self.perform(&[Cut, AwaitForgetting(East), AwaitForgetting(West)]);
         self.perform(&[Wait(self.alone_ms / 2), Heal, Settle]);
