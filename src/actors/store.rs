@@ -188,7 +188,9 @@ impl Store {
         metrics.store_full.set(i64::from(store_full));
         metrics.disk_full.set(i64::from(disk_full));
         if let Some(full) = self.limits.report_full(free_bytes, disk_full) {
-            self.parts.store_full.tell(StoreLimitCrossed { full });
+            self.parts
+                .store_full
+                .tell(StoreLimitCrossed { full, disk_full });
         }
         let is_crowded = usage.is_crowded(self.parts.limits);
         if let Some(full) = self.limits.report_crowded(is_crowded) {

@@ -73,7 +73,7 @@ pub struct Gate<C> {
     waiting: WaitingRoom<C>,
     writing: Writing<C>,
     pauses: PauseDetector,
-    is_store_full: bool,
+    is_disk_full: bool,
     effects: Effects<C>,
 }
 
@@ -84,7 +84,7 @@ impl<C: ReplyChannel> Gate<C> {
             writing: Writing::new(config.max_drift_ms, config.evictable.clone()),
             pauses: PauseDetector::new(config.tick_ms, now),
             waiting: WaitingRoom::new(config),
-            is_store_full: false,
+            is_disk_full: false,
             effects: Effects::new(),
         }
     }
@@ -120,7 +120,7 @@ impl<C: ReplyChannel> Gate<C> {
                     self.effects.refuse(request.reply, refusal);
                 }
             }
-            GateEvent::StoreFull(is_full) => self.is_store_full = is_full,
+            GateEvent::DiskFull(is_full) => self.is_disk_full = is_full,
             GateEvent::StoreRoom(report) => self.writing.update_room(report),
             GateEvent::Evict(keys) => self.evict(keys, node),
         }
@@ -311,11 +311,11 @@ impl<C: ReplyChannel> Gate<C> {
         self.effects.push(effect);
     }
 
-    /// Claims room for a write. Returns false if the write adds data, and the store is full or the
-    /// disk has no room for it.
+    /// Claims room for a write. Returns false if the write adds data, and the disk has no room
+    /// for it.
     fn claim_room(&self, write: &ClientWrite, node: &mut NodeState<'_>) -> bool {
         let sizes = write.added_bytes().into_iter();
-        let is_refused = self.is_store_full && sizes.len() > 0;
+        let is_refused = self.is_disk_full && sizes.len() > 0;
         !is_refused && node.replica.claim_disk(sizes)
     }
 }

@@ -158,8 +158,10 @@ pub struct ReadWaiver {
 /// `Store` → `Causality`: the store has become full, or has room again.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreLimitCrossed {
-    /// True while the byte limit is reached or the disk is full. PUTs are then refused.
+    /// True while the byte limit is reached or the disk is full.
     pub full: bool,
+    /// True if the disk is a cause. Even a write that fits in place of an old one is then refused.
+    pub disk_full: bool,
 }
 
 /// `Store` → `Causality`: the store's room or size has changed notably.

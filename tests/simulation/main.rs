@@ -9,6 +9,7 @@ mod conditional;
 mod distance;
 mod excuses;
 mod fabricated_metadata;
+mod full_store;
 mod identity;
 mod keys;
 mod links;

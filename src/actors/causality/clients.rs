@@ -193,8 +193,8 @@ impl Handler<Mail<StoreLimitCrossed>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<StoreLimitCrossed>, ctx: &mut Context<Self>) {
-        let StoreLimitCrossed { full } = mail.open();
-        self.pass_to_gate(GateEvent::StoreFull(full), ctx);
+        let StoreLimitCrossed { full, disk_full } = mail.open();
+        self.pass_to_gate(GateEvent::DiskFull(disk_full), ctx);
         let state = if full {
             "full"
         } else {

@@ -34,8 +34,8 @@ pub enum GateEvent<C> {
     MapChanged,
     /// The node has been removed, or is stopping.
     Closed,
-    /// The store or its disk has become full (true), or both have room again.
-    StoreFull(bool),
+    /// The disk is full (true), or has room.
+    DiskFull(bool),
     /// The store has reported how much room it has.
     StoreRoom(RoomReport),
     /// The store has chosen these keys for eviction. One [`GateEffect::Evicted`] follows.

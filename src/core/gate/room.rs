@@ -6,6 +6,7 @@
 //! Invariant: a write is made only while the reservations are below the free bytes. The writes of
 //! this node's clients therefore take the store beyond its limit by one write at most. The write
 //! of an evictable key must fit as a whole, so that it leaves the rest of the store to other keys.
+//! A write that does not enlarge its key is made even without room.
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
@@ -52,6 +53,12 @@ impl Room {
             // The writes in flight may take less than they have reserved.
             Some(ClientRefusal::Overloaded)
         }
+    }
+
+    /// True if no write may add to `key`.
+    pub(super) fn is_exhausted(&self, key: &Key) -> bool {
+        self.free_bytes.lasting == 0
+            || self.free_bytes.evictable == 0 && self.evictable.contains(key)
     }
 
     pub(super) fn reserve(&mut self, bytes: u64) {

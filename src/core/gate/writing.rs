@@ -71,7 +71,8 @@ impl<C: ReplyChannel> Writing<C> {
         pending: PendingWrite<C>,
         context: &mut WriteContext<'_, '_, C>,
     ) {
-        if !pending.write.needs_check() {
+        // Without room, only a check can tell whether a PUT fits in place of the key's value.
+        if !pending.write.needs_check() && !self.room.is_exhausted(&pending.write.key) {
             return self.commit(pending, &mut WritePlan::default(), context);
         }
         if !takes_turns(&pending.write) {
@@ -264,7 +265,10 @@ impl<C: ReplyChannel> Writing<C> {
                 .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let refusal = self.room.refusal(&write.key, reserved_bytes);
+        let refusal = self
+            .room
+            .refusal(&write.key, reserved_bytes)
+            .filter(|_| !plan.fits_in_place);
         if let Some(refusal) = refusal.or_else(|| claim_disk_for_copy(&plan.patch, context.node)) {
             return context.effects.refuse(reply, refusal);
         }

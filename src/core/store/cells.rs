@@ -12,10 +12,12 @@
 
 mod base;
 mod causes;
+mod codec;
 mod garbage;
 mod groups;
 mod list;
 mod lives;
+mod packed;
 mod parts;
 mod plan;
 mod read;
@@ -26,6 +28,7 @@ use std::sync::Arc;
 use self::causes::Causes;
 pub(super) use self::garbage::Garbage;
 use self::lives::Lives;
+pub(super) use self::packed::PackedCells;
 use self::parts::Parts;
 pub use self::plan::{PatchContext, PatchQuery};
 pub use self::read::Detail;
@@ -159,13 +162,12 @@ impl KeyCells {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }
 
-    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`.
-    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
-        self.deps.prune(gc_horizon, stable);
+    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
+    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         // A copy of the parts would take more memory than pruning frees.
-        if let Some(parts) = self.parts.as_mut().and_then(Arc::get_mut) {
-            parts.writes.prune(gc_horizon, stable);
-        }
+        let parts = self.parts.as_mut().and_then(Arc::get_mut);
+        self.deps.prune(gc_horizon, stable)
+            + parts.map_or(0, |it| it.writes.prune(gc_horizon, stable))
     }
 }
 
@@ -272,16 +274,17 @@ impl KeyCells {
         }
         // The record of a version shares its text of the key.
         let own_key = self.lives.version_id().is_none().then_some(key);
-        let bytes = weights::KEY_CELLS
+        let bytes = self.structure_weight()
             + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
             + self.deps.weight()
-            + self.lives.weight()
-            + self.parts.as_ref().map_or(0, |parts| parts.weight());
+            + self.lives.weight();
         let has_value = self.live_until() > Timestamp::ZERO;
         let mut tombstones = self.tombstone_summary();
         if !has_value {
             // The collection of a dead key frees all its structures.
             tombstones.tombstone_bytes = bytes as u64;
+        } else if let Some(parts) = self.parts.as_ref().filter(|parts| parts.is_small()) {
+            tombstones.tombstone_bytes = parts.packed_share(tombstones.tombstone_bytes);
         }
         StoreSummary {
             keys: u64::from(has_value && self.lives.value().is_none()),
@@ -290,6 +293,23 @@ impl KeyCells {
             hash: self.hash_where(|end| end == Timestamp::MAX),
             expiring_hash: self.hash_where(|end| (cutoff..Timestamp::MAX).contains(&end)),
             ..tombstones
+        }
+    }
+
+    /// True if the key is packed while it is at rest. One that has only been touched would not shrink.
+    pub(super) fn is_small(&self) -> bool {
+        self.parts.as_ref().is_some_and(|parts| parts.is_small())
+    }
+
+    /// Returns the memory of the parts and of the fixed structures, in the form at rest.
+    fn structure_weight(&self) -> usize {
+        match &self.parts {
+            Some(parts) if parts.is_small() => {
+                let lives = usize::from(!self.lives.is_empty()) * weights::PACKED_LIVES;
+                weights::PACKED_KEY + lives + parts.packed_weight()
+            }
+            Some(parts) => weights::KEY_CELLS + parts.weight(),
+            None => weights::KEY_CELLS,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::core::metadata::token_at;
 use crate::core::request::{Change, ClientWrite, KeyOutcome, KeyResult};
 use crate::core::write::patch::Patch;
 use crate::core::write::plan::PatchPlan;
-use crate::core::write::{Version, Write};
+use crate::core::write::{Value, Version, Write};
 
 /// The facts about a key on which a checked write builds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,6 +25,8 @@ pub struct WritePlan {
     /// The most bytes that a patch or a DELETE adds to the store. Zero if it only removes what
     /// exists.
     pub added_bytes: usize,
+    /// True if the key does not grow, apart from its dependencies. A full store takes such a write.
+    pub fits_in_place: bool,
 }
 
 /// Answers a GET at the time `now`.
@@ -63,7 +65,7 @@ pub(super) fn check_write(
     let options = write.options;
     let exists = || contents.has_value(key, now);
     match &write.change {
-        Change::Put(_) => Ok(WritePlan::default()),
+        Change::Put(value) => Ok(plan_put(contents, key, value)),
         Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
         Change::Delete if exists() => Ok(WritePlan::default()),
         Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
@@ -88,11 +90,25 @@ pub(super) fn check_write(
             let (plan, added_bytes) = cells.plan(query).map_err(rejection)?;
             let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
             Ok(WritePlan {
+                fits_in_place: cells.fits_in_place(patch, &plan),
                 patch: plan,
                 added_bytes,
                 outcome: Some(KeyOutcome::Patched { is_created }),
             })
         }
+    }
+}
+
+fn plan_put(contents: &Contents, key: &Key, value: &Value) -> WritePlan {
+    let record = contents
+        .version(key)
+        .map_or(0, |old| weights::record(key, old.content.value()));
+    let cells = contents
+        .patched(key)
+        .map_or(0, |it| it.summary(Timestamp::ZERO).bytes);
+    WritePlan {
+        fits_in_place: weights::record(key, Some(value)) as u64 <= record as u64 + cells,
+        ..WritePlan::default()
     }
 }
 

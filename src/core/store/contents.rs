@@ -79,10 +79,11 @@ impl Contents {
     /// Returns the state of a key at `now`: its version, merged with its cells if it has any. The
     /// result may be a tombstone or an expired value.
     pub(super) fn read(&self, key: &Key, now: Timestamp, detail: Detail) -> Option<Version> {
-        match self.patched(key) {
-            None => self.version(key),
-            Some(it) => Some(self.merged(key, &it.cells(), it.newest()?, now, detail)),
-        }
+        let Some(patched) = self.patched(key) else {
+            return self.version(key);
+        };
+        let cells = self.cells_of(patched);
+        Some(self.merged(key, &cells, cells.newest()?, now, detail))
     }
 
     /// Returns the key's current version, without its patches.
@@ -98,6 +99,12 @@ impl Contents {
             return None;
         }
         self.slot(slot_of(key)).cells.get(key)
+    }
+
+    /// Returns the working form of a key, and counts the work of unpacking it.
+    pub(super) fn cells_of<'a>(&self, patched: &'a PatchedKey) -> Cow<'a, KeyCells> {
+        self.meter.count_scan(16 * patched.packed_len());
+        patched.cells()
     }
 
     /// True if the key has a value at `now`.

@@ -43,7 +43,11 @@ fn hash_of_deadlines(contents: &Contents, slot: Slot, deadlines: Range<Timestamp
     let versions = (rows.filter(|row| deadlines.contains(&row.due_at())))
         .map(|row| fingerprint(row.key(), Some(row.id())));
     let keys = data.cells.due(Cleanup::Expire, deadlines.end);
-    let cells = keys.map(|(_, it)| it.cells().hash_where(|end| deadlines.contains(&end)));
+    let cells = keys.map(|(_, it)| {
+        contents
+            .cells_of(it)
+            .hash_where(|end| deadlines.contains(&end))
+    });
     let hashes = versions
         .chain(cells)
         .inspect(|_| contents.meter.count_keys(1));

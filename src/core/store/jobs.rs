@@ -135,6 +135,7 @@ impl Jobs {
     /// Adopts the replica's bounds, and starts the periodic jobs.
     pub(crate) fn tick(&mut self, store: &mut Store, bounds: GarbageBounds) {
         store.keyspace.set_owned_slots(&bounds.owned_slots);
+        store.keyspace.pack_busy_keys(0);
         store.is_collection_held_back = bounds.is_held_back;
         self.garbage = Some(bounds);
         for job in [Job::Expire, Job::Collect, Job::Prune] {

@@ -19,7 +19,7 @@
 //! under its lease. Counts, digests and lists therefore treat it like any other record. The cells
 //! keep the version's own deadline, for repairs and the log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::cells::{Garbage, KeyCells};
@@ -50,6 +50,9 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
+/// So many small keys stay in their working form after a change, in case another follows.
+const BUSY_KEYS_MAX: usize = 64;
+
 #[derive(Debug, Default)]
 pub(super) struct Keyspace {
     contents: Contents,
@@ -57,6 +60,8 @@ pub(super) struct Keyspace {
     changed_keys: ChangedKeys,
     /// The changes that are not persisted yet; `None` unless persistence is enabled.
     change_log: Option<ChangeLog>,
+    /// Has each key that [awaits packing](PatchedKey::awaits_packing), oldest first.
+    busy_keys: VecDeque<(Slot, Key)>,
 }
 
 /// Changes of keys.
@@ -320,20 +325,26 @@ impl Keyspace {
                 .insert(index, PatchedKey::new(shared.clone(), cells));
         }
         let patched = &mut data.cells.entries_mut()[index];
+        let was_busy = patched.awaits_packing();
         let edit = |it: &mut PatchedKey| it.edit(change);
         let result = (self.contents.ledger).change_cells(slot, &mut data.summary, patched, edit);
-        let newest = patched.newest().map(|id| id.timestamp);
-        data.newest = data.newest.max(newest.unwrap_or_default());
+        if !was_busy && patched.awaits_packing() {
+            self.busy_keys.push_back((slot, patched.key().clone()));
+        }
+        data.newest = data.newest.max(patched.newest().unwrap_or_default());
         data.has_unpruned_cells |= patched.has_unpruned();
         let is_gone = patched.len() == 0;
         // The times include that of the version, which the record takes over if no cell is left.
         self.contents.ledger.schedule(slot, *patched.due());
-        let outdated = patched.leased_version().and_then(|(value, deadline)| {
-            let row = data.versions.find(hash, key)?;
-            let is_current = row.value().is_some() == value.is_some()
-                && row.deadline().unwrap_or(Timestamp::MAX) == deadline;
-            (!is_current).then(|| (row.position, value.cloned(), deadline))
-        });
+        let outdated = patched
+            .cells()
+            .leased_version()
+            .and_then(|(value, deadline)| {
+                let row = data.versions.find(hash, key)?;
+                let is_current = row.value().is_some() == value.is_some()
+                    && row.deadline().unwrap_or(Timestamp::MAX) == deadline;
+                (!is_current).then(|| (row.position, value.cloned(), deadline))
+            });
         if let Some((position, value, deadline)) = outdated {
             let ledger = &mut self.contents.ledger;
             ledger.change_record(hash, data, Some(position), |table| {
@@ -348,7 +359,20 @@ impl Keyspace {
         if found.is_err() != is_gone {
             self.update_index(key);
         }
+        self.pack_busy_keys(BUSY_KEYS_MAX);
         result
+    }
+
+    /// Packs all busy keys except the `spared` latest ones.
+    pub(super) fn pack_busy_keys(&mut self, spared: usize) {
+        while self.busy_keys.len() > spared
+            && let Some((slot, key)) = self.busy_keys.pop_front()
+        {
+            let data = &mut self.contents.slots[usize::from(slot)];
+            if let Ok(index) = data.cells.search(&key) {
+                Arc::make_mut(data).cells.entries_mut()[index].pack();
+            }
+        }
     }
 
     fn update_index(&mut self, key: &Key) {
@@ -389,6 +413,7 @@ impl Keyspace {
 
     /// Moves the contents of `other` into this store. No slot may have keys in both stores.
     pub(super) fn absorb(&mut self, other: Self) {
+        self.busy_keys.extend(other.busy_keys);
         for (ours, theirs) in self.contents.slots.iter_mut().zip(other.contents.slots) {
             if !theirs.is_empty() {
                 *ours = theirs;
@@ -433,8 +458,13 @@ impl Keyspace {
         let entries = data.cells.entries_mut().iter_mut();
         for patched in entries.filter(|it| it.has_unpruned()) {
             self.contents.meter.count_keys(1);
-            let prune = |it: &mut PatchedKey| it.prune(gc_horizon, stable);
-            (self.contents.ledger).change_cells(slot, &mut data.summary, patched, prune);
+            let freed = patched.prune(gc_horizon, stable);
+            let ledger = &mut self.contents.ledger;
+            ledger.subtract(
+                slot,
+                &mut data.summary,
+                ledger.classified(patched.key(), freed),
+            );
             data.has_unpruned_cells |= patched.has_unpruned();
         }
     }

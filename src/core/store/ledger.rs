@@ -104,6 +104,7 @@ impl Ledger {
         patched: &mut PatchedKey,
         change: impl FnOnce(&mut PatchedKey) -> T,
     ) -> T {
+        patched.unpack();
         self.subtract(slot, summary, self.summary_of_cells(slot, patched));
         let result = change(patched);
         self.add(slot, summary, self.summary_of_cells(slot, patched));
@@ -176,7 +177,7 @@ impl Ledger {
     }
 
     /// Completes the sizes of a key's version or cells with the counts of evictable keys.
-    fn classified(&self, key: &Key, mut sizes: StoreSummary) -> StoreSummary {
+    pub(super) fn classified(&self, key: &Key, mut sizes: StoreSummary) -> StoreSummary {
         if self.evictable.contains(key) {
             sizes = sizes.as_evictable();
         }

@@ -175,14 +175,18 @@ impl StoreUsage<'_> {
 #[derive(Debug, Default)]
 pub struct LimitReporter {
     is_full: bool,
+    is_disk_full: bool,
     is_crowded: bool,
 }
 
 impl LimitReporter {
-    /// Returns whether the store or its disk is full, if that has changed.
+    /// Returns whether the store or its disk is full, if that or the state of the disk has changed.
     pub fn report_full(&mut self, free: FreeBytes, is_disk_full: bool) -> Option<bool> {
         let is_full = is_disk_full || free.lasting == 0;
-        (std::mem::replace(&mut self.is_full, is_full) != is_full).then_some(is_full)
+        let has_changed = (self.is_full, self.is_disk_full) != (is_full, is_disk_full);
+        self.is_full = is_full;
+        self.is_disk_full = is_disk_full;
+        has_changed.then_some(is_full)
     }
 
     /// Returns whether the store [is crowded](StoreUsage::is_crowded), if that has changed.

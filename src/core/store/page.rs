@@ -222,7 +222,7 @@ fn read_cells(
     let mut examined = 0;
     let mut bytes = 0;
     let keys = contents.slot(slot).cells.iter();
-    for (key, patched) in keys.filter(|it| it.1.newest().map(|id| id.timestamp) > complete_upto) {
+    for (key, patched) in keys.filter(|it| it.1.newest() > complete_upto) {
         let cells = patched.cells();
         let wanted = cells
             .cells_where(|id| complete_upto.is_none() || !peer_clock.covers(id))

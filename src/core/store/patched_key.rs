@@ -7,48 +7,103 @@
 
 use std::borrow::Cow;
 
-use super::cells::KeyCells;
+use super::cells::{KeyCells, PackedCells};
 use super::schedule::ByCleanup;
 use super::summary::StoreSummary;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
-use crate::core::write::{Content, Value, Write};
+use crate::core::write::{Content, Write};
+
+#[derive(Debug, Clone)]
+enum Form {
+    /// The form of a key that is large or busy, or has only been touched.
+    Working(Box<KeyCells>),
+    Packed(Box<PackedCells>),
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct PatchedKey {
     key: Key,
-    cells: Box<KeyCells>,
+    form: Form,
     /// A copy of [`KeyCells::cleanup_times`], so that a scan of the slot follows no pointer.
     due: ByCleanup<Timestamp>,
 }
 
+/// Changes.
 impl PatchedKey {
     pub(super) fn new(key: Key, cells: KeyCells) -> Self {
         Self {
             key,
             due: cells.cleanup_times(),
-            cells: Box::new(cells),
+            form: Form::Working(Box::new(cells)),
         }
     }
 
-    /// Returns the working form for a read.
-    pub(super) fn cells(&self) -> Cow<'_, KeyCells> {
-        Cow::Borrowed(&self.cells)
-    }
-
-    /// Runs `change` on the working form, and stores the result.
+    /// Runs `change` on the working form. The key stays in that form until it is packed.
     pub(super) fn edit<T>(&mut self, change: impl FnOnce(&mut KeyCells) -> T) -> T {
-        let result = change(&mut self.cells);
-        self.cells.shrink();
-        self.due = self.cells.cleanup_times();
+        self.unpack();
+        let Form::Working(cells) = &mut self.form else {
+            unreachable!("the key was just unpacked");
+        };
+        let result = change(cells);
+        cells.shrink();
+        self.due = cells.cleanup_times();
         result
     }
 
-    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`.
-    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
-        self.cells.prune(gc_horizon, stable);
+    pub(super) fn unpack(&mut self) {
+        if let Form::Packed(packed) = &self.form {
+            self.form = Form::Working(Box::new(packed.unpack()));
+        }
+    }
+
+    /// Packs the key if it is small. That changes neither its summary nor the result of any read.
+    pub(super) fn pack(&mut self) {
+        if let Form::Working(cells) = &self.form
+            && let Some(packed) = PackedCells::of(cells)
+        {
+            self.form = Form::Packed(Box::new(packed));
+        }
+    }
+
+    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`. Returns the part of the
+    /// summary that has gone.
+    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {
+        let bytes = match &mut self.form {
+            Form::Working(cells) => cells.prune(gc_horizon, stable),
+            Form::Packed(packed) => packed.prune(gc_horizon, stable),
+        } as u64;
+        let is_dead = self.live_until() == Timestamp::ZERO;
+        StoreSummary {
+            bytes,
+            tombstone_bytes: if is_dead { bytes } else { 0 },
+            ..StoreSummary::default()
+        }
+    }
+}
+
+/// Queries.
+impl PatchedKey {
+    /// Returns the working form for a read.
+    pub(super) fn cells(&self) -> Cow<'_, KeyCells> {
+        match &self.form {
+            Form::Working(cells) => Cow::Borrowed(cells),
+            Form::Packed(packed) => Cow::Owned(packed.unpack()),
+        }
+    }
+
+    /// Returns the number of cells that each call of [`PatchedKey::cells`] unpacks.
+    pub(super) fn packed_len(&self) -> usize {
+        match &self.form {
+            Form::Working(_) => 0,
+            Form::Packed(packed) => packed.len,
+        }
+    }
+
+    /// True for a small key in the working form.
+    pub(super) fn awaits_packing(&self) -> bool {
+        matches!(&self.form, Form::Working(cells) if cells.is_small())
     }
 
     pub(super) fn key(&self) -> &Key {
@@ -62,43 +117,57 @@ impl PatchedKey {
 
     /// Returns the number of cells, including leases.
     pub(super) fn len(&self) -> usize {
-        self.cells.len()
+        match &self.form {
+            Form::Working(cells) => cells.len(),
+            Form::Packed(packed) => packed.len,
+        }
     }
 
-    /// Returns the largest write ID of any lease, and of any patch that was applied.
-    pub(super) fn newest(&self) -> Option<WriteId> {
-        self.cells.newest()
+    /// Returns the latest timestamp of any lease, and of any patch that was applied.
+    pub(super) fn newest(&self) -> Option<Timestamp> {
+        match &self.form {
+            Form::Working(cells) => cells.newest().map(|id| id.timestamp),
+            Form::Packed(packed) => Some(packed.newest),
+        }
     }
 
     /// Returns the time from which the key is absent.
     pub(super) fn live_until(&self) -> Timestamp {
-        self.cells.live_until()
-    }
-
-    /// Returns the version's value and deadline under its lease, unless the key has no version or
-    /// the tombstone of a DELETE. The value is `None` once it is removed.
-    pub(super) fn leased_version(&self) -> Option<(Option<&Value>, Timestamp)> {
-        self.cells.leased_version()
+        match &self.form {
+            Form::Working(cells) => cells.live_until(),
+            Form::Packed(packed) => packed.live_until,
+        }
     }
 
     /// Returns the content of the version as its PUT has written it, if a lease may override that.
     pub(super) fn unleased_content(&self) -> Option<Content> {
-        self.cells.unleased_content()
+        match &self.form {
+            Form::Working(cells) => cells.unleased_content(),
+            Form::Packed(packed) => packed.unleased_content(),
+        }
     }
 
     /// True while the clocks have entries that [`KeyCells::prune`] may drop later.
     pub(super) fn has_unpruned(&self) -> bool {
-        self.cells.has_unpruned()
+        match &self.form {
+            Form::Working(cells) => cells.has_unpruned(),
+            Form::Packed(packed) => packed.has_unpruned(),
+        }
     }
 
     /// Returns the cells' part of their slot's summary, whose digest has this `cutoff`.
     pub(super) fn summary(&self, cutoff: Timestamp) -> StoreSummary {
-        self.cells.summary(&self.key, cutoff)
+        self.cells().summary(&self.key, cutoff)
     }
 
     /// Returns the writes that recreate all cells. Each is small, because a member takes far more
     /// memory in a write than in the store.
-    pub(super) fn to_writes(&self) -> impl Iterator<Item = Write> {
-        self.cells.to_writes(&self.key)
+    pub(super) fn to_writes(&self) -> Box<dyn Iterator<Item = Write> + '_> {
+        match self.cells() {
+            Cow::Borrowed(cells) => Box::new(cells.to_writes(&self.key)),
+            Cow::Owned(cells) => {
+                Box::new(cells.to_writes(&self.key).collect::<Vec<_>>().into_iter())
+            }
+        }
     }
 }

@@ -195,8 +195,8 @@ fn due_patched_keys(
         KeepRule::Nothing => true,
         KeepRule::All => false,
         rule @ KeepRule::BegunBy(_) => {
-            patched
-                .cells()
+            contents
+                .cells_of(patched)
                 .first_collection(cleanup, |began| !rule.keeps(began))
                 <= upto
         }
@@ -220,7 +220,7 @@ fn oldest_garbage(
     let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Version))).collect();
     for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
         let rule = rule.for_key(key, contents);
-        let cells = patched.cells();
+        let cells = contents.cells_of(patched);
         contents.meter.count_scan(cells.len());
         let garbage = cells.garbage(cleanup, upto, count_max);
         let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.began(it)));

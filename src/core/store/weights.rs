@@ -2,7 +2,7 @@
 //!
 //! Each figure is the average memory of its structure, including the spare room of the tables that
 //! hold it. `tests/memory` compares them with a counting allocator. The slots' own tables, up to
-//! 6 MiB, are left out.
+//! 6 MiB, are left out. A small patched key counts as packed even while it is busy.
 
 use crate::core::id::Key;
 use crate::core::id::text::INLINE_BYTES;
@@ -27,6 +27,14 @@ pub(super) const KEY_CELLS: usize = 256;
 pub(super) const LEASE: usize = 2 * 96;
 /// The sums of a key with cells other than leases, and the entry of such a key in the key index.
 pub(super) const PARTS: usize = 448;
+/// A packed key without its cells, and its entries in the slot and in the key index.
+pub(super) const PACKED_KEY: usize = 224;
+/// The version and the first lease of a packed key, if it has either.
+pub(super) const PACKED_LIVES: usize = 160;
+/// A packed cell, without its name and value.
+pub(super) const PACKED_CELL: usize = 14;
+/// The name of a packed total.
+pub(super) const PACKED_TOTAL: usize = 18;
 /// The sums over the cells that expire together.
 pub(super) const GROUP: usize = 112;
 /// A cell's entry in its key.

@@ -15,14 +15,14 @@ use crate::core::write::life::{Life, LifeTag};
 use crate::core::write::value::Value;
 
 /// The most bytes that a cell takes in a message, apart from its name and its value.
-const FIXED_BYTES: usize = 80;
+pub(crate) const FIXED_BYTES: usize = 80;
 /// The most bytes that a [`Life`] takes in a message.
 const LIFE_BYTES: usize = 20;
 /// The most bytes that a write ID takes in a message.
 pub(crate) const WRITE_ID_BYTES: usize = 48;
 
 /// The type of a value. If a key without a version has cells of several types, the first wins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ValueType {
     /// An integer.
     Counter,

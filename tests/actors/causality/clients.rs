@@ -182,10 +182,14 @@ fn nothing_is_written_for_a_client_that_has_disconnected() {
 }
 
 #[test]
-fn a_full_store_refuses_only_puts() {
+fn a_full_disk_refuses_only_puts() {
     in_virtual_time(async {
         let node = Harness::serving().await;
-        node.send(StoreLimitCrossed { full: true }).await;
+        node.send(StoreLimitCrossed {
+            full: true,
+            disk_full: true,
+        })
+        .await;
         for operation in [put(), conditional_put()] {
             assert_eq!(node.refused(operation, &[]).await, ClientRefusal::StoreFull);
         }
@@ -196,7 +200,11 @@ fn a_full_store_refuses_only_puts() {
             [ToStore::ReadKey(_), ToStore::CheckWrite(_)]
         ));
 
-        node.send(StoreLimitCrossed { full: false }).await;
+        node.send(StoreLimitCrossed {
+            full: false,
+            disk_full: false,
+        })
+        .await;
         node.put(&[]).await;
     });
 }
@@ -315,7 +323,10 @@ fn a_write_reserves_its_room_until_the_store_has_applied_it() {
         let reserved = only(take!(node.store, ToStore::ApplyLocalWrite)).reserved_bytes;
         assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Overloaded);
         node.send(usage(0, reserved)).await;
-        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::StoreFull);
+        let response = node.submit(put(), &[]).await;
+        let check = only(take!(node.store, ToStore::CheckWrite));
+        node.send(approved(check)).await;
+        assert_eq!(refusal(response.await.unwrap()), ClientRefusal::StoreFull);
         node.send(usage(1, 0)).await;
         node.put(&[]).await;
     });

@@ -69,6 +69,7 @@ impl Harness {
         let CheckWrite(check) = only(self.checks());
         let verdict = Ok(WritePlan {
             added_bytes: 0,
+            fits_in_place: true,
             patch: PatchPlan {
                 total,
                 ..PatchPlan::default()
@@ -198,10 +199,14 @@ fn a_peers_patch_repeats_only_the_check_of_a_conditional_patch() {
 }
 
 #[test]
-fn a_full_store_takes_only_patches_that_remove() {
+fn a_full_disk_takes_only_patches_that_remove() {
     in_virtual_time(async {
         let node = Harness::upgraded().await;
-        node.send(StoreLimitCrossed { full: true }).await;
+        node.send(StoreLimitCrossed {
+            full: true,
+            disk_full: true,
+        })
+        .await;
         assert_eq!(
             node.refused(increment(), &[]).await,
             ClientRefusal::StoreFull

@@ -45,8 +45,10 @@ fn no_counter_first_appears_with_its_event() {
     node.get("k", &Metadata::unsatisfiable()).expect_status(503);
     node.delete("absent", &fresh).expect_status(404);
     node.put("k", &"1".repeat(2_000), &fresh).expect_status(413);
+    node.put("k", &"1".repeat(900), &fresh).expect_status(200);
     eventually(TIMEOUT, "the store is full", || {
-        node.put("k", &"1".repeat(900), &fresh).check_status(507)
+        node.put("other", &"1".repeat(900), &fresh)
+            .check_status(507)
     });
     let paths = "/kvs /view /health /internal/v1/digest /internal/v1/export /shard/ids \
                  /shard/node-shard-id /shard/status";

@@ -3,6 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::NameRef;
+use super::codec::{Packer, Unpacker};
 use super::lives::Lives;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{ValueType, hash_with_id};
@@ -58,6 +59,22 @@ impl Base {
             base.parse(value.json());
         }
         base
+    }
+
+    pub(super) fn pack(&self, packer: &mut Packer) {
+        packer.put(&(self.value_type, self.amount, &self.hashes, &self.sizes));
+    }
+
+    /// Unlike [`Base::of`], this does not parse the value.
+    pub(super) fn unpack(unpacker: &mut Unpacker, lives: &Lives) -> Self {
+        let (value_type, amount, hashes, sizes) = unpacker.take();
+        Self {
+            id: lives.version_id(),
+            value_type,
+            amount,
+            hashes,
+            sizes,
+        }
     }
 
     fn parse(&mut self, json: &str) {

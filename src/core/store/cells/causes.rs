@@ -29,10 +29,11 @@ impl Causes {
         clock.shrink_to_fit();
     }
 
-    /// Replaces the stable entries up to `gc_horizon` with a `base`.
-    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) {
+    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
+    pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
+        let weight = self.weight();
         let Some(clock) = &mut self.clock else {
-            return;
+            return 0;
         };
         let entries = clock.len();
         clock.retain(|writer, upto| upto > gc_horizon.min(stable.get(&writer.member)));
@@ -41,6 +42,7 @@ impl Causes {
             clock.shrink_to_fit();
         }
         self.clock.take_if(|clock| clock.is_empty());
+        weight - self.weight()
     }
 
     pub(super) fn has_entries(&self) -> bool {

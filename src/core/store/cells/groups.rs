@@ -3,6 +3,7 @@
 //! Most keys have one group. A read, a digest and a touch go through the groups, and not through
 //! the cells.
 
+use super::codec::{Packer, Unpacker};
 use super::lives::{Lives, Term};
 use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
@@ -165,6 +166,22 @@ impl Groups {
     pub(super) fn expire(&mut self, has_passed: impl Fn(Timestamp) -> bool) {
         for group in &mut self.0 {
             group.is_expired |= has_passed(group.key.deadline);
+        }
+    }
+
+    /// Writes the state that does not follow from the cells.
+    pub(super) fn pack(&self, packer: &mut Packer) {
+        for group in &self.0 {
+            packer.put_time(group.latest);
+            packer.put(&group.is_expired);
+        }
+    }
+
+    /// Restores that state, once all cells are added.
+    pub(super) fn unpack(&mut self, unpacker: &mut Unpacker) {
+        for group in &mut self.0 {
+            group.latest = unpacker.take_time();
+            group.is_expired = unpacker.take();
         }
     }
 

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use super::stored::{NameRef, StoredCell};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 
@@ -151,6 +153,10 @@ impl CellList {
         let index = self.find_template(&cell.shared).unwrap_or_else(|index| {
             let template = Cell {
                 name: CellName::Member(Arc::default()),
+                id: WriteId {
+                    timestamp: Timestamp::ZERO,
+                    ..cell.id()
+                },
                 ..Cell::clone(&cell.shared)
             };
             self.templates.reserve_exact(self.templates.len() / 8 + 1);

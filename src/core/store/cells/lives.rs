@@ -223,6 +223,10 @@ impl Lives {
 
 /// Queries.
 impl Lives {
+    pub(super) fn is_empty(&self) -> bool {
+        self.version.is_none() && self.leases().is_empty()
+    }
+
     pub(super) fn version_id(&self) -> Option<WriteId> {
         self.version.as_ref().map(|it| it.id)
     }

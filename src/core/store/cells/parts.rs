@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::base::Base;
 use super::causes::Causes;
+use super::codec::{Packer, Unpacker};
 use super::groups::{Group, GroupKey, Groups};
 use super::list::CellList;
 use super::lives::{Lives, Ruler, Term};
@@ -16,6 +17,11 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
+use crate::core::write::cell::{FIXED_BYTES, WRITE_ID_BYTES};
+
+/// A key with more cells or bytes is never packed, because each request would unpack all of it.
+const SMALL_CELLS_MAX: usize = 16;
+const SMALL_BYTES_MAX: usize = 3 << 10;
 
 /// Sums over the fields or members of the version that a cell overrides.
 #[derive(Debug, Clone, Copy, Default)]
@@ -226,6 +232,75 @@ fn group_key(cell: &StoredCell, ruler: Ruler, hides: bool, lives: &Lives) -> Gro
         deadline: lives.deadline_of(life, follows_version, own_deadline),
         value_type: cell.name().value_type(),
         hides,
+    }
+}
+
+/// The packed form.
+impl Parts {
+    pub(super) fn is_small(&self) -> bool {
+        self.stays_small(0, 0)
+    }
+
+    /// True if the key is still small with so many more cells, and their bytes in a message.
+    pub(super) fn stays_small(&self, cells: usize, bytes: usize) -> bool {
+        self.cells.len() + cells <= SMALL_CELLS_MAX
+            && self.bytes + self.base.weight() + bytes <= SMALL_BYTES_MAX
+    }
+
+    /// Writes all but the sums and `writes`.
+    pub(super) fn pack(&self, packer: &mut Packer) {
+        self.base.pack(packer);
+        packer.put(&self.cells.len());
+        self.cells.iter().for_each(|cell| packer.put_cell(cell));
+        self.groups.pack(packer);
+        for cleanup in Cleanup::ALL {
+            packer.put_time(self.tombstones.due[cleanup]);
+        }
+        packer.put_time(self.bounds.above);
+        packer.put_time(self.bounds.upto);
+        packer.put_time(self.expired_upto);
+        packer.put_id(self.newest.expect("parts begin with a cell"));
+    }
+
+    pub(super) fn unpack(unpacker: &mut Unpacker, lives: &Lives) -> Self {
+        let mut parts = Self {
+            base: Base::unpack(unpacker, lives),
+            ..Self::default()
+        };
+        for _ in 0..unpacker.take::<usize>() {
+            parts.store(unpacker.take_cell(), lives);
+        }
+        parts.groups.unpack(unpacker);
+        for cleanup in Cleanup::ALL {
+            parts.tombstones.due[cleanup] = unpacker.take_time();
+        }
+        parts.bounds.above = unpacker.take_time();
+        parts.bounds.upto = unpacker.take_time();
+        parts.expired_upto = unpacker.take_time();
+        parts.newest = Some(unpacker.take_id());
+        parts
+    }
+
+    /// Like [`Parts::weight`], for the packed form.
+    pub(super) fn packed_weight(&self) -> usize {
+        self.writes.weight() + self.base.weight() + self.packed_cells_weight()
+    }
+
+    /// Returns the packed weight of cells that have this weight in the working form.
+    pub(super) fn packed_share(&self, weight: u64) -> u64 {
+        weight * self.packed_cells_weight() as u64 / self.cell_weight.max(1) as u64
+    }
+
+    fn packed_cells_weight(&self) -> usize {
+        // Totals sort last.
+        let totals = self
+            .cells
+            .iter()
+            .rev()
+            .take_while(|it| matches!(it.name(), NameRef::Total(_)));
+        self.bytes
+            - self.cells.len() * (FIXED_BYTES - weights::PACKED_CELL)
+            - totals.count() * (WRITE_ID_BYTES - weights::PACKED_TOTAL)
     }
 }
 

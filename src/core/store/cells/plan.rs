@@ -106,6 +106,32 @@ impl KeyCells {
         Ok((plan, room + key))
     }
 
+    /// True if the write of `plan` only replaces cells, each with one that is no larger.
+    pub(in crate::core::store) fn fits_in_place(
+        &self,
+        patch: Option<&Patch>,
+        plan: &PatchPlan,
+    ) -> bool {
+        let replaces = |(name, content): (CellName, CellContent)| {
+            self.parts.as_ref().is_some_and(|parts| {
+                parts.cells().get((&name).into()).is_some_and(|old| {
+                    let needs_template =
+                        old.is_member() && !parts.is_small() && old.deadline() != plan.deadline;
+                    content.bytes() <= old.content().bytes() && !needs_template
+                })
+            })
+        };
+        let mut leases = plan.leases.iter();
+        leases.all(|(life, _)| self.lives.lease(*life).is_some())
+            && match patch {
+                None => true,
+                Some(Patch::Increment { .. }) => {
+                    plan.repeated_amount.is_some() || plan.total.is_some()
+                }
+                Some(patch) => patch.parts().all(replaces),
+            }
+    }
+
     fn plan_life(&self, query: PatchQuery, lead: Option<Lead>, plan: &mut PatchPlan) {
         let PatchQuery { now, options, .. } = query;
         let leases = self.lives.leases().iter().map(|lease| lease.id);
@@ -301,7 +327,9 @@ impl KeyCells {
             return 0;
         }
         let cells = patch.cell_count() * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
-        let first = if self.parts.is_none() {
+        let outgrows_packing =
+            parts.is_small() && !parts.stays_small(patch.cell_count(), patch.bytes());
+        let first = if self.parts.is_none() || outgrows_packing {
             parts.weight()
         } else {
             0

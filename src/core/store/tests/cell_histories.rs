@@ -186,6 +186,58 @@ fn check_histories(seeds: impl Iterator<Item = u64>) {
     }
 }
 
+/// One store packs its keys after every change, and the other never does.
+#[test]
+fn packed_and_unpacked_keys_behave_alike() {
+    let stable: Watermark = [1, 2]
+        .map(|n| (write_id(n, 1).writer.member, Timestamp::MAX))
+        .into_iter()
+        .collect();
+    let state = |store: &Store| {
+        let patched = (0..KEYS).filter_map(|number| store.contents().patched(&key(number)));
+        let facts = patched.map(|it| {
+            (
+                it.cells(),
+                it.due(),
+                it.len(),
+                it.newest(),
+                it.live_until(),
+                it.has_unpruned(),
+                it.unleased_content(),
+            )
+        });
+        format!("{:?} {:?}", store.summary(), facts.collect::<Vec<_>>())
+    };
+    let mut packed_keys = 0;
+    for seed in 0..60 {
+        let mut runs = [(); 2].map(|()| (Store::default(), ChaCha8Rng::seed_from_u64(seed)));
+        for ms in 10..130 {
+            for (store, rng) in &mut runs {
+                step(store, rng, ms, seed >= 15);
+                let slot = slot_of(&key(ms % KEYS));
+                store
+                    .keyspace
+                    .prune_cells(slot, Timestamp::from_ms(ms - 5), &stable);
+            }
+            let [(packed, _), (unpacked, _)] = &mut runs;
+            packed.keyspace.pack_busy_keys(0);
+            assert_eq!(state(packed), state(unpacked), "seed {seed} at {ms}");
+            packed_keys += usize::from(
+                packed
+                    .contents()
+                    .patched(&key(0))
+                    .is_some_and(|it| it.packed_len() > 0),
+            );
+        }
+        for (mut store, _) in runs {
+            store.apply_all((0..KEYS).map(|it| delete(it, 9, 300 + it)).collect());
+            store.collect_tombstones(Timestamp::MAX);
+            assert_eq!(store.summary(), StoreSummary::default());
+        }
+    }
+    assert!(packed_keys > 2_000, "{packed_keys}");
+}
+
 /// Returns the plan of an increment of `key` by writer 1 at `ms`.
 fn plan_increment(store: &Store, key: &Key, patch: &Patch, ms: u64) -> Option<PatchPlan> {
     let query = PatchQuery {

@@ -109,8 +109,10 @@ fn the_sizes_stay_exact_through_every_kind_of_change() {
 #[test]
 fn a_limit_is_reported_once_when_it_is_reached_and_once_when_it_is_left() {
     let mut reporter = LimitReporter::default();
-    let states = [(1, false), (0, false), (1, true), (1, false)];
+    let states = [(1, false), (0, false), (0, false), (1, false)];
     let full = states.map(|(free, disk)| reporter.report_full(FreeBytes::of(free), disk));
     let crowded = [false, true, true, false].map(|it| reporter.report_crowded(it));
     assert_eq!([full, crowded], [[None, Some(true), None, Some(false)]; 2]);
+    let disk = [false, true, true, false].map(|it| reporter.report_full(FreeBytes::of(0), it));
+    assert_eq!(disk, [Some(true), Some(true), None, Some(true)]);
 }

@@ -43,7 +43,7 @@ impl SitePlan {
         let load = Load {
             users: 12,
             login_ttl_ms: 20_000,
-            page_bytes_max: 12_000,
+            page_bytes_max: 4_500,
             pause_ms: 100,
             patience_ms: 12_000,
             east_share: [0.0, 0.5, 0.5, 0.8, 1.0][rng.random_range(0..5)],
@@ -132,7 +132,7 @@ fn draw_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
     cluster.is_new = true;
     cluster.disks = Some(Durability::Interval);
     cluster.evictable = vec![CACHE_PREFIX.to_owned()];
-    cluster.outages.store_max_bytes = Some(300_000);
+    cluster.outages.store_max_bytes = Some(120_000);
     cluster.tombstones_max = rng.random_bool(0.6).then(|| rng.random_range(10..60));
     cluster.tiny_budgets = rng.random_bool(0.2);
     cluster.shards = rng.random_bool(0.4).then(|| ShardLayout {

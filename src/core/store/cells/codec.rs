@@ -1,0 +1,218 @@
+//! The bytes of packed cells. They never leave the process, so they are no format to keep.
+//!
+//! The cells of one key repeat a few writers, timestamps and lives. Each is written once, in postcard
+//! format, and afterwards as its position among those of its kind.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::stored::{NameRef, StoredCell};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::write::Value;
+use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::life::{Basis, Life, LifeTag};
+
+#[derive(Serialize, Deserialize)]
+enum PackedName<T> {
+    Field(T),
+    Member(T),
+    Increment(T),
+    /// The write ID follows.
+    Total,
+    Lease(Life),
+}
+
+/// Unlike [`CellContent`], it does not validate a value when it is read.
+#[derive(Serialize, Deserialize)]
+enum PackedContent<T> {
+    Field(T),
+    Other(CellContent),
+}
+
+#[derive(Serialize, Deserialize)]
+enum PackedBasis {
+    Nothing,
+    Version,
+    /// The write ID follows.
+    Patch,
+}
+
+/// The values that have occurred so far.
+struct Dictionary {
+    times: Vec<Timestamp>,
+    writers: Vec<Writer>,
+    lives: Vec<Life>,
+}
+
+impl Dictionary {
+    fn new() -> Self {
+        let mut times = Vec::with_capacity(16);
+        times.extend([Timestamp::ZERO, Timestamp::MAX]);
+        Self {
+            times,
+            writers: Vec::new(),
+            lives: Vec::new(),
+        }
+    }
+}
+
+pub(super) struct Packer {
+    bytes: Vec<u8>,
+    seen: Dictionary,
+}
+
+impl Packer {
+    pub(super) fn new() -> Self {
+        Self {
+            bytes: Vec::with_capacity(256),
+            seen: Dictionary::new(),
+        }
+    }
+
+    pub(super) fn finish(self) -> Box<[u8]> {
+        self.bytes.as_slice().into()
+    }
+
+    pub(super) fn put(&mut self, value: &impl Serialize) {
+        postcard::to_io(value, &mut self.bytes).expect("writing to a vector does not fail");
+    }
+
+    pub(super) fn put_time(&mut self, time: Timestamp) {
+        self.put_once(time, |seen| &mut seen.times);
+    }
+
+    pub(super) fn put_id(&mut self, id: WriteId) {
+        self.put_time(id.timestamp);
+        self.put_once(id.writer, |seen| &mut seen.writers);
+    }
+
+    pub(super) fn put_cell(&mut self, cell: &StoredCell) {
+        self.put(&match cell.name() {
+            NameRef::Field(_) => PackedName::Field(cell.label()),
+            NameRef::Member(_) => PackedName::Member(cell.label()),
+            NameRef::Increment(_) => PackedName::Increment(cell.label()),
+            NameRef::Total(_) => PackedName::Total,
+            NameRef::Lease(life) => PackedName::Lease(*life),
+        });
+        if let NameRef::Total(first) = cell.name() {
+            self.put_id(*first);
+        }
+        self.put_id(cell.id());
+        self.put(&cell.deadline().is_some());
+        if let Some(deadline) = cell.deadline() {
+            self.put_time(deadline);
+        }
+        self.put(&match cell.content() {
+            CellContent::Field(value) => PackedContent::Field(value),
+            other => PackedContent::Other(other.clone()),
+        });
+        self.put(&cell.tag().is_some());
+        if let Some(tag) = cell.tag() {
+            self.put_tag(tag);
+        }
+    }
+
+    fn put_tag(&mut self, tag: &LifeTag) {
+        self.put_once(tag.life, |seen| &mut seen.lives);
+        match &tag.basis {
+            Basis::Nothing => self.put(&PackedBasis::Nothing),
+            Basis::Version => self.put(&PackedBasis::Version),
+            Basis::Patch(first) => {
+                self.put(&PackedBasis::Patch);
+                self.put_id(**first);
+            }
+        }
+    }
+
+    fn put_once<T: Serialize + PartialEq>(
+        &mut self,
+        value: T,
+        list: impl Fn(&mut Dictionary) -> &mut Vec<T>,
+    ) {
+        let seen = list(&mut self.seen);
+        let known = seen.iter().position(|it| *it == value);
+        let position = u8::try_from(known.unwrap_or(seen.len()));
+        self.bytes
+            .push(position.expect("a packed key has few cells"));
+        if known.is_none() {
+            self.put(&value);
+            list(&mut self.seen).push(value);
+        }
+    }
+}
+
+/// Reads what a [`Packer`] has written, in the same order.
+pub(super) struct Unpacker<'a> {
+    bytes: &'a [u8],
+    seen: Dictionary,
+}
+
+impl<'a> Unpacker<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
+        Self {
+            bytes,
+            seen: Dictionary::new(),
+        }
+    }
+
+    pub(super) fn take<T: Deserialize<'a>>(&mut self) -> T {
+        let (value, rest) = postcard::take_from_bytes(self.bytes).expect("a packer has written it");
+        self.bytes = rest;
+        value
+    }
+
+    pub(super) fn take_time(&mut self) -> Timestamp {
+        self.take_once(|seen| &mut seen.times)
+    }
+
+    pub(super) fn take_id(&mut self) -> WriteId {
+        WriteId {
+            timestamp: self.take_time(),
+            writer: self.take_once(|seen| &mut seen.writers),
+        }
+    }
+
+    pub(super) fn take_cell(&mut self) -> StoredCell {
+        StoredCell::from(Arc::new(Cell {
+            name: match self.take::<PackedName<&str>>() {
+                PackedName::Field(label) => CellName::Field(label.into()),
+                PackedName::Member(label) => CellName::Member(label.into()),
+                PackedName::Increment(label) => CellName::Increment(label.into()),
+                PackedName::Total => CellName::Total(self.take_id()),
+                PackedName::Lease(life) => CellName::Lease(life),
+            },
+            id: self.take_id(),
+            deadline: self.take::<bool>().then(|| self.take_time()),
+            content: match self.take() {
+                PackedContent::Field(json) => CellContent::Field(Value::from_trusted(json)),
+                PackedContent::Other(content) => content,
+            },
+            tag: self.take::<bool>().then(|| self.take_tag()),
+        }))
+    }
+
+    fn take_tag(&mut self) -> LifeTag {
+        LifeTag {
+            life: self.take_once(|seen| &mut seen.lives),
+            basis: match self.take() {
+                PackedBasis::Nothing => Basis::Nothing,
+                PackedBasis::Version => Basis::Version,
+                PackedBasis::Patch => Basis::Patch(Box::new(self.take_id())),
+            },
+        }
+    }
+
+    fn take_once<T: Deserialize<'a> + Copy>(
+        &mut self,
+        list: impl Fn(&mut Dictionary) -> &mut Vec<T>,
+    ) -> T {
+        let position = usize::from(self.take::<u8>());
+        if position == list(&mut self.seen).len() {
+            let value = self.take();
+            list(&mut self.seen).push(value);
+        }
+        list(&mut self.seen)[position]
+    }
+}

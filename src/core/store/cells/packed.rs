@@ -1,0 +1,78 @@
+//! The cells of a small key at rest (ADR 37).
+//!
+//! The parts lie in one buffer, without the sums that follow from them. The lives and the clocks
+//! stay outside, because the former share the version's value and pruning changes the latter.
+//!
+//! Invariant: unpacking gives back exactly the state that was packed.
+
+use std::sync::Arc;
+
+use super::KeyCells;
+use super::causes::Causes;
+use super::codec::{Packer, Unpacker};
+use super::lives::Lives;
+use super::parts::Parts;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::Content;
+
+#[derive(Debug, Clone)]
+pub(in crate::core::store) struct PackedCells {
+    /// `None` without a version and leases.
+    lives: Option<Box<Lives>>,
+    parts: Box<[u8]>,
+    deps: Causes,
+    writes: Causes,
+    /// The timestamp of [`KeyCells::newest`].
+    pub(in crate::core::store) newest: Timestamp,
+    /// A copy of [`KeyCells::live_until`].
+    pub(in crate::core::store) live_until: Timestamp,
+    /// A copy of [`KeyCells::len`].
+    pub(in crate::core::store) len: usize,
+}
+
+impl PackedCells {
+    /// Returns `None` unless the cells [are small](KeyCells::is_small).
+    pub(in crate::core::store) fn of(cells: &KeyCells) -> Option<Self> {
+        let parts = cells.parts.as_ref().filter(|parts| parts.is_small())?;
+        let mut packer = Packer::new();
+        parts.pack(&mut packer);
+        Some(Self {
+            lives: (!cells.lives.is_empty()).then(|| Box::new(cells.lives.clone())),
+            parts: packer.finish(),
+            deps: cells.deps.clone(),
+            writes: parts.writes.clone(),
+            newest: cells.newest()?.timestamp,
+            live_until: cells.live_until(),
+            len: cells.len(),
+        })
+    }
+
+    pub(in crate::core::store) fn unpack(&self) -> KeyCells {
+        let lives = self.lives.as_deref().cloned().unwrap_or_default();
+        let mut parts = Parts::unpack(&mut Unpacker::new(&self.parts), &lives);
+        parts.writes = self.writes.clone();
+        KeyCells {
+            lives,
+            parts: Some(Arc::new(parts)),
+            deps: self.deps.clone(),
+        }
+    }
+
+    /// See [`KeyCells::prune`].
+    pub(in crate::core::store) fn prune(
+        &mut self,
+        gc_horizon: Timestamp,
+        stable: &Watermark,
+    ) -> usize {
+        self.deps.prune(gc_horizon, stable) + self.writes.prune(gc_horizon, stable)
+    }
+
+    pub(in crate::core::store) fn has_unpruned(&self) -> bool {
+        self.deps.has_entries() || self.writes.has_entries()
+    }
+
+    pub(in crate::core::store) fn unleased_content(&self) -> Option<Content> {
+        self.lives.as_ref()?.unleased_content()
+    }
+}
