@@ -18,7 +18,7 @@ fn main() -> std::process::ExitCode {
     causet::cli::run()
 }
 
-/// Keeps the resident memory close to the allocated memory. `MIMALLOC_PURGE_DELAY` takes precedence.
+/// Keeps the resident memory close to the allocated memory. `MIMALLOC_PURGE_DELAY` still works.
 #[expect(unsafe_code, reason = "mimalloc has no safe interface to its options")]
 fn configure_allocator() {
     unsafe extern "C" {

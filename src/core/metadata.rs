@@ -141,15 +141,16 @@ impl Metadata {
     /// Combines the metadata of responses to parallel requests that all carried this metadata. An
     /// entry that one of them has dropped stays dropped, although other shards pass it through.
     /// Returns `None` without a response.
-    pub fn join<'a>(&self, responses: impl Iterator<Item = &'a Self> + Clone) -> Option<Self> {
+    pub fn join<'a>(&self, responses: impl Iterator<Item = &'a Self>) -> Option<Self> {
+        let responses: Vec<_> = responses.collect();
         let mut joined: Option<Self> = None;
-        for response in responses.clone() {
+        for response in &responses {
             joined.get_or_insert_default().merge(response);
         }
         let clock = &mut Arc::make_mut(&mut joined.as_mut()?.deps).clock;
         clock.retain(|writer, timestamp| {
             let has_entry = |it: &Self| it.deps.clock.get(writer) > Timestamp::ZERO;
-            timestamp > self.deps.clock.get(writer) || responses.clone().all(has_entry)
+            timestamp > self.deps.clock.get(writer) || responses.iter().copied().all(has_entry)
         });
         joined
     }

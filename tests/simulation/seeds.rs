@@ -55,8 +55,8 @@ fn a_watch_is_reset_after_an_empty_start_with_a_slow_clock() {
     );
 }
 
-/// A node compares all keys with four owners in turn, at round trips of 600 ms. The judge's bound does
-/// not grow with the number of pages, so the seed's own pages of 1 kB would exceed it.
+/// A node compares all keys with four owners in turn, at round trips of 600 ms. The judge's bound
+/// does not grow with the number of pages, so the seed's own pages of 1 kB would exceed it.
 #[test]
 fn a_merge_with_four_distant_owners_settles_in_time_with_pages_of_the_usual_size() {
     let batch = run_all(7_700_190..7_700_191, |seed| {

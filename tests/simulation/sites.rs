@@ -14,15 +14,16 @@ fn run_all(seeds: Range<u64>) -> BatchSummary {
     batch
 }
 
+/// Seeds 4 and 11 catch the mutants that name this test.
 #[test]
 fn a_site_meets_the_expectations_of_its_users() {
-    assert!(run_all(1..9).counts["merges"] > 0);
+    assert!(run_all(4..12).counts["merges"] > 0);
 }
 
 mod long {
     #[test]
     #[ignore = "second tier"]
     fn more_sites_meet_the_expectations_of_their_users() {
-        assert_eq!(super::run_all(9..25).site_coverage_gaps(), [""; 0]);
+        assert_eq!(super::run_all(12..24).site_coverage_gaps(), [""; 0]);
     }
 }

@@ -28,7 +28,7 @@ use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::wire::forward::LossReport;
 use crate::core::write::{Dependencies, Version};
 
-/// Metadata keeps this many entries in doubt, the newest. They fit into a cookie with room to spare.
+/// Metadata keeps this many entries in doubt, the newest. They fit into a cookie.
 const DOUBTS_MAX: usize = 16;
 /// An entry in doubt goes after ten days, the lifetime of a cookie.
 const DOUBT_MAX_MS: u64 = 10 * 86_400_000;
@@ -256,7 +256,7 @@ impl<'a> DependencyCheck<'a> {
         }
     }
 
-    /// Returns the stable entries whose writers have ended, unless all of this replica's slots cover
+    /// Returns the stable entries whose writers have ended, unless all assigned slots cover
     /// them. The stable watermark proves only that the writes of running generations have survived.
     fn unchecked(&self, clock: &Clock) -> Clock {
         let mut unchecked = Clock::default();

@@ -162,7 +162,7 @@ impl KeyCells {
         self.parts.take_if(|parts| parts.cells().len() == 0);
     }
 
-    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
+    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
     pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         // A copy of the parts would take more memory than pruning frees.
         let parts = self.parts.as_mut().and_then(Arc::get_mut);
@@ -296,7 +296,7 @@ impl KeyCells {
         }
     }
 
-    /// True if the key is packed while it is at rest. One that has only been touched would not shrink.
+    /// True if the key is packed at rest. One that has only been touched would not shrink.
     pub(super) fn is_small(&self) -> bool {
         self.parts.as_ref().is_some_and(|parts| parts.is_small())
     }

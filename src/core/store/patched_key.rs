@@ -67,7 +67,7 @@ impl PatchedKey {
         }
     }
 
-    /// Replaces the clocks' stable entries up to `gc_horizon` with a `base`. Returns the part of the
+    /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the part of the
     /// summary that has gone.
     pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {
         let bytes = match &mut self.form {

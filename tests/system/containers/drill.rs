@@ -1,7 +1,8 @@
 //! The drill: a web site on 2 + 2 containers of 256 MiB, with disks and TLS, goes through cuts, the
 //! loss of each region and restarts. The load and the oracle are those of the simulator's sites.
 //!
-//! The short form has small stores. The long form has the default ones, and lasts at least this long:
+//! The short form has small stores. The long form has the default ones, and lasts at least
+//! the given time:
 //!
 //! ```sh
 //! CAUSET_DRILL_MINUTES=20 cargo test --test system containers::drill:: -- --nocapture

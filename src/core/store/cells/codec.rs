@@ -1,7 +1,7 @@
 //! The bytes of packed cells. They never leave the process, so they are no format to keep.
 //!
-//! The cells of one key repeat a few writers, timestamps and lives. Each is written once, in postcard
-//! format, and afterwards as its position among those of its kind.
+//! The cells of one key repeat a few writers, timestamps and lives. Each is written once, in
+//! postcard format, and afterwards as its position among those of its kind.
 
 use std::sync::Arc;
 

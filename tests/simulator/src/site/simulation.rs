@@ -243,7 +243,9 @@ impl Connections for Routers {
         let result = tokio::select! {
             biased;
             result = exchange => result,
-            () = self.network.until_ended(address, &node) => return Err(Failure::Unknown("ended".to_owned())),
+            () = self.network.until_ended(address, &node) => {
+                return Err(Failure::Unknown("ended".to_owned()));
+            }
         };
         match result {
             Ok(served) => Ok(Answer {
