@@ -19,7 +19,7 @@ use prometheus::{
 };
 
 use self::detached::Detached;
-pub use self::process::open_files;
+pub use self::process::{anonymous_memory, open_files};
 use self::process::{free_space, open_files_max, resident_memory, size_of_files};
 use crate::core::store::StoreSummary;
 use crate::core::watch::ResetReason;
@@ -211,6 +211,10 @@ families! {
     replication_lag: GaugeVec("causet_replication_lag_seconds", &["peer"]);
     /// Repairs that this replica requested from peers, by result.
     repairs: IntCounterVec("causet_repairs_total", &["result"]);
+    /// Cells of large keys whose repair is in progress.
+    staged_cells: IntGauge("causet_repair_staged_cells");
+    /// Pages whose large keys peers are fetching from this node.
+    open_pages: IntGauge("causet_repair_open_pages");
     /// Keys received through repairs.
     repaired_keys: IntCounter("causet_repaired_keys_total");
     /// Keys received through repairs from a replica other than the one that wrote them.
@@ -287,6 +291,8 @@ families! {
     away_member: IntGaugeVec("causet_member_away", &["member"]);
     /// 1 while a write or sync of the data directory has taken 10 s or more.
     disk_hung: IntGauge("causet_disk_hung");
+    /// The measure that the node takes for lack of memory, from 0 for none to 5.
+    memory_pressure: IntGauge("causet_memory_pressure");
     /// Resident memory of the process, in bytes.
     memory: IntGaugeVec("process_resident_memory_bytes", &[]);
     /// Open file descriptors of the process, including its connections.

@@ -8,6 +8,7 @@ mod graph;
 mod initial_state;
 mod link_acceptor;
 mod listener;
+mod memory_watch;
 mod open_files;
 mod own_address;
 mod serve;
@@ -48,7 +49,7 @@ use crate::core::wire::link::{FORWARD_WINDOW, VersionRange};
 pub use crate::disk::is_volume_entry;
 use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
-use crate::messages::lifecycle::Halt;
+use crate::messages::lifecycle::{Halt, MemoryMeasured};
 use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
 use crate::messages::peers::SayGoodbye;
 use crate::messages::shared_value::SharedValue;
@@ -94,6 +95,7 @@ pub struct Node {
     await_condition: Edge<AwaitCondition>,
     leave: Edge<Leave>,
     halt: [Edge<Halt>; 4],
+    memory_measured: [Edge<MemoryMeasured>; 2],
     disk: Option<Rc<dyn Disk>>,
     flush_timeout: Duration,
 }
@@ -188,6 +190,7 @@ impl Node {
             tombstones_full: graph.to_causality(),
             evict_keys: graph.to_causality(),
             digest_computed: graph.to_causality(),
+            share_reads: graph.to_broadcaster(),
             metrics: metrics.clone(),
         });
         turns::start("store", store, actor, &metrics);
@@ -256,6 +259,7 @@ impl Node {
             drain: graph.to_causality(),
             await_condition: graph.to_causality(),
             leave: graph.to_view(),
+            memory_measured: [graph.to_store(), graph.to_causality()],
             halt: [
                 graph.to_causality(),
                 graph.to_store(),
@@ -344,6 +348,7 @@ fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> LinkStarter {
             heartbeat_tick: Edge::new(&link, &depth),
             push_write: Edge::new(&link, &depth),
             expedite_pushes: Edge::new(&link, &depth),
+            share_reads: Edge::new(&link, &depth),
             read_large_write: Edge::new(&link, &depth),
             forward_on_link: Edge::new(&link, &depth),
             fetch_repair: Edge::new(&link, &depth),

@@ -26,7 +26,7 @@ use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
     LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye,
-    SendHeartbeat, SetRole,
+    SendHeartbeat, SetRole, ShareReads,
 };
 use crate::metrics::Metrics;
 use crate::time::Uptime;
@@ -44,6 +44,8 @@ pub struct LinkEdges {
     pub push_write: Edge<PushWrite>,
     /// Asks the peer to acknowledge the pushes at once.
     pub expedite_pushes: Edge<ExpeditePushes>,
+    /// Tells the peer of recent reads.
+    pub share_reads: Edge<ShareReads>,
     /// Returns a large write that the peer is fetching.
     pub read_large_write: Edge<ReadLargeWrite>,
     /// Sends a client's request to the peer.
@@ -297,6 +299,17 @@ impl Handler<Mail<PushWrite>> for Broadcaster {
         let push = mail.open();
         for link in push.recipients.iter().filter_map(|peer| self.edges(peer)) {
             link.push_write.tell(push.clone());
+        }
+    }
+}
+
+impl Handler<Mail<ShareReads>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ShareReads>, _: &mut Context<Self>) {
+        let reads = mail.open();
+        for link in reads.recipients.iter().filter_map(|peer| self.edges(peer)) {
+            link.share_reads.tell(reads.clone());
         }
     }
 }

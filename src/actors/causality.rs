@@ -52,8 +52,8 @@ use crate::messages::mailbox::{Edge, Mail, Reply};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
-    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart,
-    ReadSnapshot, ReadSummary, ReleaseSlots,
+    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
+    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, StageCells,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::messages::write_tap::WriteTap;
@@ -99,6 +99,8 @@ pub struct CausalityEdges {
     pub acknowledge_push: Edge<AcknowledgePush>,
     /// Has `Store` apply one page of missing writes that this node has fetched from a peer.
     pub apply_page: Edge<ApplyPage>,
+    /// To `Store`: prepares the large keys of an open page.
+    pub stage_cells: Edge<StageCells>,
     /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
     /// Has `Store` check a write against the state of its key.
@@ -111,6 +113,8 @@ pub struct CausalityEdges {
     pub advance_feeds: Edge<AdvanceFeeds>,
     /// Has `Store` answer a peer's repair request.
     pub read_page: Edge<ReadPage>,
+    /// To `Store`: reads further cells of an open page.
+    pub read_fragment: Edge<ReadFragment>,
     /// Has `Store` answer an export with a snapshot.
     pub read_snapshot: Edge<ReadSnapshot>,
     /// Has `Store` complete a report on the replica's data with the key counts and the hash of the

@@ -50,8 +50,9 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, ExpeditePushes, HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported,
-    ProbePeer, PushWrite, PushesDelayed, SayGoodbye, SetRole,
+    ProbePeer, PushWrite, PushesDelayed, SayGoodbye, SetRole, ShareReads,
 };
+use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
 use crate::metrics::Metrics;
 use crate::time::Uptime;
@@ -84,6 +85,8 @@ pub struct PeerLinkEdges {
     pub pushes_delayed: Edge<PushesDelayed>,
     /// To `Causality`: the response to a repair request, or the reason why there is none.
     pub repair_fetched: Edge<RepairFetched>,
+    /// To `Store`: the evictable keys that the peer has read.
+    pub reads_shared: Edge<ReadsShared>,
     /// To `View`: the peer's heartbeat.
     pub receive_heartbeat: Edge<ReceiveHeartbeat>,
     /// To `View`: the members that the peer hears.
@@ -413,12 +416,23 @@ impl Handler<Mail<PushWrite>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
+        let push = mail.open();
         let may_push = self.role == LinkRole::Member && self.is_steady();
         let now_us = self.parts.uptime.now_us();
         if let Some(session) = self.session().filter(|_| may_push)
-            && session.outbox.push(mail.open().pushed, now_us).is_err()
+            && session.push(push.pushed, push.compression, now_us).is_err()
         {
             self.reporter.report_overflow();
+        }
+    }
+}
+
+impl Handler<Mail<ShareReads>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ShareReads>, _: &mut Context<Self>) {
+        if let Some(session) = self.session() {
+            session.send_reads(mail.open().hashes);
         }
     }
 }

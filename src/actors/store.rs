@@ -11,6 +11,7 @@
 mod clients;
 mod jobs;
 mod persistence;
+mod repairs;
 mod watching;
 
 use std::collections::VecDeque;
@@ -24,11 +25,10 @@ use self::persistence::AwaitingPersist;
 use self::watching::Watching;
 use crate::core::gate::{ClientOutcome, RoomReporter};
 use crate::core::store::{
-    EvictablePrefixes, EvictionTrigger, Job, JobPace, Jobs, LimitReporter, PageLimits,
+    EvictablePrefixes, EvictionTrigger, Job, JobPace, Jobs, LimitReporter, PageLimits, ServedPages,
     Store as VersionStore, StoreLimits, StoreSnapshot,
 };
 use crate::core::watch::{FeedLimits, Feeds};
-use crate::core::wire::RepairResponse;
 use crate::disk::Disk;
 use crate::messages::causality::{
     DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
@@ -36,11 +36,11 @@ use crate::messages::causality::{
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
+use crate::messages::peers::ShareReads;
 use crate::messages::store::{
-    ApplyEvictions, ApplyPage, ApplyWrites, ReadPage, ReadPart, ReadSnapshot, ReleaseSlots,
-    WriteChecked,
+    ApplyEvictions, ApplyWrites, ReadPart, ReadSnapshot, ReleaseSlots, WriteChecked,
 };
-use crate::messages::write_tap::{TapEvent, WriteTap};
+use crate::messages::write_tap::WriteTap;
 use crate::metrics::{Metrics, as_gauge};
 
 /// With more keys, tombstones and cells than this, the store indexes or frees them on a separate
@@ -64,8 +64,8 @@ pub struct StoreParts {
     pub pace: JobPace,
     /// The limits of the feeds for watches.
     pub feed_limits: FeedLimits,
-    /// The IDs of feeds and their readers count up from this. It must be far from the IDs of the
-    /// node's earlier runs.
+    /// The IDs of feeds, their readers and open pages count up from this. It must be far from the
+    /// IDs of the node's earlier runs.
     pub first_feed_id: u64,
     /// To `Causality`: the result of the check of a write.
     pub write_checked: Edge<WriteChecked>,
@@ -81,6 +81,8 @@ pub struct StoreParts {
     pub persisted: Edge<Persisted>,
     /// To `Causality`: the hash of the stored values that it has requested.
     pub digest_computed: Edge<DigestComputed>,
+    /// To `Broadcaster`: the evictable keys that were read.
+    pub share_reads: Edge<ShareReads>,
     /// The node's metrics.
     pub metrics: Metrics,
     /// The observer of removals without a write; `None` outside simulations.
@@ -99,6 +101,7 @@ pub struct Store {
     counts: VecDeque<PendingCount>,
     awaiting_persist: AwaitingPersist,
     watching: Watching,
+    served_pages: ServedPages,
     parts: StoreParts,
 }
 
@@ -119,6 +122,7 @@ impl Store {
             awaiting_persist: AwaitingPersist::default(),
             watching: Watching::new(Feeds::new(parts.feed_limits, parts.first_feed_id)),
             limits: LimitReporter::default(),
+            served_pages: ServedPages::numbered_after(parts.first_feed_id),
             parts,
         }
     }
@@ -234,23 +238,6 @@ impl Handler<Mail<ApplyEvictions>> for Store {
     }
 }
 
-impl Handler<Mail<ApplyPage>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ApplyPage>, ctx: &mut Context<Self>) {
-        let page = self.open_mutation(mail).page;
-        self.watching.feeds.note_merge(page.merge_mark);
-        self.jobs.note_page(&page);
-        for eviction in self.versions.apply_page(page) {
-            self.parts.metrics.late_evictions.inc();
-            if let Some(tap) = &self.parts.tap {
-                tap.record(TapEvent::LateEviction(&eviction));
-            }
-        }
-        self.finish_writes(ctx);
-    }
-}
-
 impl Handler<Mail<ReadPart>> for Store {
     type Result = ();
 
@@ -261,24 +248,6 @@ impl Handler<Mail<ReadPart>> for Store {
             Err(error) => ClientOutcome::Refused(error.into()),
         };
         reply.send(outcome);
-        self.end_message(ctx);
-    }
-}
-
-impl Handler<Mail<ReadPage>> for Store {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReadPage>, ctx: &mut Context<Self>) {
-        let ReadPage {
-            ranges,
-            merge_mark,
-            page_bytes,
-            reply,
-        } = mail.open();
-        let limits = self.parts.page_limits.granting(page_bytes);
-        let mut page = self.versions.read_page(ranges, limits);
-        page.merge_mark = merge_mark;
-        let _ = reply.send(RepairResponse::Page(page));
         self.end_message(ctx);
     }
 }

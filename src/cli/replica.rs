@@ -257,7 +257,7 @@ fn watch_stdin() -> Result<oneshot::Receiver<()>, RunError> {
     Ok(end)
 }
 
-/// Lowers the default limits to fit into `memory` bytes, and logs the changes. Never changes a
+/// Fits the default limits to `memory` bytes, and logs the changes. Never changes a
 /// limit that the operator set, but logs a warning if the limits are still too large.
 fn fit_limits_to_memory(settings: &mut Settings, memory: u64, raw: &[RawSetting]) {
     let lowered = settings.fit_to_memory(memory, raw);
@@ -266,10 +266,7 @@ fn fit_limits_to_memory(settings: &mut Settings, memory: u64, raw: &[RawSetting]
             .iter()
             .map(|(flag, value)| format!("{flag} = {value}"));
         let lowered = lowered.collect::<Vec<_>>().join(", ");
-        info!(
-            "limits lowered to fit {} MiB of memory: {lowered}",
-            memory >> 20
-        );
+        info!("limits fitted to {} MiB of memory: {lowered}", memory >> 20);
     }
     if let Some(reason) = settings.memory_warning(memory, raw) {
         warn!("{reason}");

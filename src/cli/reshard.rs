@@ -26,7 +26,7 @@ const ADVICE: [(&str, &str); 7] = [
     ),
     (
         "Data does not fit",
-        "nothing was changed: delete keys, raise --store-max-bytes, or choose more shards",
+        "nothing was changed: delete keys, raise that limit, or add nodes for more shards",
     ),
     (
         "Not enough nodes",

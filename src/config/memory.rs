@@ -1,4 +1,4 @@
-//! Lowers the byte limits to fit the available memory. The operating system kills a node that
+//! Fits the byte limits to the available memory. The operating system kills a node that
 //! exceeds that memory, and the node then loses all data that it has not persisted.
 
 use super::error::SettingSource;
@@ -17,7 +17,9 @@ impl Setting {
             "batch-max-bytes" => "at most 1/256 of memory",
             "outbox-max-bytes" => "at most 1/16 of memory for all peers",
             "bodies-max-bytes" => "at most 1/16 of memory",
-            "store-max-bytes" => "at most 3/8 of the memory left by the other limits",
+            "store-max-bytes" => {
+                "with known memory: 1/2 of it, at most 4/5 of what the other limits leave"
+            }
             _ => return None,
         })
     }
@@ -25,14 +27,15 @@ impl Setting {
 
 impl Settings {
     /// Lowers each byte limit that the operator has not set, so that it takes at most a fixed
-    /// fraction of `memory` bytes. Returns the flags and new values of the lowered limits.
+    /// fraction of `memory` bytes. The store's limit may also rise. Returns the flags and new
+    /// values of the changed limits.
     pub fn fit_to_memory(&mut self, memory: u64, given: &[RawSetting]) -> Vec<(&'static str, u64)> {
-        let mut lowered = Vec::new();
+        let mut changed = Vec::new();
         let mut lower = |settings: &mut Self, flag, share: u64| {
             let number = number_setting(flag);
             if find(given, flag).is_none() && share < number.get(settings) {
                 number.set(settings, share.max(1));
-                lowered.push((flag, share));
+                changed.push((flag, share));
             }
         };
         lower(self, "body-max-bytes", memory / 32);
@@ -54,14 +57,17 @@ impl Settings {
             (2 * write + 2 * batch).max(memory / 16),
         );
         let left = memory.saturating_sub(self.bytes_needed_outside_store());
-        lower(self, "store-max-bytes", write.max(left / 8 * 3));
-        lowered
+        if find(given, "store-max-bytes").is_none() {
+            self.limits.store_max_bytes = write.max((memory / 2).min(left / 5 * 4));
+            changed.push(("store-max-bytes", self.limits.store_max_bytes));
+        }
+        changed
     }
 
     /// Returns a warning if the node could use more than `memory` bytes within its limits. The
     /// warning names the byte limits that the operator has set.
     pub fn memory_warning(&self, memory: u64, given: &[RawSetting]) -> Option<String> {
-        let needed = self.bytes_needed_outside_store() + self.bytes("store-max-bytes") / 3 * 8;
+        let needed = self.bytes_needed_outside_store() + self.bytes("store-max-bytes") / 4 * 5;
         if needed <= memory {
             return None;
         }
@@ -84,7 +90,7 @@ impl Settings {
         let memory = memory >> 20;
         let culprits = culprits.join(", ");
         Some(format!(
-            "{culprits}: all limits together may take {needed} MiB, but only {memory} MiB of memory are available; if it uses more, the operating system will throttle or kill this replica"
+            "{culprits}: all limits together may take {needed} MiB, but only {memory} MiB of memory are available; if it uses more, this replica refuses writes, and the operating system may throttle or kill it"
         ))
     }
 

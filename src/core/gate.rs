@@ -106,6 +106,7 @@ impl<C: ReplyChannel> Gate<C> {
                 self.writing.apply_page(page, &mut self.effects);
                 self.writing.apply_writes(released, &mut self.effects);
             }
+            GateEvent::Staged(step) => self.effects.push(GateEffect::Stage(step)),
             GateEvent::Tick => self.pauses.tick(node.now),
             GateEvent::Timer => self.end_waits(node),
             GateEvent::MapChanged => {
@@ -135,6 +136,7 @@ impl<C: ReplyChannel> Gate<C> {
         match notice {
             GateNotice::Delivered(writes) => Some(GateEvent::Delivered(writes)),
             GateNotice::Repaired(page, released) => Some(GateEvent::Repaired(*page, released)),
+            GateNotice::Staged(step) => Some(GateEvent::Staged(step)),
             GateNotice::Tick => Some(GateEvent::Tick),
             GateNotice::TimePassed => (self.waiting.len() > 0).then_some(GateEvent::Timer),
             GateNotice::ClockReported => self.waiting.awaits_time().then_some(GateEvent::Timer),
@@ -311,12 +313,12 @@ impl<C: ReplyChannel> Gate<C> {
         self.effects.push(effect);
     }
 
-    /// Claims room for a write. Returns false if the write adds data, and the disk has no room
-    /// for it.
+    /// Claims room for a write. Returns false if the write adds data, and the disk or the
+    /// memory has no room for it.
     fn claim_room(&self, write: &ClientWrite, node: &mut NodeState<'_>) -> bool {
         let sizes = write.added_bytes().into_iter();
         let is_refused = self.is_disk_full && sizes.len() > 0;
-        !is_refused && node.replica.claim_disk(sizes)
+        !is_refused && node.replica.claim_room(sizes)
     }
 }
 

@@ -14,6 +14,7 @@
 //! - [`metadata`]: the writes that a client has observed.
 //! - [`request`]: a client's write, its outcome and its refusal.
 //! - [`membership`]: the cluster's members, and which of them are up.
+//! - [`memory`]: the measures that a node takes near its memory limit.
 //! - [`store`]: the current version of each key.
 //! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
@@ -31,6 +32,7 @@ pub mod id;
 mod json_pairs;
 pub mod link;
 pub mod membership;
+pub mod memory;
 pub mod metadata;
 pub mod replica;
 pub mod request;

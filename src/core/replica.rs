@@ -42,6 +42,7 @@ mod lifecycle;
 mod member_progress;
 mod merging;
 mod missing;
+mod open_page;
 mod peers;
 pub mod persistence;
 mod pushes;
@@ -91,6 +92,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LinkStatus;
+use crate::core::memory::MemoryPressure;
 use crate::core::metadata::Metadata;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::placement::slot_of;
@@ -220,6 +222,7 @@ pub struct Replica {
     disk: Option<PersistSchedule>,
     /// The number of keys, tombstones and cells that the store has last reported.
     store_entries: u64,
+    memory_pressure: MemoryPressure,
     options: ReplicaOptions,
     /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
     /// if the node has no data directory.
@@ -267,6 +270,7 @@ impl Replica {
             garbage: Garbage::default(),
             disk: None,
             store_entries: 0,
+            memory_pressure: MemoryPressure::None,
             options: ReplicaOptions::default(),
             persisted_report: None,
         }
@@ -454,10 +458,14 @@ impl Replica {
         Some((Write { key, version }, previous))
     }
 
-    /// Claims room on the disk for a client's values of these sizes. Returns false without room.
-    pub(in crate::core) fn claim_disk(&mut self, sizes: impl Iterator<Item = usize>) -> bool {
+    /// Claims room for a client's values of these sizes. False if the memory or the disk has none.
+    pub(in crate::core) fn claim_room(
+        &mut self,
+        sizes: impl ExactSizeIterator<Item = usize>,
+    ) -> bool {
+        let has_memory = self.memory_pressure < MemoryPressure::RefuseValues || sizes.len() == 0;
         let disk = self.disk.as_mut();
-        disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
+        has_memory && disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
     }
 
     /// Records a change that must be persisted. Returns true if it needs a new checkpoint request.

@@ -21,7 +21,7 @@
 //! - `clients`, `page`, `expiry`, `tombstones`, `pruning` and `eviction` read the `contents`, and
 //!   decide which keys change. `jobs` decides when the background work runs.
 //! - Work with a state of its own has its own type: [`PartReader`], [`Resume`], [`KeyCensus`],
-//!   [`StoreSnapshot`] and [`StoreReplay`].
+//!   [`ServedPages`], [`StoreSnapshot`] and [`StoreReplay`].
 
 mod cells;
 mod changed_keys;
@@ -33,6 +33,8 @@ mod digest;
 mod evictable;
 mod eviction;
 mod expiry;
+mod footprint;
+mod fragments;
 mod jobs;
 mod journal;
 mod kept;
@@ -55,6 +57,7 @@ mod schedule;
 mod slot;
 mod snapshot;
 mod sorted_keys;
+mod staging;
 mod stored_deps;
 mod summary;
 mod table;
@@ -74,6 +77,7 @@ pub use self::evictable::EvictablePrefixes;
 pub use self::eviction::EvictionTrigger;
 pub(crate) use self::expiry::ExpiryScan;
 pub use self::expiry::KeyCensus;
+pub use self::fragments::{FragmentQuery, PageRest, ServedPages};
 pub use self::jobs::GarbageBounds;
 pub(crate) use self::jobs::{Job, JobEffect, Jobs};
 pub use self::journal::{Journal, JournalPosition, Resume};
@@ -88,10 +92,12 @@ pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
 pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
+pub use self::recent_use::SHARED_READS_MAX;
 pub use self::replay::{MalformedChanges, StoreReplay};
 pub use self::slot::ReleasedSlots;
 pub use self::snapshot::{SnapshotSurvey, StoreSnapshot};
 pub use self::sorted_keys::SortedKeys;
+pub use self::staging::{Fragment, StagedPage, StagingStep};
 pub use self::summary::StoreSummary;
 use self::tombstones::Collector;
 pub use self::tombstones::{Collection, DeleteRetention};
@@ -131,6 +137,7 @@ pub struct Store {
     pruning: PruningPass,
     /// True while a member that is down keeps the store from collecting tombstones.
     is_collection_held_back: bool,
+    is_memory_short: bool,
 }
 
 /// Clients' requests.
@@ -138,6 +145,13 @@ impl Store {
     /// Answers a GET at the time `now`.
     pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
         clients::read_key(self.contents(), key, now)
+    }
+
+    /// Unpacks the key of a patch once, for both its check and its write.
+    pub fn prepare_for(&mut self, write: &ClientWrite) {
+        if write.change.writes_cells() {
+            self.keyspace.make_busy(&write.key);
+        }
     }
 
     /// Checks a write against the state of its key at `now`.
@@ -189,7 +203,25 @@ impl Store {
     /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
     /// `limits` allows.
     pub fn read_page(&self, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
-        page::read(self.contents(), queries, limits)
+        page::read(self.contents(), queries, limits, usize::MAX).0
+    }
+
+    /// Prepares the large keys of an open page. No reader sees that before [`Store::apply_page`].
+    pub fn stage(&mut self, step: StagingStep) {
+        self.keyspace.stage(step);
+    }
+
+    /// Returns the number of cells in the staged keys.
+    pub fn staged_cells(&self) -> usize {
+        self.keyspace.staging().cell_count()
+    }
+
+    /// Protects from eviction the keys with these hashes, which another owner has read.
+    pub fn note_shared_reads(&self, hashes: &[u32]) {
+        if let Some(recent_use) = &self.contents().recent_use {
+            self.meter().count_scan(4 * hashes.len());
+            recent_use.add_reads(hashes);
+        }
     }
 
     /// Applies a repair page from a peer. In slots that get a full repair, also removes each
@@ -250,6 +282,7 @@ impl Store {
             ledger: &self.contents().ledger,
             kept: self.kept.expired(),
             is_collection_held_back: self.is_collection_held_back,
+            is_memory_short: self.is_memory_short,
         }
     }
 
@@ -423,6 +456,7 @@ mod tests {
     mod cells;
     mod changes;
     mod eviction;
+    mod fragments;
     mod jobs;
     mod limits;
     mod list;

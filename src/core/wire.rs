@@ -18,6 +18,7 @@
 //! A call has the version of the link to its receiver, or [`PROTOCOL`] if there is no link. A
 //! response has the version of its request.
 
+pub mod detached;
 pub mod envelope;
 pub mod forward;
 pub mod large_write;
@@ -38,6 +39,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{Fragment, FragmentQuery, PageRest};
 pub use crate::core::store::{RepairPage, RepairPart};
 use crate::core::write::Write;
 
@@ -47,6 +49,9 @@ use self::version::VersionRange;
 
 /// The oldest version of the peer protocol that this release speaks.
 pub const PROTOCOL: u8 = 7;
+
+/// The first version with open pages, detached values and shared reads.
+pub const MEMORY_VERSION: u8 = 10;
 
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -326,6 +331,15 @@ pub enum RepairQuery {
         /// The number of entries that the requester has received so far.
         skip: usize,
     },
+    /// Like `Writes`, but the response may be an open page. Only from protocol 10 on.
+    PagedWrites {
+        /// The slots to repair, with the requester's clock for each.
+        ranges: Vec<RequestedRange>,
+        /// True to request a full repair.
+        full: bool,
+    },
+    /// Asks for further cells of an open page. The request repeats the number of that page's.
+    Fragment(FragmentQuery),
 }
 
 /// Slots to repair, for which the requester has a single vector clock.
@@ -348,6 +362,10 @@ pub enum RepairResponse {
     Clock(Clock),
     /// The requester must try again later.
     Refused(RepairRefusal),
+    /// A page of one slot, which leaves out the cells of some keys.
+    OpenPage(RepairPage, PageRest),
+    /// The requested cells; `None` if their page has ended.
+    Fragment(Option<Fragment>),
 }
 
 /// Why a repair request was refused.

@@ -8,6 +8,7 @@
 
 pub mod cell;
 pub mod life;
+mod nesting;
 pub mod patch;
 pub mod plan;
 pub mod value;

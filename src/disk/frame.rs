@@ -17,6 +17,8 @@ pub(super) const HEADER_BYTES: usize = 24;
 /// Encodes a record with its header, reusing the allocation of `buffer`.
 pub(super) fn encode(record: &Record, synced: u64, mut buffer: Vec<u8>) -> io::Result<Vec<u8>> {
     buffer.clear();
+    // Growing the buffer after the changes would copy them once more.
+    buffer.reserve(record.change_bytes() + record.change_bytes() / 8);
     buffer.extend(MAGIC);
     buffer.extend([0; HEADER_BYTES - MAGIC.len()]);
     let mut buffer = postcard::to_io(record, buffer).map_err(io::Error::other)?;

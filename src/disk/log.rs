@@ -39,6 +39,8 @@ const SEGMENTS_PER_RUN_MAX: usize = 8;
 /// space if it syncs, if its record is large, or if this time has passed since the last such check.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 const LARGE_RECORD_BYTES: u64 = 64 << 10;
+/// The buffer of a larger record is freed.
+const REUSED_BUFFER_MAX: usize = 4 << 20;
 
 /// A write-ahead log that is open for appending.
 #[derive(Debug)]
@@ -161,6 +163,9 @@ impl Log {
             }
         }
         self.space.consume(self.buffer.len() as u64);
+        if self.buffer.len() > REUSED_BUFFER_MAX {
+            self.buffer = Vec::new();
+        }
         if let Some(complete) = record.complete_slots() {
             let number = self.current_segment();
             mark_rewritten(&mut self.rewritten_in, complete, number);
@@ -554,11 +559,7 @@ mod tests {
         let mut log = open(directory.path(), |_, _| ()).unwrap();
         let checkpoint = checkpoint(Generation::new(1_000, 0));
         let mut persist = |complete_slots: SlotSet| {
-            let changes = StoreChanges {
-                bytes: vec![0; 700_000],
-                complete_slots,
-                ..StoreChanges::default()
-            };
+            let changes = StoreChanges::of_bytes(vec![0; 700_000], complete_slots);
             let checkpoint = checkpoint.clone();
             let sync = false;
             let batch = PersistBatch {

@@ -60,6 +60,14 @@ impl Record {
         }
     }
 
+    /// Returns the size of a checkpoint's changes, which are most of a large record.
+    pub(super) fn change_bytes(&self) -> usize {
+        match self {
+            Self::Checkpoint(it) => it.changes.len(),
+            Self::Format1(_) | Self::Generation(_) | Self::SegmentStart { .. } => 0,
+        }
+    }
+
     /// Returns the number of vector clock entries for ended writers that this record holds.
     pub(super) fn stable_entries(&self) -> usize {
         match self {
@@ -103,15 +111,15 @@ impl CheckpointEncoder {
     /// Builds the record for the next batch.
     pub(super) fn encode(&mut self, batch: PersistBatch) -> Record {
         let PersistBatch {
-            changes,
+            mut changes,
             checkpoint,
             ..
         } = batch;
         let previous = self.cluster.replace(checkpoint.cluster.clone());
         let is_new = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, &checkpoint.cluster));
         Record::Checkpoint(CheckpointRecord {
+            changes: changes.take_bytes().into(),
             complete_slots: changes.complete_slots,
-            changes: changes.bytes.into(),
             collected: changes.collected,
             member: checkpoint.member,
             generation: checkpoint.generation,

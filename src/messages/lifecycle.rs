@@ -1,5 +1,11 @@
 //! Messages about the state of the whole node, which several actors handle.
 
+use crate::core::memory::MemoryUse;
+
+/// Node → `Store` and `Causality`: the resident memory of the process has been measured.
+#[derive(Debug, Clone, Copy)]
+pub struct MemoryMeasured(pub MemoryUse);
+
 /// Node → every actor: stops the actor at once and leaves its requests unanswered, as a crash
 /// would. Actors keep each other alive by holding channels to each other, so they never stop
 /// without this message.

@@ -9,12 +9,14 @@ use tokio::sync::mpsc;
 
 use super::mailbox::Reply;
 use crate::core::id::Address;
+use crate::core::link::outbox::AnnouncedWrite;
 pub use crate::core::link::role::LinkRole;
 use crate::core::link::session::Announcement;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
+use crate::core::wire::detached::SharedCompression;
 use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, RepairRequest, WriteRequest};
-use crate::core::write::{PushedWrite, Write};
+use crate::core::write::PushedWrite;
 use crate::transport::handshake::OfferedLink;
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
@@ -24,6 +26,17 @@ pub struct PushWrite {
     /// The write, with the timestamp of the previous write by the same writer.
     pub pushed: PushedWrite,
     /// The peers that get the write, chosen by the shard map in use when this node made the write.
+    pub recipients: Arc<BTreeSet<Address>>,
+    /// `None` for a small write.
+    pub compression: Option<SharedCompression>,
+}
+
+/// `Store` → `Broadcaster` → `PeerLink`: tells the other owners which evictable keys were read.
+#[derive(Debug, Clone)]
+pub struct ShareReads {
+    /// The hashes of the keys.
+    pub hashes: Arc<[u32]>,
+    /// The other owners.
     pub recipients: Arc<BTreeSet<Address>>,
 }
 
@@ -72,7 +85,7 @@ pub struct ReadLargeWrite {
     /// The peer's request.
     pub request: WriteRequest,
     /// Receives the write; `None` if the connection that announced it has ended.
-    pub reply: Reply<Option<Write>>,
+    pub reply: Reply<Option<AnnouncedWrite>>,
 }
 
 /// Service → `Broadcaster` → one `PeerLink`: sends a client's request to an owner of its key.

@@ -1,8 +1,10 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
-//! `Causality` sends all requests to `Store`, apart from [`PollFeeds`], and they arrive in order. A
-//! read therefore sees every write that `Causality` had recorded as applied before it sent the
-//! read.
+//! `Causality` sends all requests to `Store`, apart from [`PollFeeds`] and [`ReadsShared`], and
+//! they arrive in order. A read therefore sees every write that `Causality` had recorded as applied
+//! before it sent the read.
+
+use std::sync::Arc;
 
 use super::causality::{ClientChannel, ClientReply, DigestReport};
 use super::mailbox::Reply;
@@ -15,7 +17,9 @@ use crate::core::request::KeyOutcome;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::{GarbageBounds, PageQuery, StoreSnapshot, WritePlan};
+use crate::core::store::{
+    FragmentQuery, GarbageBounds, PageQuery, StagingStep, StoreSnapshot, WritePlan,
+};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 use crate::core::write::{Dependencies, Write};
@@ -147,8 +151,32 @@ pub struct ReadPage {
     pub merge_mark: Timestamp,
     /// The page size that the peer wants; `None` for the default.
     pub page_bytes: Option<usize>,
+    /// True if the peer takes an open page.
+    pub may_open: bool,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
+}
+
+/// Reads further cells of an open page.
+#[derive(Debug)]
+pub struct ReadFragment {
+    /// The page, the key, and the position in it.
+    pub query: FragmentQuery,
+    /// The size that the peer wants; `None` for the default.
+    pub page_bytes: Option<usize>,
+    /// Delivers the fragment to the peer.
+    pub reply: Reply<RepairResponse>,
+}
+
+/// Prepares the large keys of an open page, which a later [`ApplyPage`] makes visible.
+#[derive(Debug)]
+pub struct StageCells(pub Box<StagingStep>);
+
+/// `PeerLink` → `Store`: clients of another owner have read these evictable keys.
+#[derive(Debug)]
+pub struct ReadsShared {
+    /// The hashes of the keys.
+    pub hashes: Arc<[u32]>,
 }
 
 /// Takes a snapshot of the store for an export. Later writes do not change the snapshot.

@@ -5,10 +5,17 @@ use std::path::Path;
 
 /// Returns the process's resident memory in bytes, or `None` on systems other than Linux.
 pub(super) fn resident_memory() -> Option<u64> {
+    status_bytes("VmRSS:")
+}
+
+/// Returns the resident bytes that the system cannot reclaim, or `None` unless it is Linux.
+pub fn anonymous_memory() -> Option<u64> {
+    status_bytes("RssAnon:").or_else(resident_memory)
+}
+
+fn status_bytes(label: &str) -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(label))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib << 10)
 }

@@ -128,9 +128,9 @@ pub(super) fn peer_message_max(settings: &Settings) -> usize {
     settings.replication.batch_max_bytes + 2 * settings.limits.body_max_bytes + FRAMING_BYTES
 }
 
-/// Returns the size limit for a page of a repair, or for a large write. A page has whole keys, and
-/// only the store's limit bounds the tombstones of one key. A message takes up to three times their
-/// memory. A touch adds a copy of the value to its patch.
+/// Returns the size limit for a page of a repair, or for a large write. Before protocol 10, a page
+/// has whole keys, and only the store's limit bounds the tombstones of one key. A message takes up
+/// to three times their memory. A touch adds a copy of the value to its patch.
 pub(super) fn repair_response_max(settings: &Settings) -> usize {
     let store = usize::try_from(settings.limits.store_max_bytes).unwrap_or(usize::MAX);
     (store.saturating_mul(3)).saturating_add(2 * peer_message_max(settings))

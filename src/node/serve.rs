@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use super::actor_config::repair_response_max;
 use super::actor_config::{connect_timeout_ms, peer_message_max};
 use super::open_files::{FileBudget, TooFewFiles};
-use super::{Environment, Node, listener, own_address};
+use super::{Environment, Node, listener, memory_watch, own_address};
 use crate::config::Settings;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
@@ -126,6 +126,13 @@ pub async fn serve(
     };
     let node = Rc::new(start_node(&settings, &budget, dialer, recovered));
     start_server_metrics(node.handle().metrics(), &settings, &budget, memory);
+    if let Some(limit) = memory {
+        actix_rt::spawn(memory_watch::run(
+            limit,
+            node.handle().clone(),
+            node.memory_measured.clone(),
+        ));
+    }
     handle.get_or_init(|| node.handle().clone());
     for (_, stream) in held_links {
         accept_link(stream, &node);

@@ -1,4 +1,4 @@
-//! Asks the members for their sizes, and refuses a reshard that would fill a store.
+//! Asks the members for their sizes, and refuses a reshard that would fill a store or a machine.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,18 +10,25 @@ use super::status::PeerSource;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::{MapOrigin, ShardMap};
 use crate::core::sharding::routing::Topology;
-use crate::status::capacity::shortfall;
+use crate::status::capacity::{copy_shortfall, shortfall};
 use crate::status::links::allowance;
 use crate::status::poll::{MEMBER_TIMEOUT, ReportSource};
 
-/// Succeeds if `shards` does not lower the shard count, or if the data fits.
+/// Succeeds if the data fits. A reshard that keeps or raises the shard count fills no store.
 pub(super) async fn check(source: &PeerSource<'_>, shards: usize) -> Result<(), ServiceError> {
     let topology = source.handle.topology();
-    let is_lower = shards < topology.map.shard_count() as usize && !topology.is_removed();
+    let is_lower = shards < topology.map.shard_count() as usize;
     // The `View` actor gives the reason if it can make no map.
-    let Some(planned) = is_lower.then(|| plan(&topology, shards)).flatten() else {
+    let Some(planned) = plan(&topology, shards).filter(|_| !topology.is_removed()) else {
         return Ok(());
     };
+    let holds_two_shards = |node| {
+        let old = topology.map.slots_of(node);
+        !old.is_empty() && !planned.slots_of(node).difference(&old).is_empty()
+    };
+    if !is_lower && !planned.nodes().any(holds_two_shards) {
+        return Ok(());
+    }
     let round_trip_ms = topology.round_trips_ms.values().copied().max();
     let limit = MEMBER_TIMEOUT + allowance(Duration::from_millis(round_trip_ms.unwrap_or(0)));
     let nodes = topology.view.iter();
@@ -30,11 +37,13 @@ pub(super) async fn check(source: &PeerSource<'_>, shards: usize) -> Result<(), 
     for shard in topology.map.shards() {
         let owners = topology.members(shard).unwrap_or_default();
         // A shard of unknown size must not pass for an empty one.
-        if !owners.is_empty() && !owners.iter().any(|owner| reports.contains_key(owner)) {
+        if is_lower && !owners.is_empty() && !owners.iter().any(|owner| reports.contains_key(owner))
+        {
             return Err(ServiceError::ShardDown(shard));
         }
     }
-    match shortfall(&topology.map, &planned, &reports) {
+    let in_store = shortfall(&topology.map, &planned, &reports).filter(|_| is_lower);
+    match in_store.or_else(|| copy_shortfall(&topology.map, &planned, &reports)) {
         Some(shortfall) => Err(ServiceError::DataDoesNotFit(Box::new(shortfall))),
         None => Ok(()),
     }

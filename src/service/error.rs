@@ -60,7 +60,7 @@ pub enum ServiceError {
     /// No owner of this shard is up, so a reshard could not copy its keys. Nothing was changed.
     #[error("no owner of {0} is up")]
     ShardDown(ShardId),
-    /// A reshard to fewer shards would fill a store. Nothing was changed.
+    /// A reshard would fill a node's store or memory. Nothing was changed.
     #[error("the data does not fit: {0}")]
     DataDoesNotFit(Box<Shortfall>),
     /// A concurrent reshard to a different number of shards took effect instead of this one.

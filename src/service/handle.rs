@@ -14,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::error::ServiceError;
 use super::identity::IdentityCheck;
 use super::last_probe::LastProbe;
+use super::running_exports::RunningExports;
 use crate::config::Limits;
 use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
@@ -110,6 +111,7 @@ pub struct NodeHandle {
     last_probe: LastProbe,
     pausable_exports: Arc<Semaphore>,
     export_shares: Arc<Semaphore>,
+    running_exports: RunningExports,
     watchers: Arc<Semaphore>,
 }
 
@@ -124,6 +126,7 @@ impl NodeHandle {
             last_probe: LastProbe::default(),
             pausable_exports: Arc::new(Semaphore::new(PAUSABLE_EXPORTS_MAX)),
             export_shares: Arc::new(Semaphore::new(EXPORT_SHARES as usize)),
+            running_exports: RunningExports::default(),
             watchers: Arc::new(Semaphore::new(parts.limits.watchers())),
             parts,
         }
@@ -214,6 +217,10 @@ impl NodeHandle {
             self.count_overload();
             ServiceError::Refused(ClientRefusal::Overloaded)
         })
+    }
+
+    pub(crate) fn running_exports(&self) -> &RunningExports {
+        &self.running_exports
     }
 
     /// Returns the permit that lets an export's reader pause, or `None` if all are in use.

@@ -48,6 +48,7 @@ mod log_limit;
 pub mod peer;
 mod probe;
 mod router;
+mod running_exports;
 mod scatter;
 mod snapshot;
 mod status;

@@ -62,8 +62,13 @@ pub async fn handle_call_within(
     let response = match call {
         Call::Write => {
             let request = decode(handle, call, payload)?;
-            let write = handle.read_large_write(request).await?;
-            return Ok(wire::large_write::encode(version, write.as_ref()));
+            let announced = handle.read_large_write(request).await?;
+            let (write, compression) = announced.map(|it| (it.write, it.compression)).unzip();
+            return Ok(wire::large_write::encode(
+                version,
+                write.as_ref(),
+                compression.flatten().as_ref(),
+            ));
         }
         Call::Join => {
             let request = decode(handle, call, payload)?;

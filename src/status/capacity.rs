@@ -1,13 +1,15 @@
 //! Decides from the members' reports whether their data fits into a planned shard map.
 //!
-//! The estimate assumes that the bytes of a shard are spread evenly over its slots. Evictable
-//! keys do not count.
+//! The estimate assumes that the bytes of a shard are spread evenly over its slots. The new shard must
+//! fit into the store, without its evictable keys. Until the reshard ends, it must also fit into
+//! the memory beside the old shard, and the node can evict only keys of the old one.
 
 use std::collections::BTreeMap;
 
 use super::gauges::Gauges;
 use crate::core::id::Address;
 use crate::core::id::writer::{Member, ShardRange};
+use crate::core::memory::MemoryPressure;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::slots::SlotSet;
 use crate::prose::format_bytes;
@@ -15,17 +17,19 @@ use crate::prose::format_bytes;
 /// A node whose store a planned shard map would fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{node} would hold about {}, and its store-max-bytes is {}",
+    "{node} would hold about {}, and {limit_name} is {}",
     format_bytes(*.needed_bytes),
     format_bytes(*.limit_bytes)
 )]
 pub struct Shortfall {
     /// The node that lacks the most room.
     pub node: Address,
-    /// The estimated size of its new shard.
+    /// The estimated size of its keys.
     pub needed_bytes: u64,
-    /// Its store limit.
+    /// The limit that this size would reach.
     pub limit_bytes: u64,
+    /// Describes that limit.
+    pub limit_name: &'static str,
 }
 
 /// Returns the worst shortfall of a change from `active` to `planned`, or `None` if the data fits.
@@ -35,7 +39,7 @@ pub(crate) fn shortfall(
     planned: &ShardMap,
     reports: &BTreeMap<Address, Gauges>,
 ) -> Option<Shortfall> {
-    let sizes = shard_sizes(active, reports);
+    let sizes = shard_sizes(active, reports, Gauges::lasting_bytes);
     let smallest_limit = reports.values().filter_map(|it| it.store_limit).min()?;
     let loads = planned.nodes().map(|member| {
         let node = member.address();
@@ -48,17 +52,52 @@ pub(crate) fn shortfall(
             node,
             needed_bytes: shares.fold(0, u64::saturating_add),
             limit_bytes: limit.unwrap_or(smallest_limit),
+            limit_name: "its store-max-bytes",
         }
     });
+    worst(loads)
+}
+
+/// Like [`shortfall`], for the time in which each node holds both its old and its new slots.
+pub(crate) fn copy_shortfall(
+    active: &ShardMap,
+    planned: &ShardMap,
+    reports: &BTreeMap<Address, Gauges>,
+) -> Option<Shortfall> {
+    let sizes = shard_sizes(active, reports, |it| it.owned_bytes);
+    worst(planned.nodes().filter_map(|member| {
+        let gauges = reports.get(&member.address())?;
+        let gained = planned
+            .slots_of(member)
+            .difference(&active.slots_of(member));
+        let shares = sizes
+            .iter()
+            .map(|(range, bytes)| share(*bytes, *range, &gained));
+        let copied = Some(shares.fold(0, u64::saturating_add)).filter(|it| *it > 0)?;
+        Some(Shortfall {
+            node: member.address(),
+            needed_bytes: copied.saturating_add(gauges.lasting_bytes()?),
+            // The keys may take a quarter more memory than they count.
+            limit_bytes: MemoryPressure::Evict.mark(gauges.memory_limit?) / 5 * 4,
+            limit_name: "its memory for the old and the new shard together",
+        })
+    }))
+}
+
+fn worst(loads: impl Iterator<Item = Shortfall>) -> Option<Shortfall> {
     let full = loads.filter(|it| it.needed_bytes >= it.limit_bytes);
     full.max_by_key(|it| it.needed_bytes - it.limit_bytes)
 }
 
 /// Returns the bytes of each shard at its fullest owner. The others may still be copying.
-fn shard_sizes(map: &ShardMap, reports: &BTreeMap<Address, Gauges>) -> BTreeMap<ShardRange, u64> {
+fn shard_sizes(
+    map: &ShardMap,
+    reports: &BTreeMap<Address, Gauges>,
+    size_of: fn(&Gauges) -> Option<u64>,
+) -> BTreeMap<ShardRange, u64> {
     let mut sizes = BTreeMap::new();
     for (node, gauges) in reports {
-        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(gauges.lasting_bytes()) {
+        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(size_of(gauges)) {
             let size = sizes.entry(range).or_default();
             *size = bytes.max(*size);
         }
@@ -89,11 +128,9 @@ mod tests {
         };
         let planned = active.resharded(nodes(), shards, origin).unwrap();
         let reports = reports.iter().map(|text| Gauges::of_text(text));
-        shortfall(
-            &active,
-            &planned,
-            &nodes().map(Member::address).zip(reports).collect(),
-        )
+        let reports = nodes().map(Member::address).zip(reports).collect();
+        shortfall(&active, &planned, &reports)
+            .or_else(|| copy_shortfall(&active, &planned, &reports))
     }
 
     fn stored(bytes: u64, limit: u64) -> String {
@@ -128,6 +165,20 @@ mod tests {
     fn evictable_keys_do_not_count() {
         let cache = "causet_store_evictable_bytes 600\ncauset_evictable_prefix{prefix=\"c\"} 1\n";
         assert_eq!(plan(1, &vec![stored(900, 1_000) + cache; 6]), None);
+    }
+
+    #[test]
+    fn the_old_and_the_new_shard_must_fit_into_the_memory_together() {
+        let reports = |memory| {
+            vec![
+                stored(600, 1_000)
+                    + &format!("causet_limit{{name=\"memory-max-bytes\"}} {memory}\n");
+                6
+            ]
+        };
+        assert_eq!(plan(2, &reports(2_000)), None);
+        assert_eq!(plan(2, &reports(1_500)).unwrap().limit_bytes, 960);
+        assert_eq!(plan(3, &reports(700)), None);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::prose::{and_list, format_bytes, format_duration, short_list};
 pub(super) fn problems(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
     let mut problems = Vec::from_iter(missing_reports(cluster));
     problems.extend(full_stores(cluster));
+    problems.extend(short_memory(cluster));
     problems.extend(pending_map(cluster));
     for replica in cluster
         .replicas
@@ -64,8 +65,26 @@ fn missing_reports(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
+fn short_memory(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let short = cluster
+        .replicas
+        .iter()
+        .filter(|it| it.gauges.is_memory_short);
+    let names = short_list(short.clone().map(|it| it.address));
+    let gauges = &short.max_by_key(|it| it.gauges.memory_bytes)?.gauges;
+    let [used, limit] = [gauges.memory_bytes, gauges.memory_limit]
+        .map(|bytes| format_bytes(bytes.unwrap_or_default()));
+    Some(Finding::new(
+        format!("the memory of {names} is nearly used up ({used} of {limit})"),
+        "add memory, or delete keys; until then, PUTs get 507, and replication may wait",
+    ))
+}
+
 fn full_stores(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let full = cluster.replicas.iter().filter(|it| it.gauges.is_store_full);
+    let full = cluster
+        .replicas
+        .iter()
+        .filter(|it| it.gauges.is_store_full && !it.gauges.is_memory_short);
     let names = short_list(full.clone().map(|it| it.address));
     let gauges = &full.max_by_key(|it| it.gauges.owned_bytes)?.gauges;
     let [used, limit] = [gauges.owned_bytes, gauges.store_limit]

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::links::{Link, links};
 use super::samples::{Samples, Series};
 use crate::core::id::Address;
+use crate::core::memory::MemoryPressure;
 use crate::core::wire::envelope::RejectionReason;
 
 const REQUESTS: &str = "causet_http_requests_total";
@@ -32,6 +33,9 @@ pub(crate) struct Gauges {
     /// The number of clients' requests for keys and lists since the node started.
     pub(super) key_requests: Option<u64>,
     pub(super) memory_bytes: Option<u64>,
+    pub(super) memory_limit: Option<u64>,
+    /// True while the node refuses writes for lack of memory.
+    pub(super) is_memory_short: bool,
 
     pub(super) keys: Option<u64>,
     pub(super) tombstones: Option<u64>,
@@ -138,6 +142,9 @@ impl Gauges {
             zone: info("causet_zone", "zone"),
             key_requests: (!samples.is_empty()).then(|| key_requests(samples)),
             memory_bytes: count("process_resident_memory_bytes"),
+            memory_limit: setting("memory-max-bytes"),
+            is_memory_short: count("causet_memory_pressure")
+                >= Some(MemoryPressure::RefuseGrowth as u64),
             keys: count("causet_keys"),
             tombstones: count("causet_tombstones"),
             tombstone_bytes: count("causet_tombstone_bytes"),

@@ -18,7 +18,7 @@ use causet::messages::lifecycle::{DiskStateChanged, Halt};
 use causet::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
     LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye,
-    SendHeartbeat, SetRole,
+    SendHeartbeat, SetRole, ShareReads,
 };
 use causet::metrics::Metrics;
 use causet::time::Uptime;
@@ -34,7 +34,7 @@ use crate::support::{
 
 sum_of_messages! {
     ToLink: HeartbeatTick, PushWrite, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
-    ProbePeer, SetRole, SayGoodbye, ForwardOnLink, Halt
+    ProbePeer, SetRole, SayGoodbye, ForwardOnLink, ShareReads, Halt
 }
 
 /// Each link that was started: its peer, its first heartbeat, and the messages sent to it.
@@ -140,6 +140,7 @@ fn start_link_probe(peer: Address, first: Announcement, started: &StartedLinks) 
         heartbeat_tick: link.edge(),
         push_write: link.edge(),
         expedite_pushes: link.edge(),
+        share_reads: link.edge(),
         read_large_write: link.edge(),
         forward_on_link: link.edge(),
         fetch_repair: link.edge(),
@@ -418,5 +419,19 @@ fn no_link_runs_while_the_disk_hangs() {
         for peer in [2, 3] {
             assert_eq!(broadcaster.take_roles(peer), [LinkRole::Member]);
         }
+    });
+}
+
+#[test]
+fn reads_reach_only_their_recipients() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2, 3]).await;
+        broadcaster.actor.tell(ShareReads {
+            hashes: [7].into(),
+            recipients: Arc::new([address(2)].into()),
+        });
+        pass(1).await;
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::ShareReads(_)]));
+        assert!(broadcaster.take(3).is_empty());
     });
 }

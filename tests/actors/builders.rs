@@ -124,6 +124,7 @@ pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrite {
             previous_timestamp: at(ms - 1),
             write: put("k", ms),
         },
+        compression: None,
         recipients: Arc::new(addresses(recipients).into_iter().collect()),
     }
 }

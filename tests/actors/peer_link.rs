@@ -33,6 +33,7 @@ use causet::messages::mailbox::Reply;
 use causet::messages::peers::{
     HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, SetRole,
 };
+use causet::messages::store::ReadsShared;
 use causet::messages::view::ReceiveHeartbeat;
 use causet::metrics::Metrics;
 use causet::time::Uptime;
@@ -94,6 +95,7 @@ struct Fixture {
     /// The status changes that `View` and `Causality` have received.
     changes: [Received<LinkChanged>; 2],
     idle: Received<LinkIdle>,
+    reads: Received<ReadsShared>,
     executions: Received<Execution>,
     metrics: Metrics,
 }
@@ -111,6 +113,7 @@ impl Fixture {
         let (to_view, at_view) = probe();
         let (to_causality, at_causality) = probe();
         let (link_idle, idle) = probe();
+        let (reads_shared, reads) = probe();
         let transport = Rc::new(FakeTransport::default());
         let metrics = Metrics::new();
         let own = EnvelopeIdentity::new(None, address(1));
@@ -136,6 +139,7 @@ impl Fixture {
                 liveness_reported,
                 link_changed: [to_view, to_causality],
                 link_idle,
+                reads_shared,
             },
             transport: transport.clone(),
             sender: sender.clone(),
@@ -157,6 +161,7 @@ impl Fixture {
             liveness,
             changes: [at_view, at_causality],
             idle,
+            reads,
             executions,
             metrics,
         }

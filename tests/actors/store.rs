@@ -35,6 +35,7 @@ use causet::messages::causality::{
     ClientReply, DigestComputed, EvictKeys, Persisted, StoreLimitCrossed, StoreUsageChanged,
     TombstoneLimitCrossed,
 };
+use causet::messages::peers::ShareReads;
 use causet::messages::store::{
     ApplyLocalWrite, ApplyWrites, CheckWrite, CollectGarbage, ReadKey, ReadPart, WriteChecked,
 };
@@ -77,6 +78,7 @@ struct Fixture {
     usage: Received<StoreUsageChanged>,
     tombstone_limit: Received<TombstoneLimitCrossed>,
     victims: Received<EvictKeys>,
+    reads: Received<ShareReads>,
     persisted: Received<Persisted>,
     digests: Received<DigestComputed>,
     metrics: Metrics,
@@ -94,6 +96,7 @@ impl Fixture {
         let (usage_changed, usage) = probe();
         let (tombstones_full, tombstone_limit) = probe();
         let (evict_keys, victims) = probe();
+        let (share_reads, reads) = probe();
         let (persisted_edge, persisted) = probe();
         let (digest_computed, digests) = probe();
         let metrics = Metrics::new();
@@ -115,6 +118,7 @@ impl Fixture {
             },
             evictable: setup.evictable,
             evict_keys,
+            share_reads,
             pace: setup.pace,
             first_feed_id: 0,
             usage_changed,
@@ -132,6 +136,7 @@ impl Fixture {
             usage,
             tombstone_limit,
             victims,
+            reads,
             persisted,
             digests,
             metrics,
@@ -304,5 +309,7 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         is_held_back: false,
         owned_slots: SlotSet::all(),
         handoff_copies: SlotSet::empty(),
+        repair_numbers: Vec::new(),
+        co_owners: Arc::default(),
     }
 }

@@ -115,7 +115,7 @@ impl Fixtures {
         self.assert_pinned(
             "write-response",
             responses,
-            |write| large_write::encode(self.version, write.as_ref()).concat(),
+            |write| large_write::encode(self.version, write.as_ref(), None).concat(),
             |bytes| large_write::decode(&Bytes::copy_from_slice(bytes)).unwrap(),
         );
     }

@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod fixture;
+mod protocol_10;
 mod protocol_7;
 mod protocol_8;
 mod protocol_9;

@@ -27,20 +27,6 @@ use crate::shape::Shape;
 const FIXTURES: Fixtures = Fixtures { version: 9 };
 const PREVIOUS: Fixtures = Fixtures { version: 8 };
 
-/// The variants that this protocol adds.
-pub(crate) const APPENDED: &[&str] = &[
-    "CellName::Lease",
-    "CellContent::Lease",
-    "ChangeShape::SetTagged",
-    "ChangeShape::ContinueTagged",
-    "FrozenOperation::WithOptions",
-    "FrozenPatch::WithOptions",
-    "FrozenOutcome::DeletedAbsent",
-    "FrozenOutcome::PatchedExpiring",
-    "FrozenReceipt::DeletedAbsent",
-    "FrozenReceipt::PatchedExpiring",
-];
-
 fn writes_with_options() -> Vec<ClientWrite> {
     let with = |write, options| ClientWrite { options, ..write };
     let increment = Patch::Increment {
@@ -125,7 +111,7 @@ fn expiring_responses() -> [ForwardResponse; 2] {
     ]
 }
 
-fn write_with_lives() -> Write {
+pub(crate) fn write_with_lives() -> Write {
     let life = Life::begun_by(write_id(132));
     let cell = |name, content, basis: Option<Basis>| {
         Arc::new(Cell {

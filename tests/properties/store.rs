@@ -170,7 +170,7 @@ proptest! {
         for step in steps {
             cluster.run(step);
             let store = &mut cluster.nodes[0].store;
-            copy.apply(&store.take_changes().bytes, |_| true).unwrap();
+            copy.apply(&store.take_changes().take_bytes(), |_| true).unwrap();
             prop_assert_eq!(copy.store().summary(), store.summary());
         }
         prop_assert!(copy.store().writes().eq(cluster.nodes[0].store.writes()));

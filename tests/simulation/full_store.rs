@@ -35,8 +35,9 @@ fn a_write_is_refused_only_if_its_key_would_grow() {
             ),
             ("counter", json!({"increment": 1})),
             ("counter", json!({"increment": 1, "id": "a"})),
-            ("set", json!({"add": ["a"]})),
+            ("set", json!({"add": ["a", "c"]})),
             ("page", text(100)),
+            ("set", json!({"remove": ["a"]})),
         ];
         let login = ("login", json!({"value": {"user": 1}, "ttl": 60}));
         let filler = ("filler", text(60_000));

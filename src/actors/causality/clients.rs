@@ -8,6 +8,7 @@ use super::Causality;
 use crate::core::gate::{ClientOutcome, Commit, GateEffect, GateEvent, NodeState, Occurrence};
 use crate::core::replica::ReplicaEvent;
 use crate::core::request::ClientRefusal;
+use crate::core::wire::detached::SharedCompression;
 use crate::core::write::PushedWrite;
 use crate::messages::causality::{
     ClientChannel, ClientRequest, EvictKeys, NodeStatus, PersistTick, ReadStatus, ReadWaiver,
@@ -17,7 +18,7 @@ use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
 use crate::messages::store::{
     ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckWrite, OpenFeed, ReadKey,
-    ReadPart, WriteChecked,
+    ReadPart, StageCells, WriteChecked,
 };
 use crate::messages::write_tap;
 use crate::metrics::as_gauge;
@@ -114,6 +115,7 @@ impl Causality {
             GateEffect::Evicted(evictions) => self.commit_evictions(evictions),
             GateEffect::ApplyWrites(writes) => edges.apply_writes.tell(ApplyWrites { writes }),
             GateEffect::ApplyPage(page) => edges.apply_page.tell(ApplyPage { page }),
+            GateEffect::Stage(step) => edges.stage_cells.tell(StageCells(step)),
             GateEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
             GateEffect::PublishLevel => self.pass_to_replica(ReplicaEvent::LevelRaised, ctx),
             GateEffect::Count(Occurrence::Parked) => metrics.requests_parked.inc(),
@@ -136,6 +138,7 @@ impl Causality {
             reply: commit.reply,
         });
         edges.push_write.tell(PushWrite {
+            compression: SharedCompression::for_write(&commit.pushed.write),
             pushed: commit.pushed,
             recipients: self.replica.push_recipients().clone(),
         });
@@ -149,7 +152,11 @@ impl Causality {
         edges.apply_evictions.tell(ApplyEvictions { writes });
         for pushed in evictions {
             let recipients = self.replica.push_recipients().clone();
-            edges.push_write.tell(PushWrite { pushed, recipients });
+            edges.push_write.tell(PushWrite {
+                pushed,
+                recipients,
+                compression: None,
+            });
         }
     }
 }

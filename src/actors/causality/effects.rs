@@ -13,7 +13,7 @@ use crate::core::wire::PushResponse;
 use crate::messages::causality::PersistTick;
 use crate::messages::peers::{FetchRepair, SendHeartbeat};
 use crate::messages::store::{
-    AcknowledgePush, AdvanceFeeds, ComputeDigest, Persist, ReadPage, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ComputeDigest, Persist, ReadFragment, ReadPage, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady};
 
@@ -82,13 +82,22 @@ impl Causality {
                 ranges,
                 merge_mark,
                 page_bytes,
+                may_open,
                 reply,
             } => edges.read_page.tell(ReadPage {
                 ranges,
                 merge_mark,
                 page_bytes,
+                may_open,
                 reply,
             }),
+            ReplicaEffect::ReadFragment(query, page_bytes, reply) => {
+                edges.read_fragment.tell(ReadFragment {
+                    query: *query,
+                    page_bytes,
+                    reply,
+                });
+            }
             ReplicaEffect::AnswerLevel(result, reply) => {
                 let addresses = |all: Vec<_>| all.into_iter().map(Member::address).collect();
                 let _ = reply.send(result.map_err(addresses));

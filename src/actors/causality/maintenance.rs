@@ -13,6 +13,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::replica::{ReplicaEvent, TickReport};
 use crate::messages::causality::TombstoneLimitCrossed;
+use crate::messages::lifecycle::MemoryMeasured;
 use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
 
@@ -164,5 +165,13 @@ impl Handler<Mail<TombstoneLimitCrossed>> for Causality {
         } else {
             log::info!("the tombstones are within their budget again");
         }
+    }
+}
+
+impl Handler<Mail<MemoryMeasured>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<MemoryMeasured>, ctx: &mut Context<Self>) {
+        self.pass_to_replica(ReplicaEvent::MemoryMeasured(mail.open().0.pressure), ctx);
     }
 }

@@ -11,11 +11,12 @@ use super::PeerLink;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, WriteId};
 use crate::core::link::patience::{RepairAttempt, RepairVerdict};
-use crate::core::wire::{self, RepairResponse, WireError, WriteRequest, large_write};
+use crate::core::wire::{self, RepairQuery, RepairResponse, WireError, WriteRequest, large_write};
 use crate::core::write::Write;
 use crate::messages::causality::RepairFetched;
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::{FetchRepair, ReadLargeWrite};
+use crate::metrics::Metrics;
 use crate::transport::{Call, CallTimeout};
 
 const LONG_OUTAGE: &str = "the link had a long outage during the request";
@@ -30,8 +31,17 @@ pub(super) struct PendingRepair {
 #[derive(Debug)]
 enum CallState {
     Running(SpawnHandle),
-    Answered(RepairResponse),
+    Answered(Bytes),
     Failed(String),
+}
+
+/// Counts a response that does not decode, and returns the description of its error.
+fn count_malformed(metrics: &Metrics, call: Call, error: &WireError) -> String {
+    metrics
+        .peer_messages_malformed
+        .with_label_values(&[call.name()])
+        .inc();
+    error.to_string()
 }
 
 impl PeerLink {
@@ -50,11 +60,7 @@ impl PeerLink {
         let metrics = self.parts.metrics.clone();
         async move {
             let bytes = response.await.map_err(|error| error.to_string())?;
-            decode(&bytes).map_err(|error| {
-                let malformed = &metrics.peer_messages_malformed;
-                malformed.with_label_values(&[call.name()]).inc();
-                error.to_string()
-            })
+            decode(&bytes).map_err(|error| count_malformed(&metrics, call, &error))
         }
     }
 
@@ -94,21 +100,29 @@ impl PeerLink {
         if !self.link.may_repair(sent_at) {
             return self.report_repair(request_id, Ok(None));
         }
-        let call = self.call(Call::Join, &fetch.request, |bytes| wire::decode(bytes));
+        // The verdict comes before the decoding, whose pause a slow node would take for an outage.
+        let call = self.call(Call::Join, &fetch.request, |bytes| Ok(bytes.clone()));
         let call = call.into_actor(self);
         let call = ctx.spawn(call.map(move |response, actor, ctx| {
             actor.count_call_progress();
             if let Some(repair) = actor.pending_repairs.get_mut(&request_id) {
                 repair.state = match response {
-                    Ok(RepairResponse::Refused(reason)) => CallState::Failed(format!("{reason:?}")),
                     Ok(response) => CallState::Answered(response),
                     Err(error) => CallState::Failed(error),
                 };
             }
             actor.review_repairs(ctx);
         }));
+        let attempt = match fetch.request.query {
+            RepairQuery::Writes { .. } | RepairQuery::StableClock { .. } => {
+                self.patience.begin(sent_at)
+            }
+            RepairQuery::PagedWrites { .. } | RepairQuery::Fragment(_) => {
+                RepairAttempt::without_patience(sent_at)
+            }
+        };
         let repair = PendingRepair {
-            attempt: self.patience.begin(sent_at),
+            attempt,
             state: CallState::Running(call),
         };
         self.pending_repairs.insert(request_id, repair);
@@ -130,13 +144,21 @@ impl PeerLink {
                 }
                 (_, CallState::Failed(error)) => self.report_repair(request_id, Err(error)),
                 (RepairVerdict::Proceed, CallState::Answered(response)) => {
-                    self.report_repair(request_id, Ok(Some(response)));
+                    self.report_repair(request_id, self.decode_repair(&response).map(Some));
                 }
                 (RepairVerdict::Proceed | RepairVerdict::Hold, state) => {
                     let repair = PendingRepair { attempt, state };
                     self.pending_repairs.insert(request_id, repair);
                 }
             }
+        }
+    }
+
+    fn decode_repair(&self, response: &[u8]) -> Result<RepairResponse, String> {
+        match wire::decode(response) {
+            Ok(RepairResponse::Refused(reason)) => Err(format!("{reason:?}")),
+            Ok(response) => Ok(response),
+            Err(error) => Err(count_malformed(&self.parts.metrics, Call::Join, &error)),
         }
     }
 

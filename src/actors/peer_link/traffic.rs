@@ -12,6 +12,7 @@ use crate::core::wire::PushResponse;
 use crate::core::wire::link::Acknowledgement;
 use crate::messages::causality::{AcknowledgementRequested, DeliverBatch, PushAcknowledged};
 use crate::messages::peers::{LivenessReported, PushesDelayed};
+use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
 
 impl PeerLink {
@@ -98,6 +99,7 @@ impl PeerLink {
             LinkEffect::Forward(frame) => {
                 (connection.forwards).receive(frame, peer, &self.parts.executor);
             }
+            LinkEffect::Reads(hashes) => _ = edges.reads_shared.offer(ReadsShared { hashes }),
             LinkEffect::Goodbye => return Err(Ending::Goodbye),
         }
         Ok(())

@@ -44,6 +44,7 @@ impl Handler<Mail<CheckWrite>> for Store {
     fn handle(&mut self, mail: Mail<CheckWrite>, ctx: &mut Context<Self>) {
         let CheckWrite(check) = mail.open();
         let pending = &check.pending;
+        self.versions.prepare_for(&pending.write);
         let verdict = self
             .versions
             .check_write(&pending.write, check.context, pending.reply.now());

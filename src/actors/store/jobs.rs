@@ -11,8 +11,10 @@ use super::Store;
 use crate::core::store::{Collection, DeleteRetention, Job, JobEffect, KeyCensus};
 use crate::core::wire::Digest;
 use crate::messages::causality::{DigestComputed, DigestReport, EvictKeys};
+use crate::messages::lifecycle::MemoryMeasured;
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
-use crate::messages::store::{CollectGarbage, ComputeDigest, ReadSummary};
+use crate::messages::peers::ShareReads;
+use crate::messages::store::{CollectGarbage, ComputeDigest, ReadSummary, ReadsShared};
 use crate::messages::turn;
 use crate::messages::write_tap::TapEvent;
 use crate::metrics::as_gauge;
@@ -135,6 +137,8 @@ impl Store {
             .value_merges
             .inc_by(stats.merges.saturating_sub(counted));
         metrics.merge_cache_bytes.set(as_gauge(stats.cached_bytes));
+        metrics.open_pages.set(as_gauge(self.served_pages.count()));
+        self.report_staged_cells();
         if self.versions.usage().owned_summary().entries() != self.reported_entries {
             self.report_usage();
         }
@@ -162,9 +166,35 @@ impl Handler<Mail<CollectGarbage>> for Store {
         let bounds = mail.open();
         let handoff = self.versions.summary_of(&bounds.handoff_copies);
         self.parts.metrics.handoff_keys.set(as_gauge(handoff.keys));
-        self.jobs.tick(&mut self.versions, bounds);
+        let recipients = bounds.co_owners.clone();
+        let reads = self.jobs.tick(&mut self.versions, bounds);
+        if !reads.is_empty() {
+            let hashes = reads.into();
+            self.parts
+                .share_reads
+                .tell(ShareReads { hashes, recipients });
+        }
         self.report_at_tick();
         self.step(ctx);
+    }
+}
+
+impl Handler<Mail<ReadsShared>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadsShared>, ctx: &mut Context<Self>) {
+        self.versions.note_shared_reads(&mail.open().hashes);
+        self.end_message(ctx);
+    }
+}
+
+impl Handler<Mail<MemoryMeasured>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<MemoryMeasured>, ctx: &mut Context<Self>) {
+        self.jobs.note_memory(&mut self.versions, mail.open().0);
+        self.report_sizes();
+        self.end_message(ctx);
     }
 }
 

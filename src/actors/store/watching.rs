@@ -156,6 +156,7 @@ impl Handler<Mail<AdvanceFeeds>> for Store {
         self.begin_step();
         self.watching.feeds.advance(progress, &self.versions);
         self.serve_feeds();
+        self.served_pages.advance(uptime);
         let deletes = self.versions.recent_deletes_mut();
         deletes.advance(uptime);
         let gauge = &self.parts.metrics.recent_deletes_bytes;

@@ -21,9 +21,11 @@ fn with_enough_memory_no_default_is_lowered() {
     for peers in [0, 2, 11] {
         let settings = Settings::validated(&with_peers(peers)).unwrap();
         let mut fitted = settings.clone();
-        assert_eq!(fitted.fit_to_memory(16_384 * MEBIBYTE, &[]), []);
-        assert_eq!(fitted, settings);
-        assert_eq!(settings.memory_warning(16_384 * MEBIBYTE, &[]), None);
+        assert_eq!(
+            fitted.fit_to_memory(16_384 * MEBIBYTE, &[]),
+            [("store-max-bytes", 8 << 30)]
+        );
+        assert_eq!(fitted.memory_warning(16_384 * MEBIBYTE, &[]), None);
     }
 }
 
@@ -66,8 +68,18 @@ fn an_explicit_limit_is_kept_and_named_in_the_warning_if_it_is_too_large() {
     assert_eq!(settings.limits.store_max_bytes, 1 << 30);
     let warning = settings.memory_warning(memory, &given).unwrap();
     assert!(
-        warning.starts_with("CAUSET_STORE_MAX_BYTES = 1073741824: all limits together may take 28"),
+        warning.starts_with("CAUSET_STORE_MAX_BYTES = 1073741824: all limits together may take 14"),
         "{warning}"
     );
     assert!(warning.contains("256 MiB of memory"), "{warning}");
+}
+
+#[test]
+fn the_store_gets_half_of_the_memory_unless_that_is_small() {
+    let store_mib = |memory_mib| {
+        let mut settings = Settings::validated(&with_peers(2)).unwrap();
+        settings.fit_to_memory(memory_mib * MEBIBYTE, &[]);
+        settings.limits.store_max_bytes / MEBIBYTE
+    };
+    assert_eq!([256, 1_024, 32_768].map(store_mib), [102, 512, 16_384]);
 }

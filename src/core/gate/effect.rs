@@ -10,7 +10,7 @@ use crate::core::id::Key;
 use crate::core::metadata::Metadata;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::{PatchContext, RepairPage, WritePlan};
+use crate::core::store::{PatchContext, RepairPage, StagingStep, WritePlan};
 use crate::core::watch::FeedProgress;
 use crate::core::write::patch::Patch;
 use crate::core::write::{PushedWrite, Write};
@@ -26,6 +26,8 @@ pub enum GateEvent<C> {
     Delivered(Vec<Write>),
     /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
     Repaired(RepairPage, Vec<Write>),
+    /// A part of an open page has arrived.
+    Staged(Box<StagingStep>),
     /// The replica's periodic work may have raised its watermarks.
     Tick,
     /// A [deadline](super::Gate::next_deadline) may have passed, or the wall time may be known now.
@@ -64,6 +66,8 @@ pub enum GateEffect<C> {
     ApplyWrites(Vec<Write>),
     /// Has the store apply a page of a repair.
     ApplyPage(RepairPage),
+    /// Has the store stage a part of an open page.
+    Stage(Box<StagingStep>),
     /// Queues the replica's `CheckpointTick` behind the waiting requests, so that one checkpoint
     /// covers them all.
     RequestCheckpoint,

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a write is made only while the reservations are below the free bytes. The writes of
 //! this node's clients therefore take the store beyond its limit by one write at most. The write
-//! of an evictable key must fit as a whole, so that it leaves the rest of the store to other keys.
+//! of an evictable key must fit as a whole if it would take more than half of the cache.
 //! A write that does not enlarge its key is made even without room.
 
 use crate::core::id::Key;
@@ -41,7 +41,12 @@ impl Room {
     /// Returns the refusal for a write that may add `bytes` to `key`, unless there is room for it.
     pub(super) fn refusal(&self, key: &Key, bytes: u64) -> Option<ClientRefusal> {
         let (free, needed) = if self.evictable.contains(key) {
-            (self.free_bytes.evictable, bytes)
+            // An entry may be larger than the room above the threshold, and displaces others then.
+            let can_displace = bytes <= self.free_bytes.lasting / 2;
+            (
+                self.free_bytes.evictable,
+                if can_displace { 1 } else { bytes },
+            )
         } else {
             (self.free_bytes.lasting, bytes.min(1))
         };
@@ -142,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_write_of_an_evictable_key_must_fit_into_its_own_room_as_a_whole() {
+    fn an_evictable_key_displaces_others_unless_it_needs_over_half_of_the_cache() {
         let [page, login] = ["page/1", "login/1"].map(|it| Key::new(it).unwrap());
         let mut room = Room::new(EvictablePrefixes::new(["page/"]));
         let mut reporter = RoomReporter::default();
@@ -151,9 +156,9 @@ mod tests {
             evictable,
         };
         room.update(reporter.report(free(100)));
-        assert_eq!(room.refusal(&page, 100), None);
-        assert_eq!(room.refusal(&page, 101), Some(ClientRefusal::StoreFull));
-        room.reserve(1);
+        assert_eq!(room.refusal(&page, 500), None);
+        assert_eq!(room.refusal(&page, 501), Some(ClientRefusal::StoreFull));
+        room.reserve(100);
         assert_eq!(room.refusal(&page, 100), Some(ClientRefusal::Overloaded));
         assert_eq!(room.refusal(&login, 2_000), None);
         assert!(!reporter.is_due(free(90)) && reporter.is_due(free(80)));

@@ -329,7 +329,7 @@ fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &N
 fn claim_disk_for_copy(plan: &PatchPlan, node: &mut NodeState<'_>) -> Option<ClientRefusal> {
     let copy = plan.leases.iter().find_map(|(_, copy)| copy.as_ref())?;
     let sizes = std::iter::once(copy.size());
-    let has_room = node.replica.claim_disk(sizes);
+    let has_room = node.replica.claim_room(sizes);
     (!has_room).then_some(ClientRefusal::StoreFull)
 }
 

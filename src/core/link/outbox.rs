@@ -11,9 +11,10 @@
 //! Pushes are never retried. If the queue overflows or the connection ends, the peer fetches the
 //! missing writes by a repair.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::core::id::writer::WriteId;
+use crate::core::wire::detached::{DetachedBatch, DetachedWrite, SharedCompression};
 use crate::core::wire::link::{Frame, PUSH_MAX_BYTES, PUSH_WINDOW};
 use crate::core::wire::{ArrivingWrites, WireError, WriteBatch};
 use crate::core::write::{PushedWrite, Write};
@@ -46,13 +47,22 @@ pub struct OutboxLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxOverflow;
 
+/// A large write that the peer has to fetch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AnnouncedWrite {
+    /// The write.
+    pub write: Write,
+    /// `None` if the peer gets it uncompressed.
+    pub compression: Option<SharedCompression>,
+}
+
 /// A push that has not been acknowledged.
 #[derive(Debug)]
 struct InFlight {
     writes: usize,
     bytes: usize,
     /// The write itself, if it was only announced and the peer has to fetch it.
-    large: Option<Write>,
+    large: Option<AnnouncedWrite>,
 }
 
 /// A bounded queue of the writes to push to one peer.
@@ -61,6 +71,8 @@ pub struct Outbox {
     limits: OutboxLimits,
     waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
+    /// The waiting writes whose values travel detached, with or without compression.
+    detached: BTreeMap<WriteId, Option<SharedCompression>>,
     in_flight: VecDeque<InFlight>,
     in_flight_writes: usize,
     in_flight_bytes: usize,
@@ -80,6 +92,7 @@ impl Outbox {
             limits,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            detached: BTreeMap::new(),
             in_flight: VecDeque::new(),
             in_flight_writes: 0,
             in_flight_bytes: 0,
@@ -112,6 +125,13 @@ impl Outbox {
         self.is_holding &= self.waiting.len() < self.limits.writes / 2
             && bytes < HELD_MAX_BYTES.min(self.limits.bytes / 2);
         Ok(())
+    }
+
+    /// Has the large values of the write that was queued last travel detached.
+    pub(super) fn detach_last(&mut self, compression: Option<SharedCompression>) {
+        if let Some(last) = self.waiting.back() {
+            self.detached.insert(last.write.id(), compression);
+        }
     }
 
     /// True while the queued writes wait for further ones to join them.
@@ -154,11 +174,17 @@ impl Outbox {
         let arriving = self.queued()?;
         let first = self.waiting.pop_front()?.write;
         let (frame, writes, bytes, large) = match first.weight() {
-            bytes if bytes > PUSH_MAX_BYTES => (Frame::LargeWrite(arriving), 1, bytes, Some(first)),
+            bytes if bytes > PUSH_MAX_BYTES => {
+                let announced = AnnouncedWrite {
+                    compression: self.detached.remove(&first.id()).flatten(),
+                    write: first,
+                };
+                (Frame::LargeWrite(arriving), 1, bytes, Some(announced))
+            }
             _ => {
                 let (batch, bytes) = self.take_batch(first, arriving);
                 let writes = batch.writes.len();
-                (Frame::Push(batch), writes, bytes, None)
+                (self.frame_for(batch), writes, bytes, None)
             }
         };
         self.waiting_bytes -= bytes;
@@ -171,6 +197,21 @@ impl Outbox {
             large,
         });
         Some(frame)
+    }
+
+    fn frame_for(&mut self, batch: WriteBatch) -> Frame {
+        if self.detached.is_empty() {
+            return Frame::Push(batch);
+        }
+        let detach = |write: &Write| {
+            let compression = self.detached.remove(&write.id()).flatten();
+            DetachedWrite::of(write, compression.as_ref())
+        };
+        Frame::DetachedPush(DetachedBatch {
+            writer: batch.writer,
+            previous_timestamp: batch.previous_timestamp,
+            writes: batch.writes.iter().map(detach).collect(),
+        })
     }
 
     /// Returns `first` with the queued writes that directly follow it, and their total weight.
@@ -217,9 +258,9 @@ impl Outbox {
     }
 
     /// Returns the large write with this ID, if it has been announced and not acknowledged.
-    pub fn announced(&self, id: WriteId) -> Option<&Write> {
+    pub fn announced(&self, id: WriteId) -> Option<&AnnouncedWrite> {
         let mut large = self.in_flight.iter().filter_map(|push| push.large.as_ref());
-        large.find(|write| write.id() == id)
+        large.find(|it| it.write.id() == id)
     }
 
     /// Returns the start of the writes that have not been sent yet.
@@ -234,6 +275,7 @@ impl Outbox {
     pub fn drop_waiting(&mut self) {
         self.release();
         self.waiting.clear();
+        self.detached.clear();
         self.waiting_bytes = 0;
     }
 
@@ -351,7 +393,7 @@ mod tests {
         outbox.queue(large).unwrap();
         let announced = outbox.queued().map(Frame::LargeWrite);
         assert_eq!(outbox.next_frame(), announced);
-        assert_eq!(outbox.announced(write.id()), Some(&write));
+        assert_eq!(outbox.announced(write.id()).unwrap().write, write);
         assert_eq!(outbox.announced(write_id(1, 3)), None);
         outbox.acknowledge(1).unwrap();
         assert_eq!(outbox.announced(write.id()), None);

@@ -1,8 +1,8 @@
 //! Decides what a long outage does to the repairs in progress on a link (protocol §4, ADR 34).
 //!
 //! A long outage normally ends a repair, so that the replica can ask another peer. But the repair
-//! may itself be the cause: a page holds whole keys, and a node sends no heartbeat while it reads
-//! or decodes a huge one. Every attempt would then end in the same way.
+//! may itself be the cause: before protocol 10, a page holds whole keys, and a node sends no
+//! heartbeat while it reads or decodes a huge one. Every attempt would then end in the same way.
 //!
 //! After such a failure, the link's next repairs therefore wait for it to recover, and each further
 //! failure doubles that wait. A page is never used before the link has settled.
@@ -67,6 +67,14 @@ pub enum RepairVerdict {
 }
 
 impl RepairAttempt {
+    /// Returns the terms for a repair from a peer that pages within keys.
+    pub fn without_patience(now: Millis) -> Self {
+        Self {
+            sent_at: now,
+            wait_ms: 0,
+        }
+    }
+
     /// Judges the repair by the outages that `link` has had since its request.
     pub fn verdict(self, link: &Link, now: Millis) -> RepairVerdict {
         let has_recovered = self.wait_ms > 0 && link.may_repair(now);

@@ -13,17 +13,23 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::core::id::Zone;
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::link::Link;
 use crate::core::link::forwards::Forwards;
 use crate::core::link::inbox::{Inbox, Released};
-use crate::core::link::outbox::{Outbox, OutboxLimits};
+use crate::core::link::outbox::{Outbox, OutboxLimits, OutboxOverflow};
 use crate::core::membership::liveness::LivenessReport;
+use crate::core::store::SHARED_READS_MAX;
+use crate::core::wire::detached::SharedCompression;
 use crate::core::wire::link::{
     Acknowledgement, CONFIRMATION, ClusterTable, EncodedHeartbeat, FRAME_MAX_BYTES, ForwardFrame,
     Frame, FrameDecoder, HeartbeatFrame, LinkRequest, RequestId, SLOW_STRIDE,
 };
-use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, PushRefusal, WireError};
+use crate::core::wire::{
+    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, WireError, WriteBatch,
+};
+use crate::core::write::PushedWrite;
 
 /// No push, request or value is added while this many bytes wait for the socket. A heartbeat
 /// therefore waits behind little data, and later writes form larger batches.
@@ -74,6 +80,8 @@ pub enum LinkEffect {
     /// Execute a request and [send its response](LinkSession::send_response), or pass a response
     /// on.
     Forward(ForwardFrame),
+    /// Tell the store of the keys that the peer has read.
+    Reads(Arc<[u32]>),
     /// The peer is shutting down. Close the connection.
     Goodbye,
 }
@@ -94,6 +102,7 @@ pub struct LinkSession {
     /// The cluster state and the report that the peer has been sent last.
     announced: Option<(ClusterTable, Arc<LivenessReport>)>,
     peer_table: Option<ClusterTable>,
+    peer_zone: Option<Zone>,
     /// The peer's uptime in its latest heartbeat, and this node's uptime at its arrival.
     unechoed_us: Option<(u64, u64)>,
     /// The writes in the peer's outbox, according to its latest heartbeat.
@@ -117,6 +126,7 @@ impl LinkSession {
             effects: VecDeque::new(),
             announced: None,
             peer_table: None,
+            peer_zone: None,
             unechoed_us: None,
             peer_queued: None,
             reported_delayed: None,
@@ -151,6 +161,35 @@ impl LinkSession {
         self.send(&Frame::Heartbeat(heartbeat));
         if old_liveness.is_none_or(|old| !Arc::ptr_eq(&old, &own.liveness)) {
             self.send(&Frame::Liveness(own.liveness.clone()));
+        }
+    }
+
+    /// Queues a write. One with large values comes with their `compression`.
+    ///
+    /// # Errors
+    /// As for [`Outbox::push`].
+    pub fn push(
+        &mut self,
+        pushed: PushedWrite,
+        compression: Option<SharedCompression>,
+        now_us: u64,
+    ) -> Result<(), OutboxOverflow> {
+        self.outbox.push(pushed, now_us)?;
+        if compression.is_some() && self.version >= MEMORY_VERSION {
+            let crosses_zones = self
+                .announced
+                .as_ref()
+                .is_some_and(|(_, own)| own.zone != self.peer_zone);
+            self.outbox
+                .detach_last(compression.filter(|_| crosses_zones));
+        }
+        Ok(())
+    }
+
+    /// Tells the peer of recent reads, if it understands them and the link has room.
+    pub fn send_reads(&mut self, hashes: Arc<[u32]>) {
+        if self.version >= MEMORY_VERSION && self.output.len() < FRAME_MAX_BYTES / 2 {
+            self.send(&Frame::Reads(hashes));
         }
     }
 
@@ -259,15 +298,16 @@ impl LinkSession {
                 self.peer_table = Some(ClusterTable::decode(bytes, reception.own_table)?);
             }
             Frame::Heartbeat(frame) => self.receive_heartbeat(&frame, link, reception.now_us)?,
-            Frame::Liveness(report) => self.effects.push_back(LinkEffect::Liveness(report)),
-            Frame::Push(batch) => {
-                self.check_writer(batch.writer)?;
-                let batch = batch.validate()?;
-                match reception.refusal {
-                    None => self.inbox.add_batch(batch)?,
-                    Some(refusal) => self.inbox.add_refused(batch.writer, refusal)?,
-                }
+            Frame::Liveness(report) => {
+                self.peer_zone.clone_from(&report.zone);
+                self.effects.push_back(LinkEffect::Liveness(report));
             }
+            Frame::Push(batch) => self.receive_push(batch, reception.refusal)?,
+            Frame::DetachedPush(batch) => self.receive_push(batch.attach()?, reception.refusal)?,
+            Frame::Reads(hashes) if hashes.len() > SHARED_READS_MAX => {
+                return Err(WireError::Inconsistent("too many reads"));
+            }
+            Frame::Reads(hashes) => self.effects.push_back(LinkEffect::Reads(hashes)),
             Frame::LargeWrite(announced) => {
                 self.check_arriving(announced)?;
                 match reception.refusal {
@@ -296,6 +336,19 @@ impl LinkSession {
             }
         }
         Ok(())
+    }
+
+    fn receive_push(
+        &mut self,
+        batch: WriteBatch,
+        refusal: Option<PushRefusal>,
+    ) -> Result<(), WireError> {
+        self.check_writer(batch.writer)?;
+        let batch = batch.validate()?;
+        match refusal {
+            None => self.inbox.add_batch(batch),
+            Some(refusal) => self.inbox.add_refused(batch.writer, refusal),
+        }
     }
 
     fn receive_heartbeat(

@@ -11,7 +11,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{GarbageBounds, PageQuery};
+use crate::core::store::{FragmentQuery, GarbageBounds, PageQuery, StagingStep};
 use crate::core::watch::FeedProgress;
 use crate::core::wire::{
     DigestScope, Heartbeat, Level, PushRefusal, RepairPage, RepairRequest, RepairResponse,
@@ -44,9 +44,13 @@ pub enum ReplicaEffect<R: Replies> {
         merge_mark: Timestamp,
         /// The page size that the peer wants; `None` for the default.
         page_bytes: Option<usize>,
+        /// True if the peer takes an open page.
+        may_open: bool,
         /// Receives the page.
         reply: R::Repair,
     },
+    /// Has the store answer with further cells of an open page, in the size that the peer wants.
+    ReadFragment(Box<FragmentQuery>, Option<usize>, R::Repair),
     /// Answers an operator with the level from before, or with the members that block the rise.
     AnswerLevel(Result<Level, Vec<Member>>, R::Level),
     /// Has the store answer an export, without the values that have expired by this time.
@@ -96,6 +100,8 @@ pub enum GateNotice {
     Delivered(Vec<Write>),
     /// The replica has applied a page of a repair, and then the buffered writes that waited for it.
     Repaired(Box<RepairPage>, Vec<Write>),
+    /// A part of an open page has arrived.
+    Staged(Box<StagingStep>),
     /// The watermarks may have risen.
     Tick,
     /// The deadline of a waiting request may have passed.

@@ -9,6 +9,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, Writer};
 use crate::core::membership::liveness::LinkStatus;
 use crate::core::membership::view::MembershipSnapshot;
+use crate::core::memory::MemoryPressure;
 use crate::core::wire::{
     ArrivingWrites, Digest, Heartbeat, Level, RepairRequest, RepairResponse, WriteBatch,
 };
@@ -88,6 +89,8 @@ pub enum ReplicaEvent<R: Replies> {
     StoreCounted(u64),
     /// The tombstones have used up their budget (true), or are within it again.
     TombstonesFull(bool),
+    /// The resident memory of the process calls for this measure.
+    MemoryMeasured(MemoryPressure),
     /// The gate has handled the notice of a `NotifyGate`.
     GateNotified(Continuation<R>),
 }
@@ -116,5 +119,6 @@ pub(super) enum Remainder<R: Replies> {
     AnnounceStop,
     FollowReport { shares_slots: bool },
     AcknowledgePush(Writer, R::Push),
+    FinishFragment(u64),
     FinishPage,
 }

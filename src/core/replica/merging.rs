@@ -152,6 +152,7 @@ impl Merging {
         let mut mark = self.marks.latest.max(page.merge_mark);
         if has_missed_deletes
             || page.writes.iter().any(|write| is_late(slots, write))
+            || has_late_staged_cell(slots, page)
             || page
                 .parts
                 .iter()
@@ -326,6 +327,15 @@ fn is_late(slots: &HeldSlots, write: &Write) -> bool {
         Some(changes) => (changes.iter())
             .any(|change| matches!(change, CellChange::Set(cell) if is_late(cell.first_id()))),
     }
+}
+
+fn has_late_staged_cell(slots: &HeldSlots, page: &RepairPage) -> bool {
+    page.staged
+        .zip(page.parts.first())
+        .is_some_and(|(staged, part)| {
+            let mut own = slots.assigned().within(&part.range_state.slots);
+            own.any(|it| staged.oldest <= it.coverage.watermark.highest())
+        })
 }
 
 /// True if the peer may have collected tombstones that this replica has never applied.

@@ -14,6 +14,7 @@
 use super::Replica;
 use super::merging::has_missed_deletes;
 use super::missing::Arrivals;
+use super::open_page::OpenPage;
 use super::pushes::release_buffered;
 use super::requests::{Purpose, RepairInFlight, Source};
 use super::stability::PeerReports;
@@ -24,9 +25,10 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::PageQuery;
+use crate::core::store::{Fragment, FragmentQuery, PageQuery, PageRest, StagingStep};
 use crate::core::wire::{
-    RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange,
+    MEMORY_VERSION, RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
+    RequestedRange,
 };
 use crate::core::write::Write;
 
@@ -35,7 +37,11 @@ use crate::core::write::Write;
 pub(super) enum RepairPlan {
     /// The caller must have the store run these queries, and then respond with the resulting page
     /// of versions.
-    ReadPage(Vec<PageQuery>),
+    ReadPage {
+        queries: Vec<PageQuery>,
+        may_open: bool,
+    },
+    ReadFragment(FragmentQuery),
     /// The response is ready and needs nothing from the store.
     Respond(RepairResponse),
 }
@@ -49,6 +55,8 @@ pub(super) enum RepairOutcome {
     /// The replica needs more of the peer's vector clock before it can fetch writes. The caller may
     /// send the next request at once.
     ClockFetch,
+    /// The store has to stage a part of an open page.
+    Stage(StagingStep),
     /// The store has to apply the page first. It then applies the listed writes, which were
     /// buffered until their dependencies arrived.
     Apply(RepairPage, Vec<Write>),
@@ -58,6 +66,16 @@ impl Replica {
     /// Returns the peer to ask for missing data, and the request to send. Returns `None` if no
     /// repair is needed or enough requests are in flight.
     pub(super) fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
+        let from = self.identity();
+        if let Some((sent, query)) = self.requests.next_fragment() {
+            let request = RepairRequest {
+                from,
+                number: sent.number,
+                page_bytes: sent.page_bytes(),
+                query: RepairQuery::Fragment(query),
+            };
+            return Some((sent.peer.member, request));
+        }
         if self.requests.room() == 0 {
             return None;
         }
@@ -70,7 +88,6 @@ impl Replica {
             member: source.peer,
             generation: self.peers.cluster().generation(source.peer),
         };
-        let from = self.identity();
         let sent = self.requests.send(peer, source.purpose, source.slots, now);
         let request = RepairRequest {
             from,
@@ -107,7 +124,13 @@ impl Replica {
         source.slots = self.requests.claim(&source, round_trip_ms)?;
         let ranges = self.requested_ranges(&source.slots, reports);
         let full = source.purpose == Purpose::Compare;
-        (!ranges.is_empty()).then_some((source, RepairQuery::Writes { ranges, full }))
+        if ranges.is_empty() {
+            None
+        } else if self.peers.link(source.peer).version >= Some(MEMORY_VERSION) {
+            Some((source, RepairQuery::PagedWrites { ranges, full }))
+        } else {
+            Some((source, RepairQuery::Writes { ranges, full }))
+        }
     }
 
     /// Returns the next query for clock entries, once no other request is in flight.
@@ -200,8 +223,12 @@ impl Replica {
     pub(super) fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
         self.slots.record_repair_served(now);
         self.register_own_clocks(now);
+        let may_open = matches!(request.query, RepairQuery::PagedWrites { .. });
         let (ranges, full) = match request.query {
-            RepairQuery::Writes { ranges, full } => (ranges, full),
+            RepairQuery::Writes { ranges, full } | RepairQuery::PagedWrites { ranges, full } => {
+                (ranges, full)
+            }
+            RepairQuery::Fragment(query) => return RepairPlan::ReadFragment(query),
             RepairQuery::StableClock { id, skip } => {
                 return RepairPlan::Respond(self.stable_clocks.page(id, skip, now));
             }
@@ -219,7 +246,7 @@ impl Replica {
                 full,
             }));
         }
-        RepairPlan::ReadPage(queries)
+        RepairPlan::ReadPage { queries, may_open }
     }
 
     /// Processes the response to the repair request with this number. `response` is `None` if the
@@ -230,10 +257,17 @@ impl Replica {
         response: Option<RepairResponse>,
         now: Millis,
     ) -> RepairOutcome {
-        let Some(request) = self.requests.take(number) else {
+        let Some(mut request) = self.requests.take(number) else {
             return RepairOutcome::Discarded;
         };
+        let peer = request.peer.member;
         let outcome = match response.filter(|_| self.peers.is_current(request.peer)) {
+            response if request.open_page.is_some() => {
+                self.continue_page(&mut request, response, now)
+            }
+            Some(RepairResponse::OpenPage(page, rest)) => {
+                self.open_page(page, rest, &mut request, now)
+            }
             Some(RepairResponse::Page(page)) => self.apply_page(page, &request, now),
             Some(RepairResponse::Clock(entries)) => {
                 match self.stable_clocks.receive_page(&entries, now) {
@@ -241,12 +275,87 @@ impl Replica {
                     ClockPageOutcome::Discarded => RepairOutcome::Discarded,
                 }
             }
-            Some(RepairResponse::Refused(_)) | None => RepairOutcome::Discarded,
+            Some(RepairResponse::Refused(_) | RepairResponse::Fragment(_)) | None => {
+                RepairOutcome::Discarded
+            }
         };
-        if matches!(outcome, RepairOutcome::Discarded) {
-            self.requests.end_turn(request.peer.member, now);
+        if request.open_page.is_some() {
+            self.requests.keep(request);
+        } else if matches!(outcome, RepairOutcome::Discarded) {
+            self.requests.end_turn(peer, now);
         }
         outcome
+    }
+
+    fn open_page(
+        &mut self,
+        mut page: RepairPage,
+        rest: PageRest,
+        request: &mut RepairInFlight,
+        now: Millis,
+    ) -> RepairOutcome {
+        if !self.adapt_page(&mut page, request.peer.member, now) {
+            return RepairOutcome::ClockFetch;
+        }
+        let step = page.parts.first().map(|part| StagingStep::Begin {
+            number: request.number,
+            keys: rest.keys.clone(),
+            writes: page.writes.clone(),
+            peer: Box::new(part.range_state.clone()),
+            full: part.full,
+        });
+        request.open_page = OpenPage::new(page, rest, now).map(Box::new);
+        let step = step.filter(|_| request.open_page.is_some());
+        step.map_or(RepairOutcome::Discarded, RepairOutcome::Stage)
+    }
+
+    /// Processes the response to a query for a fragment. Drops the open page if it cannot continue.
+    fn continue_page(
+        &mut self,
+        request: &mut RepairInFlight,
+        response: Option<RepairResponse>,
+        now: Millis,
+    ) -> RepairOutcome {
+        let Some(RepairResponse::Fragment(fragment)) = response else {
+            request.open_page.take_if(|page| !page.record_failure(now));
+            return RepairOutcome::Discarded;
+        };
+        if let Some(page) = &mut request.open_page
+            && let Some(fragment) = fragment.and_then(|it| self.adapt_fragment(it, page))
+        {
+            page.record(&fragment, now);
+            return RepairOutcome::Stage(StagingStep::Continue(request.number, fragment));
+        }
+        request.open_page = None;
+        RepairOutcome::Discarded
+    }
+
+    fn adapt_fragment(&mut self, mut fragment: Fragment, page: &OpenPage) -> Option<Fragment> {
+        let own = self
+            .slots
+            .assigned()
+            .get(slot_of(page.key_of(&fragment)?))?;
+        fragment.adapt(|id| own.coverage.clock.covers(id));
+        self.levels.learn_from(fragment.write.as_slice());
+        self.time.observe(fragment.write.as_slice());
+        Some(fragment)
+    }
+
+    /// Leaves only the new writes in a page. Returns false if its clocks must be fetched first.
+    fn adapt_page(&mut self, page: &mut RepairPage, peer: Member, now: Millis) -> bool {
+        for part in &mut page.parts {
+            let clock = &mut part.range_state.coverage.clock;
+            if !self.stable_clocks.resolve(&self.slots, clock, now) {
+                // The peer's stable part has changed since its last heartbeat.
+                self.stable_clocks.begin_fetch(peer, clock.stable().id());
+                return false;
+            }
+        }
+        page.adapt(|key, id| {
+            let range_state = self.slots.assigned().get(slot_of(key));
+            range_state.is_none_or(|it| it.coverage.clock.covers(id))
+        });
+        true
     }
 
     fn apply_page(
@@ -256,18 +365,9 @@ impl Replica {
         now: Millis,
     ) -> RepairOutcome {
         let peer = request.peer.member;
-        for part in &mut page.parts {
-            let clock = &mut part.range_state.coverage.clock;
-            if !self.stable_clocks.resolve(&self.slots, clock, now) {
-                // The peer's stable part has changed since its last heartbeat.
-                self.stable_clocks.begin_fetch(peer, clock.stable().id());
-                return RepairOutcome::ClockFetch;
-            }
+        if !self.adapt_page(&mut page, peer, now) {
+            return RepairOutcome::ClockFetch;
         }
-        page.adapt(|key, id| {
-            let range_state = self.slots.assigned().get(slot_of(key));
-            range_state.is_none_or(|it| it.coverage.clock.covers(id))
-        });
         self.levels.learn_from(&page.writes);
         self.time.observe(&page.writes);
         self.look_for_returning_data(&page, now);

@@ -12,11 +12,13 @@
 
 use std::collections::BTreeMap;
 
+use super::open_page::OpenPage;
 use super::window::{DISTANT_MS, PageSample, Window};
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::store::FragmentQuery;
 
 /// While other peers deliver pages, a peer that has had its turn waits this long for another. A
 /// long repair thus returns to a near peer that has failed once.
@@ -51,12 +53,17 @@ pub(super) struct RepairInFlight {
     slots: SlotSet,
     sent_at: Millis,
     window: Option<Window>,
+    /// The response, while its fragments are being fetched.
+    pub(super) open_page: Option<Box<OpenPage>>,
 }
 
 impl RepairInFlight {
     /// Returns the page size to ask for; `None` leaves it to the peer.
     pub(super) fn page_bytes(&self) -> Option<usize> {
-        self.window.map(Window::page_bytes)
+        match self.open_page {
+            Some(_) => self.window.map(Window::fragment_bytes),
+            None => self.window.map(Window::page_bytes),
+        }
     }
 }
 
@@ -189,8 +196,38 @@ impl RepairRequests {
             slots,
             sent_at: now,
             window: self.round.as_ref().and_then(|round| round.window),
+            open_page: None,
         });
         &self.in_flight[self.in_flight.len() - 1]
+    }
+
+    pub(super) fn numbers(&self) -> Vec<u64> {
+        self.in_flight.iter().map(|it| it.number).collect()
+    }
+
+    /// Returns a request whose open page needs its next fragment, and the query for that.
+    pub(super) fn next_fragment(&mut self) -> Option<(&RepairInFlight, FragmentQuery)> {
+        self.in_flight.iter_mut().find_map(|request| {
+            let query = request.open_page.as_mut()?.next_query()?;
+            Some((&*request, query))
+        })
+    }
+
+    /// Removes and returns the open page of this request, if it has all its fragments.
+    pub(super) fn take_complete_page(&mut self, number: u64) -> Option<(Member, Box<OpenPage>)> {
+        let request = self.in_flight.iter_mut().find(|it| it.number == number)?;
+        Some((
+            request.peer.member,
+            request.open_page.take_if(|it| it.is_complete())?,
+        ))
+    }
+
+    /// Reverses [`Self::take`], for a request whose page is open.
+    pub(super) fn keep(&mut self, request: RepairInFlight) {
+        let at = self
+            .in_flight
+            .partition_point(|it| it.number < request.number);
+        self.in_flight.insert(at, request);
     }
 
     /// Removes and returns the request with this number, if it is in flight.

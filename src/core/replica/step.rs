@@ -72,6 +72,7 @@ impl<R: Replies> Step<'_, R> {
             ReplicaEvent::DigestComputed(digest) => self.replica.set_digest(digest),
             ReplicaEvent::StoreCounted(entries) => self.replica.store_entries = entries,
             ReplicaEvent::TombstonesFull(is_full) => self.replica.garbage.set_over_budget(is_full),
+            ReplicaEvent::MemoryMeasured(pressure) => self.replica.memory_pressure = pressure,
             ReplicaEvent::GateNotified(Continuation(remainder)) => self.resume(remainder),
         }
     }
@@ -85,6 +86,7 @@ impl<R: Replies> Step<'_, R> {
             Remainder::AnnounceStop => self.send_heartbeat(),
             Remainder::FollowReport { shares_slots } => self.follow_report(shares_slots),
             Remainder::AcknowledgePush(writer, reply) => self.acknowledge_push(writer, reply),
+            Remainder::FinishFragment(number) => self.finish_fragment(number),
             Remainder::FinishPage => self.finish_page(),
         }
     }

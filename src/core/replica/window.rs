@@ -57,6 +57,12 @@ impl Window {
         })
     }
 
+    /// Fragments follow each other, so each may fill the window. Their cells count with their
+    /// memory, which is several times their size on the link.
+    pub(super) fn fragment_bytes(self) -> usize {
+        4 * self.bytes
+    }
+
     pub(super) fn page_bytes(self) -> usize {
         self.bytes / self.requests
     }

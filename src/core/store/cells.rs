@@ -21,6 +21,7 @@ mod packed;
 mod parts;
 mod plan;
 mod read;
+mod repair;
 mod stored;
 
 use std::sync::Arc;
@@ -32,7 +33,8 @@ pub(super) use self::packed::PackedCells;
 use self::parts::Parts;
 pub use self::plan::{PatchContext, PatchQuery};
 pub use self::read::Detail;
-pub(super) use self::stored::NameRef;
+pub(super) use self::repair::{CellQuery, ListedCells};
+use self::stored::NameRef;
 use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
@@ -164,8 +166,8 @@ impl KeyCells {
 
     /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
     pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
-        // A copy of the parts would take more memory than pruning frees.
-        let parts = self.parts.as_mut().and_then(Arc::get_mut);
+        let unpruned = self.parts.as_mut().filter(|it| it.writes.has_entries());
+        let parts = unpruned.map(Arc::make_mut);
         self.deps.prune(gc_horizon, stable)
             + parts.map_or(0, |it| it.writes.prune(gc_horizon, stable))
     }
@@ -184,15 +186,12 @@ impl KeyCells {
         leases.chain(self.stored_cells().map(stored::StoredCell::header))
     }
 
-    /// Returns the cells whose latest write ID satisfies `is_wanted`, with the leases first.
-    pub(super) fn cells_where(
-        &self,
-        is_wanted: impl Fn(&WriteId) -> bool + Copy,
-    ) -> impl Iterator<Item = Arc<Cell>> {
-        let leases = self.lives.leases().iter();
-        let leases = leases.filter(move |it| is_wanted(&it.id));
-        let others = self.stored_cells().filter(move |it| is_wanted(&it.id()));
-        (leases.map(lives::Lease::to_cell)).chain(others.map(stored::StoredCell::to_cell))
+    pub(super) fn version_id(&self) -> Option<WriteId> {
+        self.lives.version_id()
+    }
+
+    fn lease_cells(&self) -> impl Iterator<Item = Arc<Cell>> {
+        self.lives.leases().iter().map(lives::Lease::to_cell)
     }
 
     fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {
@@ -339,7 +338,8 @@ impl KeyCells {
     /// Returns the writes that recreate all cells. Each is small, because a member takes far more
     /// memory in a write than in the store.
     pub(super) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
-        let mut changes = self.cells_where(|_| true).map(CellChange::Set);
+        let parts = self.stored_cells().map(stored::StoredCell::to_cell);
+        let mut changes = self.lease_cells().chain(parts).map(CellChange::Set);
         std::iter::from_fn(move || {
             self.write_of(key, changes.by_ref().take(CELLS_PER_WRITE_MAX).collect())
         })

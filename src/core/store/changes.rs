@@ -1,7 +1,7 @@
 //! Records the store's changes for the write-ahead log (protocol §14).
 //!
-//! The store encodes each change as it happens. The thread that writes the changes to disk
-//! therefore shares no data with the store, and the store never waits for that thread.
+//! The store encodes each change as it happens. The thread that writes the changes to disk gets
+//! only those bytes and snapshots of large keys, so the store never waits for that thread.
 //!
 //! Each batch of changes also rewrites some slots in full, which the `compaction` module chooses.
 //! Once all slots have been rewritten, the log records from before that cycle are obsolete. This
@@ -12,6 +12,7 @@ pub(super) mod compaction;
 use serde::{Deserialize, Serialize};
 
 use self::compaction::{Compaction, LogUsage};
+use super::cells::KeyCells;
 use super::contents::Contents;
 use crate::core::clock::Clock;
 use crate::core::id::Key;
@@ -49,11 +50,23 @@ pub(super) const CLEAR_TAG: u32 = 2;
 /// The size of the little-endian length that precedes each change.
 pub(super) const LENGTH_BYTES: usize = 4;
 
+/// The disk's thread encodes a rewritten key with more cells than this.
+const ENCODED_CELLS_MAX: usize = 1_000;
+
+/// The snapshot of a key whose cells belong at `offset` in the encoded changes.
+#[derive(Debug, Clone)]
+struct DeferredCells {
+    offset: usize,
+    key: Key,
+    cells: KeyCells,
+}
+
 /// A batch of encoded store changes, to be appended to the write-ahead log.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct StoreChanges {
     /// The changes in order, each preceded by its length.
-    pub bytes: Vec<u8>,
+    bytes: Vec<u8>,
+    deferred: Vec<DeferredCells>,
     /// The slots of which this batch holds a complete copy. Earlier changes to these slots in the
     /// log are obsolete.
     pub complete_slots: SlotSet,
@@ -66,6 +79,40 @@ pub struct StoreChanges {
 }
 
 impl StoreChanges {
+    /// Removes and returns the encoded changes. That takes long if they include a large key.
+    pub fn take_bytes(&mut self) -> Vec<u8> {
+        let encoded = std::mem::take(&mut self.bytes);
+        if self.deferred.is_empty() {
+            return encoded;
+        }
+        let deferred_max = self.deferred.iter().map(|it| it.cells.merge_bytes());
+        self.bytes
+            .reserve(encoded.len() + deferred_max.sum::<usize>());
+        let mut copied = 0;
+        for deferred in std::mem::take(&mut self.deferred) {
+            self.bytes.extend(&encoded[copied..deferred.offset]);
+            copied = deferred.offset;
+            self.append_cells(&deferred.key, &deferred.cells);
+        }
+        self.bytes.extend(&encoded[copied..]);
+        std::mem::take(&mut self.bytes)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of_bytes(bytes: Vec<u8>, complete_slots: SlotSet) -> Self {
+        Self {
+            bytes,
+            complete_slots,
+            ..Self::default()
+        }
+    }
+
+    fn append_cells(&mut self, key: &Key, cells: &KeyCells) {
+        for write in cells.to_writes(key) {
+            self.append(&ChangeRef::Put(key, &write.version));
+        }
+    }
+
     fn append(&mut self, change: &ChangeRef) {
         const ENCODABLE: &str = "a change is serializable and far smaller than 4 GiB";
         let start = self.bytes.len();
@@ -137,7 +184,8 @@ impl ChangeLog {
         self.compaction.plan(contents, usage)
     }
 
-    fn rewrite(&mut self, contents: &Contents, slots: &SlotSet) {
+    /// Adds full copies of `slots` to the next batch.
+    pub(super) fn rewrite(&mut self, contents: &Contents, slots: &SlotSet) {
         if slots.is_empty() {
             return;
         }
@@ -148,8 +196,16 @@ impl ChangeLog {
                 let version = contents.version_of(row);
                 self.changes.append(&ChangeRef::Put(row.key(), &version));
             }
-            for write in data.cell_writes() {
-                (self.changes).append(&ChangeRef::Put(&write.key, &write.version));
+            for (key, patched) in data.cells.iter() {
+                if patched.len() <= ENCODED_CELLS_MAX {
+                    self.changes.append_cells(key, &patched.cells());
+                } else {
+                    self.changes.deferred.push(DeferredCells {
+                        offset: self.changes.bytes.len(),
+                        key: key.clone(),
+                        cells: patched.cells().into_owned(),
+                    });
+                }
             }
         }
         contents.meter.count_bytes(self.changes.bytes.len() - start);

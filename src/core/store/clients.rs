@@ -31,8 +31,7 @@ pub struct WritePlan {
 
 /// Answers a GET at the time `now`.
 pub(super) fn read_key(contents: &Contents, key: &Key, now: Timestamp) -> KeyResult {
-    contents.note_use(key);
-    let state = contents.read(key, now, Detail::Value).map(Arc::new);
+    let state = contents.read_value(key, now).map(Arc::new);
     let outcome = match &state {
         Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,
         _ => KeyOutcome::Absent,

@@ -176,13 +176,27 @@ impl Contents {
         }
     }
 
-    /// Records that a key was read or written.
-    pub(super) fn note_use(&self, key: &Key) {
-        if let Some(recent_use) = &self.recent_use
-            && self.ledger.evictable.contains(key)
+    /// Like [`Contents::read`], for a client. A hit protects the key from eviction.
+    pub(super) fn read_value(&self, key: &Key, now: Timestamp) -> Option<Version> {
+        let state = self.read(key, now, Detail::Value)?;
+        if let Some(recent_use) = self.recent_use_of(key)
+            && state.value_at(now).is_some()
         {
-            recent_use.set(KeyHash::of(key));
+            recent_use.note_read(KeyHash::of(key));
         }
+        Some(state)
+    }
+
+    pub(super) fn note_write(&self, key: &Key) {
+        if let Some(recent_use) = self.recent_use_of(key) {
+            recent_use.note_write(KeyHash::of(key));
+        }
+    }
+
+    fn recent_use_of(&self, key: &Key) -> Option<&RecentUse> {
+        self.recent_use
+            .as_ref()
+            .filter(|_| self.ledger.evictable.contains(key))
     }
 
     /// Reads the memory that writes to these keys will need. The reads of each loop are independent

@@ -1,24 +1,28 @@
 //! Decides when a store evicts, and chooses the keys (protocol §25).
 //!
 //! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
-//! key index. It spares a key that was read or written since its last visit, and takes any other.
+//! key index. It spares a key that is hot or was used since its last visit, and takes any other.
 //!
-//! A replica knows only its own reads. All replicas of a shard reach the threshold with the same
-//! write, but only the one whose client made that write evicts at once. The others wait a moment
-//! for its evictions, so a replica without clients does not choose the victims.
+//! All replicas of a shard reach the threshold with the same write, but only the one whose client
+//! made that write evicts at once. The others wait a moment for its evictions.
 //!
 //! The store only names the victims. The gate deletes them by ordinary replicated writes.
 
+use super::Store;
 use super::contents::Contents;
 use super::limits::StoreLimits;
 use super::table::KeyHash;
-use super::weights;
 use crate::core::id::Key;
 
 /// A replica above the threshold waits this many ticks for the evictions of its peers.
 const PATIENT_TICKS: u32 = 4;
 /// The most keys that one call names. Each costs a write ID and a push.
 const VICTIMS_MAX: usize = 256;
+/// The hot keys cool down after this many ticks.
+const COOLING_TICKS: u32 = 20;
+/// After this many revolutions without a victim, the hand rests until the next tick. Only hot keys
+/// are left then, and the collection of tombstones will make room.
+const IDLE_REVOLUTIONS_MAX: u32 = 8;
 
 /// The event after which a store checks whether it must evict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,21 +43,42 @@ pub(super) struct Eviction {
     is_in_round: bool,
     /// The number of ticks since the store was last at or below the threshold.
     ticks_above: u32,
+    ticks_since_cooling: u32,
+    /// The size of the hot keys that the hand has spared in this revolution.
+    hot_bytes: u64,
+    /// The revolutions that have ended since the last victim or tick.
+    idle_revolutions: u32,
 }
 
 impl Eviction {
+    /// Passes on the time. Returns the reads since the last tick, for the other owners.
+    pub(super) fn tick(&mut self, store: &Store) -> Vec<u32> {
+        let Some(recent_use) = &store.contents().recent_use else {
+            return Vec::new();
+        };
+        let reads = recent_use.take_reads();
+        self.idle_revolutions = 0;
+        self.ticks_since_cooling = (self.ticks_since_cooling + 1) % COOLING_TICKS;
+        if self.ticks_since_cooling == 0 {
+            recent_use.cool();
+        }
+        recent_use.add_reads(&reads);
+        reads
+    }
+
     /// Begins or ends a round of evictions. Returns true if the caller must
     /// [choose victims](Self::choose_victims).
     pub(super) fn review(
         &mut self,
-        contents: &Contents,
+        store: &Store,
         trigger: EvictionTrigger,
         limits: StoreLimits,
     ) -> bool {
-        let bytes = contents.ledger.owned_bytes();
+        let contents = store.contents();
         if contents.recent_use.is_none() {
             return false;
         }
+        let bytes = store.usage().bytes_after_collection(limits);
         let threshold = limits.eviction_threshold();
         if bytes <= threshold {
             self.ticks_above = 0;
@@ -70,24 +95,48 @@ impl Eviction {
 
     /// Returns the keys whose deletion ends the round, as far as the step's budget allows. The
     /// caller must have them deleted, or give them up, before it calls again.
-    pub(super) fn choose_victims(&mut self, contents: &Contents, limits: StoreLimits) -> Vec<Key> {
+    pub(super) fn choose_victims(&mut self, store: &Store, limits: StoreLimits) -> Vec<Key> {
         let mut victims = Vec::new();
-        let ledger = &contents.ledger;
-        let excess = ledger
-            .owned_bytes()
+        let contents = store.contents();
+        let usage = store.usage();
+        let excess = usage
+            .bytes_after_collection(limits)
             .saturating_sub(limits.eviction_target());
         let has_work =
-            excess > 0 && contents.listing().is_some() && ledger.owned_summary().evictable_keys > 0;
+            excess > 0 && contents.listing().is_some() && usage.owned_summary().evictable_keys > 0;
         // The first revolution may only clear the bits.
-        while has_work && victims.is_empty() && !contents.meter.is_spent() {
+        while has_work && self.idle_revolutions < IDLE_REVOLUTIONS_MAX && !contents.meter.is_spent()
+        {
             self.hand = self.sweep(contents, excess, &mut victims);
+            if self.hand.is_none() {
+                self.end_revolution(store);
+            }
+            if !victims.is_empty() {
+                self.idle_revolutions = 0;
+                break;
+            }
         }
         victims
     }
 
-    /// Moves the hand until the victims free `excess` bytes, or its revolution ends. Returns the
+    /// Cools the hot keys if they leave too little of the cache to new ones.
+    fn end_revolution(&mut self, store: &Store) {
+        self.idle_revolutions += 1;
+        if std::mem::take(&mut self.hot_bytes) > store.usage().reclaimable_bytes() / 2
+            && let Some(recent_use) = &store.contents().recent_use
+        {
+            recent_use.cool();
+        }
+    }
+
+    /// Moves the hand until the victims have `excess` bytes, or its revolution ends. Returns the
     /// new position of the hand.
-    fn sweep(&self, contents: &Contents, mut excess: u64, victims: &mut Vec<Key>) -> Option<Key> {
+    fn sweep(
+        &mut self,
+        contents: &Contents,
+        mut excess: u64,
+        victims: &mut Vec<Key>,
+    ) -> Option<Key> {
         let listing = contents.listing()?;
         let recent_use = contents.recent_use.as_ref()?;
         let after = self.hand.as_ref().map_or("", Key::as_str);
@@ -95,11 +144,12 @@ impl Eviction {
         for key in prefixes.flat_map(|prefix| listing.after(prefix, after)) {
             contents.meter.count_keys(1);
             let hash = KeyHash::of(key);
-            if !recent_use.take(hash)
-                && let Some(freed) = freed_by_deleting(contents, hash, key)
-            {
+            let was_used = recent_use.take(hash);
+            if recent_use.is_hot(hash) {
+                self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
+            } else if !was_used && let Some(bytes) = owned_size(contents, hash, key) {
                 victims.push(key.clone());
-                excess = excess.saturating_sub(freed);
+                excess = excess.saturating_sub(bytes);
             }
             if excess == 0 || victims.len() == VICTIMS_MAX || contents.meter.is_spent() {
                 return Some(key.clone());
@@ -109,12 +159,10 @@ impl Eviction {
     }
 }
 
-/// Returns the bytes that a key has beyond its tombstone. `None` if it has no value, or if this
-/// node does not own it.
-fn freed_by_deleting(contents: &Contents, hash: KeyHash, key: &Key) -> Option<u64> {
-    let data = contents.slot(hash.slot());
-    let sizes = contents.ledger.summary_of_key(hash, data, key);
-    let tombstone = weights::record(key, None) + weights::MARK;
-    (sizes.keys > 0 && !contents.ledger.exempt.contains(hash.slot()))
-        .then(|| sizes.bytes.saturating_sub(tombstone as u64))
+/// Returns the bytes of a key; `None` if it has no value, or if this node does not own it.
+fn owned_size(contents: &Contents, hash: KeyHash, key: &Key) -> Option<u64> {
+    let sizes = contents
+        .ledger
+        .summary_of_key(hash, contents.slot(hash.slot()), key);
+    (sizes.keys > 0 && !contents.ledger.exempt.contains(hash.slot())).then_some(sizes.bytes)
 }

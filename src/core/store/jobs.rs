@@ -11,15 +11,17 @@ use std::sync::Arc;
 
 use super::Store;
 use super::eviction::{Eviction, EvictionTrigger};
+use super::footprint::Footprint;
 use super::limits::StoreLimits;
 use super::meter::{JobPace, WorkMeter};
 use super::page::RepairPage;
 use super::tombstones::{Collection, DeleteRetention};
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
-use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
+use crate::core::id::{Address, Key};
+use crate::core::memory::{MemoryPressure, MemoryUse};
 use crate::core::sharding::slots::SlotSet;
 
 /// A write later needs up to this many times its own work from the jobs.
@@ -37,6 +39,7 @@ pub(crate) enum Job {
     UpdateFeeds,
     MaintainIndex,
     CompactLog,
+    Defragment,
 }
 
 impl Job {
@@ -51,6 +54,7 @@ impl Job {
             Self::UpdateFeeds => "the update of watches",
             Self::MaintainIndex => "the update of the key index",
             Self::CompactLog => "the compaction of the log",
+            Self::Defragment => "the defragmentation of memory",
         }
     }
 }
@@ -77,6 +81,10 @@ pub struct GarbageBounds {
     pub stable_watermark: Arc<Watermark>,
     /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
+    /// The repair requests in flight. The staged cells of all others are obsolete.
+    pub repair_numbers: Vec<u64>,
+    /// The other owners, whose evictions must spare the keys that are read here.
+    pub co_owners: Arc<BTreeSet<Address>>,
 }
 
 /// The part of a job's turn that the caller performs, before it asks for the next turn.
@@ -105,6 +113,7 @@ pub(crate) struct Jobs {
     garbage: Option<GarbageBounds>,
     digest_cutoff: Timestamp,
     eviction: Eviction,
+    footprint: Footprint,
     /// True from a [`JobEffect::Evict`] until its response.
     awaits_evictions: bool,
 }
@@ -122,6 +131,7 @@ impl Jobs {
             garbage: None,
             digest_cutoff: Timestamp::ZERO,
             eviction: Eviction::default(),
+            footprint: Footprint::default(),
             awaits_evictions: false,
         }
     }
@@ -132,8 +142,10 @@ impl Jobs {
         }
     }
 
-    /// Adopts the replica's bounds, and starts the periodic jobs.
-    pub(crate) fn tick(&mut self, store: &mut Store, bounds: GarbageBounds) {
+    /// Adopts the replica's bounds, and starts the periodic jobs. Returns the reads to share.
+    pub(crate) fn tick(&mut self, store: &mut Store, bounds: GarbageBounds) -> Vec<u32> {
+        store.keyspace.retain_staged(&bounds.repair_numbers);
+        self.footprint.tick();
         store.keyspace.set_owned_slots(&bounds.owned_slots);
         store.keyspace.pack_busy_keys(0);
         store.is_collection_held_back = bounds.is_held_back;
@@ -142,13 +154,31 @@ impl Jobs {
             self.add(job);
         }
         self.review_eviction(store, EvictionTrigger::Tick);
+        self.eviction.tick(store)
+    }
+
+    /// Takes a measurement of the process, and starts the jobs that free memory.
+    pub(crate) fn note_memory(&mut self, store: &mut Store, memory: MemoryUse) {
+        store.is_memory_short = memory.pressure >= MemoryPressure::RefuseGrowth;
+        if self.footprint.measure(memory, store.summary().bytes) {
+            self.add(Job::Defragment);
+        }
+    }
+
+    fn eviction_limits(&self, store: &Store) -> StoreLimits {
+        self.footprint.bytes_max().map_or(self.limits, |bytes| {
+            let copies = store.contents().ledger.exempt_summary.bytes;
+            self.limits.evicting_above(bytes.saturating_sub(copies))
+        })
     }
 
     /// Keeps all DELETEs until the next tick if `page` has writes below the GC horizon. They may be
     /// those of a returning member, which the present retention does not allow for.
     pub(crate) fn note_page(&mut self, page: &RepairPage) {
+        let times = page.writes.iter().map(|write| write.id().timestamp);
+        let mut times = times.chain(page.staged.map(|it| it.oldest));
         if let Some(garbage) = &mut self.garbage
-            && (page.writes.iter()).any(|write| write.id().timestamp <= garbage.gc_horizon)
+            && times.any(|it| it <= garbage.gc_horizon)
         {
             garbage.delete_retention = DeleteRetention::AwaitingWatermark;
         }
@@ -156,7 +186,8 @@ impl Jobs {
 
     /// Starts the job of eviction if the store needs it after this event.
     pub(crate) fn review_eviction(&mut self, store: &Store, trigger: EvictionTrigger) {
-        if self.eviction.review(store.contents(), trigger, self.limits) && !self.awaits_evictions {
+        let limits = self.eviction_limits(store);
+        if self.eviction.review(store, trigger, limits) && !self.awaits_evictions {
             self.add(Job::Evict);
         }
     }
@@ -254,6 +285,7 @@ impl Jobs {
             Job::UpdateFeeds => return Some(JobEffect::UpdateFeeds),
             Job::MaintainIndex => store.keyspace.maintain_index(),
             Job::CompactLog => store.keyspace.compact_log(),
+            Job::Defragment => self.footprint.defragment(&mut store.keyspace),
         }
         None
     }
@@ -271,7 +303,9 @@ impl Jobs {
         if self.awaits_evictions {
             return None;
         }
-        let keys = self.eviction.choose_victims(store.contents(), self.limits);
+        let keys = self
+            .eviction
+            .choose_victims(store, self.eviction_limits(store));
         self.awaits_evictions = !keys.is_empty();
         self.awaits_evictions.then_some(JobEffect::Evict(keys))
     }

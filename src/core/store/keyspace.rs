@@ -13,6 +13,7 @@
 //! | expiry, pruning        |            |             |              |          |
 //! | collection             | yes        |             |              | recorded |
 //! | a removal by a repair  | yes        | invalidated | yes          | recorded |
+//! | staged cells           | whole slot | invalidated | yes          | recorded |
 //! | the release of a slot  | yes        |             |              |          |
 //!
 //! Invariant: the record of a key with cells has the value and the deadline that the version has
@@ -36,6 +37,7 @@ use super::recent_use::RecentUse;
 use super::schedule::Cleanup;
 use super::slot::{ReleasedSlots, SlotData};
 use super::sorted_keys::{KeySource, SortedKeys};
+use super::staging::{Staging, StagingStep};
 use super::stored_deps::StoredDeps;
 use super::summary::StoreSummary;
 use super::table::{KeyHash, VersionTable};
@@ -45,13 +47,15 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::sharding::placement::Slot;
+use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{Content, Write};
 
 /// So many small keys stay in their working form after a change, in case another follows.
-const BUSY_KEYS_MAX: usize = 64;
+const BUSY_KEYS_MAX: usize = 256;
+/// A late write removes so many cells at a time, because their names take more memory than they do.
+const REMOVED_AT_ONCE: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Keyspace {
@@ -62,6 +66,7 @@ pub(super) struct Keyspace {
     change_log: Option<ChangeLog>,
     /// Has each key that [awaits packing](PatchedKey::awaits_packing), oldest first.
     busy_keys: VecDeque<(Slot, Key)>,
+    staging: Staging,
 }
 
 /// Changes of keys.
@@ -93,6 +98,34 @@ impl Keyspace {
         self.contents.recent_deletes.merge(deletes);
         self.apply_all(writes);
         self.journal.invalidate();
+    }
+
+    /// Replaces the cells of an open page's large keys with their staged copies.
+    pub(super) fn install_staged(&mut self, number: u64) {
+        let mut changed_slot = None;
+        let copies = self.staging.take(number).into_iter();
+        for mut staged in copies.filter(|it| it.has_additions || it.has_removals) {
+            let key = staged.key;
+            // The copy follows new versions, but not the removal of one.
+            if staged.cells.version_id() != self.contents.version_id(&key) {
+                let hash = KeyHash::of(&key);
+                let row = self.contents.slot(hash.slot()).versions.find(hash, &key);
+                let version = row.map(|row| self.contents.version_of(row));
+                staged.cells.set_version(version.as_ref());
+            }
+            self.change_cells(&key, |cells| *cells = staged.cells);
+            self.changed_keys.record(&key, Timestamp::ZERO);
+            self.contents.note_write(&key);
+            changed_slot = Some(slot_of(&key));
+            if staged.has_removals {
+                self.contents
+                    .recent_deletes
+                    .record(key, staged.peer.gc_horizon.highest());
+            }
+        }
+        if let Some(change_log) = &mut self.change_log {
+            change_log.rewrite(&self.contents, &changed_slot.into_iter().collect());
+        }
     }
 
     /// Removes the values of a key whose deadline is at most `upto`.
@@ -147,15 +180,18 @@ impl Keyspace {
         self.change_cells(key, KeyCells::refresh_collection_times);
     }
 
-    /// Like [`Keyspace::remove`], for a part that a peer has deleted by `deleted_at`. Watches learn
-    /// of the removal.
+    /// Removes cells of a key, or else its version, which a peer has deleted by `deleted_at`.
+    /// Watches learn of the removal.
     pub(super) fn remove_deleted(
         &mut self,
         key: Key,
-        cell: Option<&CellName>,
+        cells: Option<&[CellName]>,
         deleted_at: Timestamp,
     ) {
-        self.remove(&key, cell);
+        match cells {
+            Some(names) => self.remove_cells(&key, names.iter()),
+            None => drop(self.remove_version(&key)),
+        }
         self.changed_keys.record(&key, Timestamp::ZERO);
         self.contents.recent_deletes.record(key, deleted_at);
     }
@@ -163,16 +199,22 @@ impl Keyspace {
     /// Removes the parts of a key that began at or before `horizon`, like an eviction at that time
     /// whose tombstone is collected.
     pub(super) fn evict_upto(&mut self, key: &Key, horizon: Timestamp) {
-        let mut cells = Vec::new();
-        if let Some(all) = self.contents.patched(key).map(PatchedKey::cells) {
-            let old = all.headers().filter(|it| it.first_id.timestamp <= horizon);
-            cells.extend(old.map(|it| (it.name.to_name(), it.first_id)));
+        let mut after = None;
+        while let Some(patched) = self.contents.patched(key) {
+            let cells = patched
+                .cells()
+                .begun_by(horizon, after.as_ref(), REMOVED_AT_ONCE);
+            let Some((last, _)) = cells.last() else {
+                break;
+            };
+            after = Some(last.clone());
+            self.discard(key.clone(), &cells, false, horizon);
         }
         let has_old_version = self
             .contents
             .version_id(key)
             .is_some_and(|id| id.timestamp <= horizon);
-        self.discard(key.clone(), &cells, has_old_version, horizon);
+        self.discard(key.clone(), &[], has_old_version, horizon);
         self.changed_keys.record(key, Timestamp::ZERO);
         self.journal.invalidate();
     }
@@ -186,7 +228,8 @@ impl Keyspace {
     }
 
     fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
-        self.contents.note_use(&write.key);
+        self.contents.note_write(&write.key);
+        self.staging.follow(&write);
         if let Content::Patch(changes) = &write.version.content {
             return self.apply_patch(&write, changes);
         }
@@ -289,6 +332,7 @@ impl Keyspace {
     /// Removes cells without leaving tombstones.
     fn remove_cells<'a>(&mut self, key: &Key, names: impl Iterator<Item = &'a CellName> + Clone) {
         for name in names.clone() {
+            self.staging.follow_removal(key, name, &self.contents);
             self.contents.meter.count_keys(1);
             if let Some(change_log) = &mut self.change_log {
                 change_log.record_remove_cell(key, name);
@@ -361,6 +405,20 @@ impl Keyspace {
         }
         self.pack_busy_keys(BUSY_KEYS_MAX);
         result
+    }
+
+    /// Unpacks a key ahead of its change.
+    pub(super) fn make_busy(&mut self, key: &Key) {
+        let slot = slot_of(key);
+        if let Some(data) = Arc::get_mut(&mut self.contents.slots[usize::from(slot)])
+            && let Ok(index) = data.cells.search(key)
+            && let patched = &mut data.cells.entries_mut()[index]
+            && patched.packed_len() > 0
+        {
+            patched.unpack();
+            self.busy_keys.push_back((slot, key.clone()));
+            self.pack_busy_keys(BUSY_KEYS_MAX);
+        }
     }
 
     /// Packs all busy keys except the `spared` latest ones.
@@ -469,6 +527,24 @@ impl Keyspace {
         }
     }
 
+    /// Moves the values of a slot to new allocations, unless a snapshot shares them.
+    pub(super) fn reallocate(&mut self, slot: Slot) {
+        self.contents.meter.count_scan(1);
+        if let Some(data) = Arc::get_mut(&mut self.contents.slots[usize::from(slot)]) {
+            self.contents
+                .meter
+                .count_keys(data.versions.len() + data.cells.len());
+            // Copying is far quicker than parsing.
+            self.contents
+                .meter
+                .count_bytes(data.versions.reallocate() / 8);
+            data.cells
+                .entries_mut()
+                .iter_mut()
+                .for_each(PatchedKey::reallocate);
+        }
+    }
+
     /// Raises the `base` that stands for pruned dependencies.
     pub(super) fn raise_base(&mut self, base: Timestamp) {
         self.contents.shared.raise_base(base);
@@ -534,6 +610,18 @@ impl Keyspace {
             contents.ledger.cutoff.finish_move();
         }
         contents.ledger.cutoff.is_at(cutoff)
+    }
+
+    pub(super) fn stage(&mut self, step: StagingStep) {
+        self.staging.perform(step, &self.contents);
+    }
+
+    pub(super) fn staging(&self) -> &Staging {
+        &self.staging
+    }
+
+    pub(super) fn retain_staged(&mut self, numbers: &[u64]) {
+        self.staging.retain(numbers);
     }
 
     pub(super) fn begin_index(&mut self) {

@@ -1,7 +1,7 @@
 //! The store's limit on bytes, and its budget for tombstones (protocol §8).
 //!
 //! Only the slots of the active shard map count against the limit. The copies that a reshard makes
-//! are temporary, and the memory estimate of the settings leaves room for them.
+//! are temporary, and a reshard is refused if the memory has no room for them.
 //!
 //! The budget lies below the limit, so that the cluster can forget a member that is down, and
 //! collect tombstones, before they leave no room for values.
@@ -52,6 +52,12 @@ impl StoreLimits {
         self.bytes - self.bytes / 10
     }
 
+    /// Returns limits whose threshold for evictions is at most `bytes`.
+    pub(super) fn evicting_above(self, bytes: u64) -> Self {
+        let bytes = self.bytes.min(bytes.saturating_add(bytes / 9));
+        Self { bytes, ..self }
+    }
+
     /// A round of evictions ends at this size.
     pub fn eviction_target(self) -> u64 {
         self.eviction_threshold() - (self.bytes / 256).min(SLACK_MAX_BYTES)
@@ -75,6 +81,8 @@ pub struct StoreUsage<'a> {
     /// The expired keys that are kept for a member that is away. They count as values.
     pub(super) kept: TombstoneSizes,
     pub(super) is_collection_held_back: bool,
+    /// True while the process is too near its memory limit for the store to grow.
+    pub(super) is_memory_short: bool,
 }
 
 impl StoreUsage<'_> {
@@ -101,6 +109,15 @@ impl StoreUsage<'_> {
         self.ledger.summary.evictable_bytes - self.ledger.exempt_summary.evictable_bytes
     }
 
+    /// Returns the owned bytes without the evictable tombstones that are about to be collected.
+    /// Evicting a tiny entry frees little until then, so a round would otherwise empty the cache.
+    /// At least half of the room above the threshold stays free for writes.
+    pub(super) fn bytes_after_collection(&self, limits: StoreLimits) -> u64 {
+        let collectable = self.reclaimable_bytes() - self.evictable_value_bytes();
+        let headroom = limits.evictable_ceiling() - limits.eviction_threshold();
+        self.owned_bytes() - collectable.min(headroom / 2)
+    }
+
     fn evictable_value_bytes(&self) -> u64 {
         let values = |it: &StoreSummary| it.evictable_bytes - it.evictable_tombstone_bytes;
         values(&self.ledger.summary) - values(&self.ledger.exempt_summary)
@@ -108,6 +125,12 @@ impl StoreUsage<'_> {
 
     /// Returns the room that is left for writes.
     pub fn free_bytes(&self, limits: StoreLimits) -> FreeBytes {
+        if self.is_memory_short {
+            return FreeBytes {
+                lasting: 0,
+                evictable: 0,
+            };
+        }
         let owned = self.owned_bytes();
         if self.ledger.evictable.is_empty() {
             return FreeBytes::of(limits.bytes.saturating_sub(owned));

@@ -1,7 +1,7 @@
 //! The store's side of a repair: reading a page for a peer, and applying a peer's page.
 //!
-//! A page repairs each of its slots completely, and the store reads it in one step. The store
-//! therefore keeps no state between a peer's requests.
+//! A page repairs each of its slots completely, and shows them at one moment. The store reads it in
+//! one step, except for the cells of large keys; see the `fragments` module.
 //!
 //! A *full* page also lists the IDs of the current versions that the requester already has. The
 //! requester looks for its own versions that the sender's clock covers but the page omits. It drops
@@ -9,16 +9,17 @@
 //!
 //! A key's cells travel as one write. A full page lists there the cells that the requester has.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::cells::{CellHeader, NameRef};
+use super::cells::{CellQuery, KeyCells, ListedCells};
 use super::contents::Contents;
 use super::keyspace::Keyspace;
 use super::late_writes::{LateEviction, evict_if_late, evictable_keys};
 use super::recent_deletes::CopiedDeletes;
+use super::staging::StagedPage;
 use super::table::Row;
 use crate::core::clock::Clock;
 use crate::core::clock::range_state::RangeState;
@@ -28,11 +29,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::cell::{CellChange, CellName, WRITE_ID_BYTES};
+use crate::core::write::cell::{CellChange, WRITE_ID_BYTES};
 use crate::core::write::{Content, Write};
-
-/// The cells in a page: each one's key, name and first ID.
-type ListedCells<'a> = BTreeSet<(&'a Key, NameRef<'a>, WriteId)>;
 
 /// One page of a repair: the writes that the requester lacks in some slots. The responding peer
 /// reads them from its store in one step.
@@ -56,6 +54,9 @@ pub struct RepairPage {
     /// The requester's states before this page. The requester fills them in for its store.
     #[serde(skip)]
     pub previous_states: Vec<RangeState>,
+    /// Names the cells that the requester's store has staged for this page, if there are any.
+    #[serde(skip)]
+    pub staged: Option<StagedPage>,
 }
 
 /// A group of slots in a [`RepairPage`]. The responding peer has one vector clock and one watermark
@@ -132,9 +133,16 @@ impl PageQuery {
 }
 
 /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
-/// `limits` allows.
-pub(super) fn read(contents: &Contents, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
+/// `limits` allows. Also returns the keys whose cells it leaves out, because they exceed
+/// `key_bytes_max`. A page with such keys has only their slot.
+pub(super) fn read(
+    contents: &Contents,
+    queries: Vec<PageQuery>,
+    limits: PageLimits,
+    key_bytes_max: usize,
+) -> (RepairPage, Vec<LargeKey>) {
     let mut page = RepairPage::default();
+    let mut large_keys = Vec::new();
     let mut bytes = 0;
     let mut examined = 0;
     for query in queries {
@@ -149,23 +157,31 @@ pub(super) fn read(contents: &Contents, queries: Vec<PageQuery>, limits: PageLim
             full: query.full,
         };
         part.full |= part.has_collected_beyond(&query.peer_clock, &query.range_state.slots);
-        let complete_upto = query.complete_upto();
+        let peer = CellQuery {
+            clock: &query.peer_clock,
+            complete_upto: (!part.full).then(|| query.complete_upto()),
+        };
         let mut last = None;
         for slot in query.range_state.slots.iter() {
             if bytes >= limits.bytes || examined >= limits.versions_max() {
                 break;
             }
-            last = Some(slot);
             let stored = contents.slot(slot);
-            if part.full || stored.newest > complete_upto {
-                examined += stored.versions.len();
+            if Some(stored.newest) > peer.complete_upto {
+                let cells = read_cells(contents, slot, peer, key_bytes_max);
+                examined += stored.versions.len() + cells.examined;
+                if !cells.large_keys.is_empty() {
+                    bytes = limits.bytes;
+                    if last.is_some() || !page.parts.is_empty() {
+                        break;
+                    }
+                }
                 bytes += read_slot(contents, slot, &query.peer_clock, part.full, &mut page);
-                let since = if part.full { None } else { Some(complete_upto) };
-                let (cells, weight) =
-                    read_cells(contents, slot, &query.peer_clock, since, &mut page);
-                examined += cells;
-                bytes += weight;
+                bytes += cells.writes.iter().map(Write::weight).sum::<usize>();
+                page.writes.extend(cells.writes);
+                large_keys = cells.large_keys;
             }
+            last = Some(slot);
         }
         if let Some(last) = last {
             part.range_state.slots = part
@@ -180,7 +196,7 @@ pub(super) fn read(contents: &Contents, queries: Vec<PageQuery>, limits: PageLim
         }
     }
     contents.meter.count_scan(4 * examined);
-    page
+    (page, large_keys)
 }
 
 /// Adds one slot to a page, and returns the number of bytes added.
@@ -210,57 +226,83 @@ fn read_slot(
     bytes
 }
 
-/// Adds the cells of one slot to a page. `complete_upto` is `None` in a full repair. Returns
-/// the number of examined cells, and the number of bytes added.
-fn read_cells(
-    contents: &Contents,
-    slot: Slot,
-    peer_clock: &VectorClock,
-    complete_upto: Option<Timestamp>,
-    page: &mut RepairPage,
-) -> (usize, usize) {
-    let mut examined = 0;
-    let mut bytes = 0;
-    let keys = contents.slot(slot).cells.iter();
-    for (key, patched) in keys.filter(|it| it.1.newest() > complete_upto) {
-        let cells = patched.cells();
-        let wanted = cells
-            .cells_where(|id| complete_upto.is_none() || !peer_clock.covers(id))
-            .map(|cell| CellChange::storing(cell, |id| peer_clock.covers(id)));
-        let write = cells.write_of(key, wanted.collect());
-        examined += cells.len();
-        bytes += write.as_ref().map_or(0, Write::weight);
-        page.writes.extend(write);
-    }
-    (examined, bytes)
+/// A snapshot of a key's cells, with the state of the peer that needs them.
+#[derive(Debug)]
+pub(super) struct LargeKey {
+    pub(super) key: Key,
+    pub(super) cells: KeyCells,
+    pub(super) peer_clock: VectorClock,
+    pub(super) complete_upto: Option<Timestamp>,
 }
 
-/// Removes the parts that a full page omits, applies the page's writes, and evicts the keys with
-/// late writes.
+impl LargeKey {
+    fn new(key: &Key, cells: &KeyCells, peer: CellQuery) -> Self {
+        Self {
+            key: key.clone(),
+            cells: cells.clone(),
+            peer_clock: peer.clock.clone(),
+            complete_upto: peer.complete_upto,
+        }
+    }
+}
+
+/// The cells of one slot that a peer needs.
+#[derive(Default)]
+struct SlotCells {
+    /// Of a large key, they hold only the leases.
+    writes: Vec<Write>,
+    large_keys: Vec<LargeKey>,
+    examined: usize,
+}
+
+fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: usize) -> SlotCells {
+    let mut read = SlotCells::default();
+    let keys = contents.slot(slot).cells.iter();
+    for (key, patched) in keys.filter(|it| it.1.newest() > peer.complete_upto) {
+        let cells = patched.cells();
+        let mut changes = cells.leases_for(peer);
+        let range = cells.range_for(peer, None, key_bytes_max);
+        read.examined += range.examined.max(1);
+        if range.upto.is_some() {
+            read.large_keys.push(LargeKey::new(key, &cells, peer));
+        } else {
+            changes.extend(range.changes);
+        }
+        read.writes.extend(cells.write_of(key, changes));
+    }
+    read
+}
+
+/// Removes the parts that a full page omits, applies the page's writes and staged cells, and evicts
+/// the keys with late writes.
 pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEviction> {
     page.retained.sort_unstable();
+    let staged_keys = page
+        .staged
+        .map_or_else(Vec::new, |it| keyspace.staging().keys_of(it.number));
     let is_full = page.parts.iter().any(|part| part.full);
-    let patches = page.writes.iter().filter(|_| is_full);
-    let listed: ListedCells = (patches.flat_map(|write| {
-        let changes = write.version.content.cell_changes().into_iter();
-        let identities = changes.flat_map(|it| it.iter()).map(CellChange::identity);
-        identities.map(|(name, first)| (&write.key, name.into(), first))
-    }))
-    .collect();
+    let patches = page.writes.iter().filter(|it| is_full && it.is_patch());
+    let listing = PeerListing {
+        versions: &page.retained,
+        patches: patches.map(|write| (&write.key, write)).collect(),
+        staged_keys: &staged_keys,
+    };
     for part in &page.parts {
         keyspace.record_collected(&part.collected);
         for slot in part.range_state.slots.iter().filter(|_| part.full) {
-            let peer = &part.range_state;
-            for (key, cell) in unlisted(keyspace.contents(), slot, peer, &page.retained, &listed) {
-                // The peer may have collected a tombstone that this store has not collected yet.
-                keyspace.remove_deleted(key, cell.as_ref(), peer.gc_horizon.highest());
-            }
+            remove_unlisted(keyspace, slot, &part.range_state, &listing);
         }
     }
     let evictable = &keyspace.contents().ledger.evictable;
-    let written = page.writes.iter().filter(|it| evictable.contains(&it.key));
-    let written: Vec<Key> = written.map(|it| it.key.clone()).collect();
+    let written = page.writes.iter().map(|it| &it.key).chain(&staged_keys);
+    let written: Vec<Key> = written
+        .filter(|it| evictable.contains(it))
+        .cloned()
+        .collect();
     keyspace.apply_repaired(page.writes, page.deletes);
+    if let Some(staged) = page.staged {
+        keyspace.install_staged(staged.number);
+    }
 
     let mut evicted = Vec::new();
     for key in written {
@@ -283,33 +325,55 @@ pub(super) fn apply(keyspace: &mut Keyspace, mut page: RepairPage) -> Vec<LateEv
     evicted
 }
 
-/// Returns the versions and cells of a slot that the peer's clock covers and its page omits. A
-/// version has no name.
-fn unlisted(
-    contents: &Contents,
-    slot: Slot,
-    peer: &RangeState,
-    retained: &[WriteId],
-    listed: &ListedCells,
-) -> Vec<(Key, Option<CellName>)> {
+/// The parts that the sender of a full page stores, as far as the requester has had them.
+struct PeerListing<'a> {
+    /// Sorted.
+    versions: &'a [WriteId],
+    patches: BTreeMap<&'a Key, &'a Write>,
+    /// The page lists only the leases of these keys.
+    staged_keys: &'a [Key],
+}
+
+/// Removes the versions and cells of a slot that the peer's clock covers and its page omits.
+fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listing: &PeerListing) {
+    let contents = keyspace.contents();
     let data = contents.slot(slot);
     let clock = &peer.coverage.clock;
     contents
         .meter
         .count_scan(4 * (data.versions.len() + data.cells.len()));
-    let is_deleted = |it: &Row| clock.covers(&it.id()) && retained.binary_search(&it.id()).is_err();
+    let is_deleted =
+        |it: &Row| clock.covers(&it.id()) && listing.versions.binary_search(&it.id()).is_err();
     let rows = data.versions.rows().filter(is_deleted);
     let mut deleted: Vec<_> = rows.map(|it| (it.key().clone(), None)).collect();
     for (key, patched) in data.cells.iter() {
         let cells = patched.cells();
-        let is_unlisted = |it: &CellHeader| {
-            clock.covers(&it.first_id) && !listed.contains(&(key, it.name, it.first_id))
-        };
-        let unlisted = cells.headers().filter(is_unlisted);
-        deleted.extend(unlisted.map(|cell| (key.clone(), Some(cell.name.to_name()))));
+        let listed = ListedCells::new(listing.patches.get(key).copied(), clock);
+        let mut names = Vec::new();
+        if !listing.staged_keys.contains(key) {
+            names = cells.unlisted_parts(&listed, None, None);
+        }
+        names.extend(cells.unlisted_leases(&listed));
+        if !names.is_empty() {
+            deleted.push((key.clone(), Some(names)));
+        }
     }
     deleted.sort_unstable();
-    deleted
+    for (key, cells) in deleted {
+        // The peer may have collected a tombstone that this store has not collected yet.
+        keyspace.remove_deleted(key, cells.as_deref(), peer.gc_horizon.highest());
+    }
+}
+
+/// Makes a repair's patch store only the cells that are new to the requester, and list the others.
+pub(super) fn adapt_patch(write: &mut Write, has_had: impl Fn(&WriteId) -> bool) {
+    if let Some(changes) = write.version.content.cell_changes() {
+        let adapted = changes.iter().map(|change| match change.cell() {
+            Some(cell) => CellChange::storing(cell.clone(), &has_had),
+            None => change.clone(),
+        });
+        Arc::make_mut(&mut write.version).content = Content::Patch(adapted.collect());
+    }
 }
 
 impl RepairPage {
@@ -352,14 +416,11 @@ impl RepairPage {
     /// than when it sent its request.
     pub fn adapt(&mut self, has_had: impl Fn(&Key, &WriteId) -> bool) {
         let is_covered = |write: &mut Write| {
-            let Some(changes) = write.version.content.cell_changes() else {
+            if !write.is_patch() {
                 return has_had(&write.key, &write.id());
-            };
-            let adapted = changes.iter().map(|change| match change.cell() {
-                Some(cell) => CellChange::storing(cell.clone(), |id| has_had(&write.key, id)),
-                None => change.clone(),
-            });
-            Arc::make_mut(&mut write.version).content = Content::Patch(adapted.collect());
+            }
+            let key = write.key.clone();
+            adapt_patch(write, |id| has_had(&key, id));
             false
         };
         let covered = self.writes.extract_if(.., is_covered);

@@ -216,8 +216,7 @@ impl PartReader<'_> {
                 let mut versions = Versions::default();
                 let mut bytes = 0;
                 for key in keys.iter() {
-                    contents.note_use(key);
-                    if let Some(version) = contents.read(key, self.now, Detail::Value) {
+                    if let Some(version) = contents.read_value(key, self.now) {
                         bytes += version.value_at(self.now).map_or(0, Value::size);
                         if bytes > *bytes_max {
                             return Err(ReadError::TooLarge(*bytes_max));

@@ -67,6 +67,13 @@ impl PatchedKey {
         }
     }
 
+    /// Moves a packed key to new allocations.
+    pub(super) fn reallocate(&mut self) {
+        if let Form::Packed(packed) = &self.form {
+            self.form = Form::Packed(packed.clone());
+        }
+    }
+
     /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the part of the
     /// summary that has gone.
     pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> StoreSummary {

@@ -121,6 +121,13 @@ impl RecentDeletes {
         copy.complete_after = self.complete_after;
         let entries = self.entries.iter().filter(|it| slots.contains(it.slot));
         (copy.keys).extend(entries.map(|entry| (entry.key.clone(), entry.absent_from)));
+        // A set has an entry for each collected member.
+        copy.keys.dedup_by(|(key, time), (kept_key, kept_time)| {
+            if key == kept_key {
+                *kept_time = (*time).max(*kept_time);
+            }
+            key == kept_key
+        });
     }
 
     pub(super) fn merge(&mut self, copy: CopiedDeletes) {

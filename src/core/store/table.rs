@@ -386,6 +386,13 @@ impl VersionTable {
         self.set_mark(position as usize, mark);
     }
 
+    /// Moves the values to new allocations, and returns the number of copied bytes.
+    pub(super) fn reallocate(&mut self) -> usize {
+        (0..self.len())
+            .map(|index| self.records[index].value.reallocate())
+            .sum()
+    }
+
     fn set_mark(&mut self, index: usize, mark: Mark) {
         if let Some(old) = self.marks.get_mut(index) {
             *old = mark;

@@ -20,6 +20,9 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::Slot;
 
+/// A search for garbage reads one summary for this many cells.
+const CELLS_PER_SCAN: usize = 16;
+
 /// Whether the store must keep the tombstones of DELETEs below the GC horizon, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DeleteRetention {
@@ -148,6 +151,7 @@ impl Collector<'_> {
             ledger: &self.keyspace.contents().ledger,
             kept: self.kept.expired(),
             is_collection_held_back: false,
+            is_memory_short: false,
         }
     }
 
@@ -221,7 +225,9 @@ fn oldest_garbage(
     for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
         let rule = rule.for_key(key, contents);
         let cells = contents.cells_of(patched);
-        contents.meter.count_scan(cells.len());
+        contents
+            .meter
+            .count_scan(cells.len().div_ceil(CELLS_PER_SCAN));
         let garbage = cells.garbage(cleanup, upto, count_max);
         let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.began(it)));
         due.extend(garbage.map(|(due_at, garbage)| (due_at, key, garbage)));

@@ -1,5 +1,6 @@
-//! The response to a [`WriteRequest`](super::WriteRequest): an `Option<Write>` in the usual
-//! encoding. These functions copy its value neither into the message nor out of it.
+//! The response to a [`WriteRequest`](super::WriteRequest): an `Option<DetachedWrite>`, or before
+//! protocol 10 an `Option<Write>`. These functions copy its value neither into the message nor out
+//! of it.
 
 use std::io;
 use std::sync::Arc;
@@ -7,21 +8,35 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::WireError;
+use super::detached::{DetachedWrite, SharedCompression};
+use super::{MEMORY_VERSION, WireError};
 use crate::core::id::Key;
 use crate::core::write::{BorrowedVersion, Value, Write};
 
-/// Returns the parts whose concatenation is [`encode_in`](super::encode_in) of `write`.
+/// Returns the parts whose concatenation is the response. With `compression`, its values are
+/// compressed if the version allows that.
 ///
 /// # Panics
 /// Never: every write is serializable.
-pub fn encode(version: u8, write: Option<&Write>) -> Vec<Bytes> {
+pub fn encode(
+    version: u8,
+    write: Option<&Write>,
+    compression: Option<&SharedCompression>,
+) -> Vec<Bytes> {
     let mut parts = Parts {
         value: write.and_then(|write| write.version.content.value()),
         finished: Vec::new(),
         current: vec![version],
     };
-    postcard::to_io(&write, &mut parts).expect("a write is serializable");
+    let encoded = if version >= MEMORY_VERSION {
+        postcard::to_io(
+            &write.map(|it| DetachedWrite::of(it, compression)),
+            &mut parts,
+        )
+    } else {
+        postcard::to_io(&write, &mut parts)
+    };
+    encoded.expect("a write is serializable");
     parts.finished.push(parts.current.into());
     parts.finished
 }
@@ -31,6 +46,10 @@ pub fn encode(version: u8, write: Option<&Write>) -> Vec<Bytes> {
 /// # Errors
 /// [`WireError`] if the version is unknown, the bytes are malformed, or bytes follow the message.
 pub fn decode(message: &Bytes) -> Result<Option<Write>, WireError> {
+    if message.first() >= Some(&MEMORY_VERSION) {
+        let detached: Option<DetachedWrite<&[u8]>> = super::decode(message)?;
+        return detached.map(|it| it.attach(message)).transpose();
+    }
     let Some(BorrowedWrite { key, version }) = super::decode(message)? else {
         return Ok(None);
     };
@@ -100,7 +119,7 @@ mod tests {
             Content::Expired(deadline),
         ];
         for write in contents.map(write_of).map(Some).into_iter().chain([None]) {
-            let message = Bytes::from(encode(wire::PROTOCOL, write.as_ref()).concat());
+            let message = Bytes::from(encode(wire::PROTOCOL, write.as_ref(), None).concat());
             assert!(message == wire::encode(&write));
             assert_eq!(decode(&message), Ok(write));
         }
@@ -109,25 +128,28 @@ mod tests {
     #[test]
     fn a_large_value_is_copied_in_neither_direction() {
         let value = large_value();
-        let parts = encode(
-            wire::PROTOCOL,
-            Some(&write_of(Content::Value(value.clone()))),
-        );
-        assert!(
-            parts
-                .iter()
-                .any(|it| it.as_ptr() == value.as_ref().as_ptr())
-        );
-        let message = Bytes::from(parts.concat());
-        let write = decode(&message).unwrap().unwrap();
-        let text = write.version.content.value().unwrap().as_ref();
-        assert!(message.as_ptr_range().contains(&text.as_ptr()));
+        for version in [wire::PROTOCOL, MEMORY_VERSION] {
+            let parts = encode(
+                version,
+                Some(&write_of(Content::Value(value.clone()))),
+                None,
+            );
+            assert!(
+                parts
+                    .iter()
+                    .any(|it| it.as_ptr() == value.as_ref().as_ptr())
+            );
+            let message = Bytes::from(parts.concat());
+            let write = decode(&message).unwrap().unwrap();
+            let text = write.version.content.value().unwrap().as_ref();
+            assert!(message.as_ptr_range().contains(&text.as_ptr()));
+        }
     }
 
     #[test]
     fn a_large_text_that_is_not_json_is_rejected() {
         let write = write_of(Content::Value(large_value()));
-        let mut message = encode(wire::PROTOCOL, Some(&write)).concat();
+        let mut message = encode(wire::PROTOCOL, Some(&write), None).concat();
         *message.last_mut().unwrap() = b'x';
         let decoded = decode(&message.into());
         assert!(matches!(decoded, Err(WireError::Malformed(_))));

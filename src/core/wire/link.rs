@@ -21,6 +21,7 @@ pub use self::forwarding::{
 };
 pub use self::heartbeat::{ClusterTable, EncodedHeartbeat};
 pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE};
+use super::detached::DetachedBatch;
 pub use super::version::VersionRange;
 use super::{ArrivingWrites, PushResponse, WireError, WriteBatch, decode_exactly};
 use crate::core::id::writer::Writer;
@@ -70,6 +71,10 @@ pub enum Frame {
     Goodbye,
     /// A client's request or its response. Only from protocol 8 on.
     Forward(ForwardFrame),
+    /// A push with large values. Only from protocol 10 on, like all later frames.
+    DetachedPush(DetachedBatch),
+    /// The lowest 32 bits of the hashes of evictable keys that clients have just read.
+    Reads(Arc<[u32]>),
 }
 
 /// The contents of a [`Frame::Heartbeat`].

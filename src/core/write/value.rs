@@ -11,11 +11,16 @@ use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use triomphe::Arc;
 
+use super::nesting::is_nested_within;
+
 /// Above this size, copying a value costs more than the cache misses of a new allocation.
 const REUSE_MAX_BYTES: usize = 1_024;
 
 /// A smaller value is always copied out of its message, whose buffer may be much larger than it.
 const ADOPT_MIN_BYTES: usize = 256 << 10;
+
+/// The allocator gives a larger value pages of its own, so moving it would free nothing.
+const MOVED_MAX_BYTES: usize = 512 << 10;
 
 /// Fills the rest of a reused buffer. UTF-8 has no such byte.
 const PADDING: u8 = 0xff;
@@ -47,11 +52,17 @@ impl Value {
     /// Like [`Value::new`], for a text that lies in `message`. If a large text fills nearly all of
     /// the message, the value keeps the message's buffer, and makes no copy.
     pub fn within(message: &Bytes, text: &str) -> Option<Self> {
+        is_shallow(text).then(|| Self::trusted_within(message, text))
+    }
+
+    /// Like [`Value::within`], for a text that another node has validated.
+    pub(crate) fn trusted_within(message: &Bytes, text: &str) -> Self {
         if text.len() < ADOPT_MIN_BYTES || !nearly_fills(text.len(), message.len()) {
-            return Self::new(text);
+            return Self::from_trusted(text);
         }
-        let adopt = || Buffer::Adopted(Some(Arc::new(message.slice_ref(text.as_bytes()))));
-        is_shallow(text).then(adopt).map(Self)
+        Self(Buffer::Adopted(Some(Arc::new(
+            message.slice_ref(text.as_bytes()),
+        ))))
     }
 
     /// Like [`Value::within`], for a peer's text. Clients receive that text unchanged, so it must
@@ -99,6 +110,19 @@ impl OptionalValue {
     pub(crate) fn get(&self) -> Option<&Value> {
         let is_absent = matches!(self.0.0, Buffer::Adopted(None));
         (!is_absent).then_some(&self.0)
+    }
+
+    /// Moves an unshared text to a new allocation, and returns the number of copied bytes.
+    pub(crate) fn reallocate(&mut self) -> usize {
+        let is_unshared = match &self.0.0 {
+            Buffer::Own(buffer) => buffer.is_unique(),
+            Buffer::Adopted(text) => text.as_ref().is_some_and(Arc::is_unique),
+        };
+        if !is_unshared || self.0.size() > MOVED_MAX_BYTES {
+            return 0;
+        }
+        self.0 = Value(Buffer::Own(self.0.as_ref().into()));
+        self.0.size()
     }
 
     /// Becomes `new`. Keeps its own buffer if that is small and unshared, and `new` nearly fills
@@ -174,7 +198,7 @@ fn is_shallow(json: &str) -> bool {
     // Each level takes two brackets, so a text with few bytes or brackets needs no exact scan.
     json.len() <= 2 * Value::MAX_DEPTH
         || has_few_brackets(json)
-        || nesting(json) <= Value::MAX_DEPTH
+        || is_nested_within(json, Value::MAX_DEPTH)
 }
 
 /// True if `json` has at most [`Value::MAX_DEPTH`] opening brackets, counting those in strings.
@@ -188,31 +212,6 @@ fn has_few_brackets(json: &str) -> bool {
         brackets += usize::from(opening.fold(0, u8::wrapping_add));
         brackets <= Value::MAX_DEPTH
     })
-}
-
-/// Returns the nesting depth of arrays and objects in a JSON text. A scalar has depth 0.
-fn nesting(json: &str) -> usize {
-    let mut depth = 0_usize;
-    let mut deepest = 0;
-    let mut in_string = false;
-    let mut escaped = false;
-    for byte in json.bytes() {
-        if in_string {
-            in_string = escaped || byte != b'"';
-            escaped = !escaped && byte == b'\\';
-            continue;
-        }
-        match byte {
-            b'"' => in_string = true,
-            b'[' | b'{' => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b']' | b'}' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-    }
-    deepest
 }
 
 #[cfg(test)]
@@ -268,13 +267,6 @@ mod tests {
         assert!(Value::new(&nested(128)).is_some());
         assert!(Value::new(&format!("[{}]", nested(128))).is_none());
         assert!(Value::new(&format!("\"{}\"", "[".repeat(1_000))).is_some());
-    }
-
-    #[test]
-    fn nesting_counts_brackets_outside_of_strings_only() {
-        assert_eq!(nesting("7"), 0);
-        assert_eq!(nesting(r#"{"a":[1,{"b":"]]}}\"[["}]}"#), 3);
-        assert_eq!(nesting(r#"["\\",[["x"]]]"#), 3);
     }
 
     #[test]

@@ -162,7 +162,8 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
         format!("{{\"end\":{}}}\n", export.keys)
     });
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
-    let chunks = while_granted(request, lines.chain(end));
+    let chunks = request.handle().running_exports().add(lines.chain(end));
+    let chunks = while_granted(request, chunks);
     Ok(HttpResponse::Ok()
         .content_type("application/jsonl")
         .streaming(stream::iter(chunks)))
@@ -170,7 +171,7 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
 
 /// Passes `chunks` on while the request's token keeps its grant, because an export can last for
 /// hours. The error makes actix-web break the connection off, so the export cannot seem complete.
-fn while_granted<I: Iterator<Item = String>>(
+fn while_granted<I: Iterator<Item = Result<String, &'static str>>>(
     request: &Request<'_>,
     chunks: I,
 ) -> impl Iterator<Item = Result<Bytes, &'static str>> + use<I> {
@@ -179,7 +180,7 @@ fn while_granted<I: Iterator<Item = String>>(
     let sender = request.sender_name();
     chunks.map(move |chunk| {
         if caller.refreshed(&security).may(Grants::may_administer) {
-            return Ok(Bytes::from(chunk));
+            return chunk.map(Bytes::from);
         }
         log::warn!("ended the export to {sender}, because its token was revoked");
         Err("the token was revoked")

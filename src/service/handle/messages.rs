@@ -9,6 +9,7 @@ use super::NodeHandle;
 use crate::core::gate::{ClientResponse, Operation};
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
+use crate::core::link::outbox::AnnouncedWrite;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
 use crate::core::replica::{CatchUpStatus, MemberProgress};
@@ -21,7 +22,7 @@ use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{
     ForwardResponse, Level, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
 };
-use crate::core::write::{Dependencies, Write};
+use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClusterCondition, DigestReport,
     ExportSnapshot, NodeStatus, RaiseLevel, ReadCatchUp, ReadDigest, ReadMemberProgress,
@@ -237,7 +238,7 @@ impl NodeHandle {
     pub(in crate::service) async fn read_large_write(
         &self,
         request: WriteRequest,
-    ) -> Result<Option<Write>, ServiceError> {
+    ) -> Result<Option<AnnouncedWrite>, ServiceError> {
         let message = |reply| ReadLargeWrite { request, reply };
         self.ask(&self.parts.edges.read_large_write, message).await
     }

@@ -7,11 +7,13 @@ use causet::core::gate::RoomReport;
 use causet::core::gate::{ClientOutcome, Operation};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
+use causet::core::memory::MemoryUse;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::store::FreeBytes;
 use causet::core::write::Content;
 use causet::messages::causality::{StoreLimitCrossed, StoreUsageChanged};
+use causet::messages::lifecycle::MemoryMeasured;
 
 use super::fixtures::{
     HOUR_MS, address, approved, at, delete, deps, get, id, key, list, metadata, only, put, refusal,
@@ -328,6 +330,21 @@ fn a_write_reserves_its_room_until_the_store_has_applied_it() {
         node.send(approved(check)).await;
         assert_eq!(refusal(response.await.unwrap()), ClientRefusal::StoreFull);
         node.send(usage(1, 0)).await;
+        node.put(&[]).await;
+    });
+}
+
+#[test]
+fn a_node_without_memory_refuses_only_values() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.send(MemoryMeasured(MemoryUse::under(100).at(95)))
+            .await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::StoreFull);
+        let _delete = node.submit(delete(), &[]).await;
+        assert!(matches!(node.store.borrow()[..], [ToStore::CheckWrite(_)]));
+        node.send(MemoryMeasured(MemoryUse::under(100).at(50)))
+            .await;
         node.put(&[]).await;
     });
 }

@@ -51,7 +51,7 @@ fn an_evictable_key_is_refused_while_other_keys_have_room() {
         let node = Harness::serving().await;
         let room = RoomReport {
             free_bytes: FreeBytes {
-                lasting: 1_000,
+                lasting: 100,
                 evictable: 10,
             },
             released_bytes: 0,

@@ -35,8 +35,8 @@ use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
-    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadPage, ReadPart,
-    ReadSnapshot, ReadSummary, ReleaseSlots,
+    CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
+    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, StageCells,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -48,7 +48,8 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 
 sum_of_messages! {
     /// The messages to `Store`.
-    ToStore: ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
+    ToStore: ReadFragment, StageCells,
+    ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
 sum_of_messages! {
@@ -165,6 +166,8 @@ impl Setup {
             open_feed: store_mailbox.edge(),
             advance_feeds: periodic_mailbox.edge(),
             read_page: store_mailbox.edge(),
+            read_fragment: store_mailbox.edge(),
+            stage_cells: store_mailbox.edge(),
             read_snapshot: store_mailbox.edge(),
             read_summary: store_mailbox.edge(),
             release_slots: store_mailbox.edge(),

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use causet::core::wire::link::{Acknowledgement, Frame, PUSH_MAX_BYTES};
+use causet::core::membership::liveness::LivenessReport;
+use causet::core::wire::detached::SharedCompression;
+use causet::core::wire::link::{Acknowledgement, Frame, Hello, PUSH_MAX_BYTES, VersionRange};
 use causet::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WriteBatch, WriteRequest};
 use causet::core::write::{Content, Value, Write};
-use causet::messages::peers::{ExpeditePushes, ReadLargeWrite};
+use causet::messages::peers::{ExpeditePushes, ReadLargeWrite, ShareReads};
 use causet::transport::Call;
 
 use super::{Fixture, PEER};
 use crate::builders::{address, at, batch_from, identity, push_write, times_of, write_by, writer};
+use crate::fake_link::hello;
 use crate::support::{in_virtual_time, pass};
 
 impl Fixture {
@@ -203,7 +206,7 @@ fn a_large_write_is_announced_and_can_be_read_until_it_is_acknowledged() {
         let id = write.id();
         let request = WriteRequest { from, id };
         let read = |reply| ReadLargeWrite { request, reply };
-        assert_eq!(link.actor.ask(read).await, Some(write));
+        assert_eq!(link.actor.ask(read).await.unwrap().write, write);
         link.acknowledge(1, PushResponse::Admitted(at(1))).await;
         assert_eq!(link.actor.ask(read).await, None);
     });
@@ -256,5 +259,73 @@ fn the_end_of_the_connection_ends_the_fetch_and_the_delay() {
         pass(1).await;
         assert_eq!(link.take_delayed().pop(), Some(None));
         assert!(link.transport.take_calls(Call::Write).is_empty());
+    });
+}
+
+/// Returns the frames in which a peer gets a value of 9 kB and some reads.
+async fn frames_for(latest: u8, zone: Option<&str>) -> Vec<Frame> {
+    let mut link = Fixture::dialling().await;
+    let versions = VersionRange { oldest: 7, latest };
+    link.answer_dial_with(Hello {
+        versions,
+        ..hello(identity(2))
+    })
+    .await;
+    let zone = zone.map(|it| it.parse().unwrap());
+    link.send(Frame::Liveness(Arc::new(LivenessReport {
+        zone,
+        ..LivenessReport::default()
+    })))
+    .await;
+    link.remote().take_frames();
+    let mut push = push_write(1, &[2]);
+    push.pushed.write = write_by(
+        1,
+        "k",
+        1,
+        Content::Value(Value::new(&"1".repeat(9_000)).unwrap()),
+    );
+    push.compression = SharedCompression::for_write(&push.pushed.write);
+    link.actor.tell(ShareReads {
+        hashes: [7].into(),
+        recipients: push.recipients.clone(),
+    });
+    link.actor.tell(push);
+    pass(1).await;
+    link.remote().take_frames()
+}
+
+#[test]
+fn a_value_is_compressed_only_for_another_zone_and_an_older_peer_gets_no_new_frame() {
+    in_virtual_time(async {
+        assert!(matches!(
+            frames_for(9, Some("west")).await[..],
+            [Frame::Push(_)]
+        ));
+        for (zone, expected) in [(None, None), (Some("west"), Some(9_000))] {
+            let [Frame::Reads(_), Frame::DetachedPush(batch)] = &frames_for(10, zone).await[..]
+            else {
+                panic!("other frames for {zone:?}");
+            };
+            assert_eq!(batch.writes[0].values[0].inflated_length, expected);
+        }
+    });
+}
+
+#[test]
+fn the_peers_reads_reach_the_store_unless_they_are_too_many() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        for count in [1_000, 1_001] {
+            link.send(Frame::Reads((0..count).collect())).await;
+        }
+        assert!(
+            link.reads
+                .take()
+                .iter()
+                .map(|it| it.hashes.len())
+                .eq([1_000])
+        );
+        assert!(link.remote().is_closed());
     });
 }

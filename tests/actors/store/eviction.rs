@@ -1,7 +1,9 @@
 //! The choice of keys to evict, and the room that evictable keys leave.
 
+use causet::core::memory::MemoryUse;
 use causet::core::write::{Content, Value};
-use causet::messages::store::ApplyEvictions;
+use causet::messages::lifecycle::MemoryMeasured;
+use causet::messages::store::{ApplyEvictions, ReadsShared};
 
 use super::*;
 use crate::builders::write_by;
@@ -91,5 +93,42 @@ fn a_store_that_is_beyond_its_limit_with_evictable_keys_is_not_full() {
         let free = store.usage.take().pop().unwrap().room.free_bytes;
         assert!(free.lasting > 90_000 && free.evictable == 0, "{free:?}");
         assert!(store.metrics.evictable_bytes.get() > 160_000);
+    });
+}
+
+#[test]
+fn a_key_that_another_owner_has_read_is_spared() {
+    in_virtual_time(async {
+        let [reader, writer] = [nearly_full().await, nearly_full().await];
+        for name in ["a", "c2", "c-absent"] {
+            reader.read(name).await;
+        }
+        reader.actor.tell(collect_upto(0));
+        pass(1).await;
+        let hashes = reader.reads.take().pop().unwrap().hashes;
+        assert_eq!(hashes.len(), 1);
+        writer.actor.tell(ReadsShared { hashes });
+        writer.write(page("ca", 10)).await;
+        assert_eq!(writer.take_victims().await, ["c3"]);
+    });
+}
+
+#[test]
+fn short_memory_makes_a_store_evict_below_its_limit_and_then_count_as_full() {
+    in_virtual_time(async {
+        let store = nearly_full().await;
+        let measure = |resident| {
+            store
+                .actor
+                .tell(MemoryMeasured(MemoryUse::under(1_000_000).at(resident)));
+        };
+        measure(810_000);
+        store.write(put("b", 10)).await;
+        assert_eq!(store.take_victims().await, ["c2"]);
+        assert_eq!(store.store_full_reports().await, [false; 0]);
+        measure(870_000);
+        measure(500_000);
+        assert_eq!(store.store_full_reports().await, [true, false]);
+        assert_eq!(store.read("a").await, Outcome::Found(1));
     });
 }

@@ -94,7 +94,9 @@ fn checkpoint(number: u64) -> ReplicaCheckpoint {
 /// Returns the timestamps of the writes that recovery would find in this batch alone.
 fn recovered_times(batch: &PersistBatch) -> Vec<u64> {
     let mut replay = StoreReplay::default();
-    replay.apply(&batch.changes.bytes, |_| true).unwrap();
+    replay
+        .apply(&batch.changes.clone().take_bytes(), |_| true)
+        .unwrap();
     let mut times = times_of(&replay.store().writes().collect::<Vec<_>>());
     times.sort_unstable();
     times

@@ -4,14 +4,18 @@
 use causet::core::clock::Clock;
 use causet::core::clock::range_state::RangeState;
 use causet::core::clock::vector_clock::VectorClock;
+use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::PageQuery;
+use causet::core::store::{FragmentQuery, PageQuery, StagedPage, StagingStep};
 use causet::core::wire::{RepairPage, RepairPart, RepairResponse};
-use causet::messages::store::{ApplyPage, ReadPage};
+use causet::core::write::Content;
+use causet::core::write::patch::Patch;
+use causet::core::write::plan::PatchPlan;
+use causet::messages::store::{ApplyPage, ReadFragment, ReadPage, StageCells};
 
 use super::Outcome::{Absent, Found};
 use super::{Fixture, Setup, collect_upto, put_bytes};
-use crate::builders::{at, delete, put, times_of, writer};
+use crate::builders::{at, delete, key, put, times_of, write_by, writer};
 use crate::support::in_virtual_time;
 
 /// The replica that serves a repair page has applied node 1's writes up to this time.
@@ -64,6 +68,7 @@ impl Fixture {
             ranges: vec![query],
             merge_mark: at(77),
             page_bytes: None,
+            may_open: false,
             reply,
         });
         match response.await {
@@ -194,5 +199,69 @@ fn the_collected_tombstones_of_writers_that_are_no_longer_recent_are_forgotten()
         request.recent_writers.clear();
         store.actor.tell(request);
         assert_eq!(collected().await, Clock::default());
+    });
+}
+
+#[test]
+fn a_large_key_travels_in_fragments_and_appears_only_with_its_page() {
+    in_virtual_time(async {
+        let sender = Fixture::start(Setup {
+            page_bytes: 1,
+            ..Setup::default()
+        });
+        let patch = Patch::Members(vec![("a".into(), true), ("b".into(), true)]);
+        let changes = PatchPlan::default().changes(Some(&patch), put("set", 3).id());
+        sender.apply([write_by(1, "set", 3, Content::Patch(changes))]);
+        let peer = range_state([slot_of(&key("set"))].into_iter().collect());
+        let read = |reply| ReadPage {
+            ranges: vec![PageQuery {
+                range_state: peer.clone(),
+                ..query_after(0)
+            }],
+            merge_mark: at(0),
+            page_bytes: None,
+            may_open: true,
+            reply,
+        };
+        let RepairResponse::OpenPage(mut page, rest) = sender.actor.ask(read).await else {
+            panic!("the page is complete");
+        };
+        sender.apply([delete("set", 10)]);
+
+        let store = Fixture::new();
+        let stage = |step| store.actor.tell(StageCells(Box::new(step)));
+        stage(StagingStep::Begin {
+            number: 7,
+            keys: rest.keys,
+            writes: Vec::new(),
+            peer: Box::new(peer),
+            full: false,
+        });
+        let mut after = None;
+        for cells in 1..=2 {
+            let query = FragmentQuery {
+                id: rest.id,
+                key: key("set"),
+                after,
+            };
+            let read = |reply| ReadFragment {
+                query,
+                page_bytes: None,
+                reply,
+            };
+            let RepairResponse::Fragment(Some(fragment)) = sender.actor.ask(read).await else {
+                panic!("the page has ended");
+            };
+            after = fragment.upto.clone();
+            stage(StagingStep::Continue(7, fragment));
+            assert_eq!(store.read("set").await, Absent(None));
+            assert_eq!(store.metrics.staged_cells.get(), cells);
+        }
+        page.staged = Some(StagedPage {
+            number: 7,
+            oldest: at(3),
+        });
+        store.actor.tell(ApplyPage { page });
+        assert_eq!(store.read("set").await, Found(3));
     });
 }

@@ -138,9 +138,11 @@ fn keys_that_are_read_stay_and_a_watch_sees_the_others_go_also_after_a_restart()
 #[test]
 fn a_refusal_tells_that_the_key_is_evictable_and_others_still_have_room() {
     let node = Replica::builder().settings(&SETTINGS).start();
-    fill(&node, 0..2 * PAGES);
-    // This is more than the store has left, even after it has collected its tombstones.
     let large = string_of_size(250 << 10);
+    // These leave so little room that one such value would need over half of the cache.
+    for number in 0..7 {
+        node.create(&format!("upload{number}"), &large);
+    }
     until(TIMEOUT, "the cache is full", || {
         fill(&node, 0..PAGES / 4);
         let response = node.put("cache:large", &large, &Metadata::none());

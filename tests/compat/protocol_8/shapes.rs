@@ -18,8 +18,27 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::FIXTURES;
-use crate::protocol_9::APPENDED;
 use crate::shape::Shape;
+
+/// The variants that later protocols add.
+const APPENDED: &[&str] = &[
+    "CellName::Lease",
+    "CellContent::Lease",
+    "ChangeShape::SetTagged",
+    "ChangeShape::ContinueTagged",
+    "FrozenOperation::WithOptions",
+    "FrozenPatch::WithOptions",
+    "FrozenOutcome::DeletedAbsent",
+    "FrozenOutcome::PatchedExpiring",
+    "FrozenReceipt::DeletedAbsent",
+    "FrozenReceipt::PatchedExpiring",
+    "Frame::DetachedPush",
+    "Frame::Reads",
+    "RepairQuery::PagedWrites",
+    "RepairQuery::Fragment",
+    "RepairResponse::OpenPage",
+    "RepairResponse::Fragment",
+];
 
 /// The lengths of what precedes the fields of a call's message and of a frame.
 const VERSION_BYTES: usize = 1;

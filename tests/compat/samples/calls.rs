@@ -14,7 +14,7 @@ use causet::core::wire::{
 use causet::core::write::Write;
 
 use crate::samples::{self, address, at, envelope_identity};
-use crate::variants::every_variant;
+use crate::variants::{every_variant, every_variant_before};
 
 pub(crate) fn rejection() -> Rejection {
     let reached = EnvelopeIdentity::new(Some("staging"), address(2));
@@ -39,16 +39,19 @@ pub(crate) fn repair_requests() -> Vec<RepairRequest> {
         slots: samples::slots(),
         clock: samples::vector_clock(),
     };
-    let queries = every_variant([
-        RepairQuery::StableClock {
-            id: range.clock.stable().id(),
-            skip: 500,
-        },
-        RepairQuery::Writes {
-            ranges: vec![range],
-            full: true,
-        },
-    ]);
+    let queries = every_variant_before(
+        [
+            RepairQuery::StableClock {
+                id: range.clock.stable().id(),
+                skip: 500,
+            },
+            RepairQuery::Writes {
+                ranges: vec![range],
+                full: true,
+            },
+        ],
+        &["PagedWrites", "Fragment"],
+    );
     let requests = queries.flat_map(|query| {
         [None, Some(262_144)].map(|page_bytes| RepairRequest {
             from: samples::identity(2),
@@ -71,6 +74,7 @@ pub(crate) fn repair_page() -> RepairPage {
         retained: vec![samples::write_id(9)],
         merge_mark: at(60),
         previous_states: Vec::new(),
+        staged: None,
         deletes: CopiedDeletes {
             complete_after: at(61),
             keys: vec![(samples::key(), at(62))],
@@ -85,7 +89,7 @@ pub(crate) fn repair_responses() -> Vec<RepairResponse> {
         RepairResponse::Clock(samples::clock()),
     ];
     responses.extend(refusals.map(RepairResponse::Refused));
-    every_variant(responses).collect()
+    every_variant_before(responses, &["OpenPage", "Fragment"]).collect()
 }
 
 pub(crate) fn feed_polls() -> Vec<FeedPoll> {

@@ -14,7 +14,7 @@ use causet::core::wire::{
 };
 
 use crate::samples::{self, WALL_MS, address, at, envelope_identity, generation, member, writer};
-use crate::variants::every_variant;
+use crate::variants::{every_variant, every_variant_before};
 
 /// Returns a hello and its refusal, between nodes that offer `versions`.
 pub(crate) fn hello_and_refusal(versions: VersionRange) -> [Hello; 2] {
@@ -129,7 +129,10 @@ pub(crate) fn frames() -> Vec<Frame> {
     let acknowledgements = acknowledgements().map(Frame::Acknowledgement);
     let of_version_8 = Frame::Forward(ForwardFrame::Response(1, None));
     let all = frames.into_iter().chain(acknowledgements);
-    let all = every_variant(all.chain([of_version_8.clone()]));
+    let all = every_variant_before(
+        all.chain([of_version_8.clone()]),
+        &["DetachedPush", "Reads"],
+    );
     all.filter(|frame| *frame != of_version_8).collect()
 }
 

@@ -81,11 +81,15 @@ impl Node {
                 ranges,
                 merge_mark,
                 page_bytes,
+                may_open: false,
                 reply: (),
             } => {
                 let limits = self.page_limits.granting(page_bytes);
                 let page = self.store.read_page(ranges, limits);
                 outcome.response = Some(RepairResponse::Page(RepairPage { merge_mark, ..page }));
+            }
+            ReplicaEffect::ReadPage { .. } | ReplicaEffect::ReadFragment(..) => {
+                panic!("no link of these tests has protocol 10")
             }
             ReplicaEffect::AnswerLevel(result, ()) => outcome.level = Some(result),
             ReplicaEffect::CollectGarbage(bounds) => {

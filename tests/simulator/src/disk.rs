@@ -64,7 +64,7 @@ impl DiskImage {
         if self.state == DiskState::Lying {
             return;
         }
-        let read = self.replay.apply(&changes.bytes, |_| true);
+        let read = self.replay.apply(&changes.clone().take_bytes(), |_| true);
         read.expect("the store can decode its own changes");
         self.collected = changes.collected;
         self.checkpoint = Some(checkpoint);

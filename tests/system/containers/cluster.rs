@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::tunnel::Tunnel;
-use super::{docker, image};
+use super::{docker, image, memory_options};
 use crate::support::metrics::steady_links;
 use crate::support::waiting::{eventually, pause};
 use crate::support::{Connection, Metadata, Request, Response, requests, timeouts};
@@ -28,6 +28,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Contract §2: the error for a request whose dependencies the replica lacks.
 pub(super) const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
+const STATE: &str = "{{.State.Status}}, out of memory: {{.State.OOMKilled}}";
+
+/// Prints the peak of the container's memory, with either version of cgroups, and that of the
+/// node's process. The first includes the page cache, which the kernel reclaims before it kills.
+const PEAKS_SCRIPT: &str = r#"
+cd /sys/fs/cgroup
+bytes=$(cat memory.peak memory/memory.max_usage_in_bytes 2>/dev/null)
+kib=$(grep VmHWM /proc/1/status | tr -dc 0-9)
+echo "container $((${bytes:-0} >> 20)) MiB, process $((kib >> 10)) MiB""#;
+
 /// A running cluster. Dropping it removes its containers and its network.
 ///
 /// Every constructor takes a short name for the test. It returns `None` if this machine cannot run
@@ -39,7 +49,7 @@ pub(super) struct ContainerCluster {
     size: usize,
     image: &'static str,
     /// Further options of `docker create`, for every replica.
-    options: &'static [&'static str],
+    options: Vec<String>,
     /// The `N` of the subnet `10.231.N.0/24`.
     subnet: u8,
     /// The open tunnels into the containers, by replica index.
@@ -57,15 +67,15 @@ impl ContainerCluster {
         Self::launch(size, variables, &[], test)
     }
 
-    /// Like [`ContainerCluster::start`], with `size` replicas that have 256 MiB each and no swap.
-    pub(super) fn start_small(size: usize, test: &str) -> Option<Self> {
-        Self::launch(size, &[], &["--memory=256m", "--memory-swap=256m"], test)
+    /// Like [`ContainerCluster::start`], with `size` replicas that have little memory.
+    pub(super) fn start_small(size: usize, variables: &[(&str, &str)], test: &str) -> Option<Self> {
+        Self::launch(size, variables, &memory_options(), test)
     }
 
     fn launch(
         size: usize,
         variables: &[(&str, &str)],
-        options: &'static [&'static str],
+        options: &[String],
         test: &str,
     ) -> Option<Self> {
         let image = image::acquire()?;
@@ -75,7 +85,7 @@ impl ContainerCluster {
             name,
             size,
             image,
-            options,
+            options: options.to_vec(),
             tunnels: Mutex::default(),
         };
         for replica in cluster.all() {
@@ -126,7 +136,7 @@ impl ContainerCluster {
         arguments.extend(["--network", &self.name, "--ip", &ip]);
         arguments.extend(["--publish", "127.0.0.1::8090", &address, &view]);
         arguments.extend(variables.iter().map(String::as_str));
-        arguments.extend(self.options);
+        arguments.extend(self.options.iter().map(String::as_str));
         // Docker starts a process for each health check, and many of them slow its other commands.
         arguments.extend((self.size > 3).then_some("--no-healthcheck"));
         arguments.push(self.image);
@@ -181,6 +191,29 @@ impl ContainerCluster {
 
     fn verify_container(&self) -> String {
         format!("{}-verify", self.name)
+    }
+
+    #[track_caller]
+    pub(super) fn assert_alive(&self, replicas: &[usize]) {
+        for &replica in replicas {
+            let state = docker::check(
+                &self.container(replica),
+                STATE,
+                "running, out of memory: false",
+            );
+            state.unwrap_or_else(|error| panic!("replica {replica}: {error}"));
+        }
+    }
+
+    pub(super) fn print_peaks(&self, replicas: &[usize]) {
+        for &replica in replicas {
+            let peaks =
+                docker::try_run(&["exec", &self.container(replica), "sh", "-c", PEAKS_SCRIPT]);
+            println!(
+                "  peak memory of replica {replica}: {}",
+                peaks.as_deref().unwrap_or("unknown")
+            );
+        }
     }
 
     /// Kills the replica with SIGKILL.
@@ -362,7 +395,9 @@ impl Drop for ContainerCluster {
         if thread::panicking() {
             for replica in self.all() {
                 let logs = docker::logs(&self.container(replica));
-                eprintln!("--- log of replica {replica}\n{logs}");
+                let state =
+                    docker::try_run(&["inspect", "--format", STATE, &self.container(replica)]);
+                eprintln!("--- log of replica {replica}, {state:?}\n{logs}");
             }
         }
         let mut containers = self.map(Self::container);

@@ -23,7 +23,7 @@ use causet_simulator::violation::Violation;
 use futures::executor::block_on;
 
 use self::machines::Containers;
-use super::number_from;
+use super::{chosen_memory_mib, number_from};
 
 /// The allocator's caches make a node's memory vary by less than this.
 const MEMORY_SLACK_MIB: u64 = 12;
@@ -82,6 +82,10 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
         },
         alone_ms: (duration_ms / 5).max(6_000),
     };
+    if chosen_memory_mib().is_some() {
+        drill.perform(&[Settle]);
+        drill.operator.machines.fill_cache();
+    }
     thread::scope(|scope| {
         let _guard = EndOnDrop(situation);
         for site in &mut sites {

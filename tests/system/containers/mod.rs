@@ -16,6 +16,7 @@ mod drill;
 pub(crate) mod image;
 mod lost_writes;
 mod membership;
+mod memory;
 mod overload;
 mod partition;
 mod project;
@@ -34,4 +35,16 @@ fn number_from(variable: &str) -> Option<u32> {
     let text = std::env::var(variable).ok().filter(|it| !it.is_empty())?;
     let number = text.parse().ok().filter(|number| *number > 0);
     Some(number.unwrap_or_else(|| panic!("{variable} is {text:?}, not a positive number")))
+}
+
+/// Returns the memory that a long run gives the limited containers. Such a run also fills their
+/// stores first.
+fn chosen_memory_mib() -> Option<u32> {
+    number_from("CAUSET_CONTAINER_MEMORY_MIB")
+}
+
+/// Returns the options of Docker for a container with limited memory and no swap.
+fn memory_options() -> [String; 2] {
+    let mib = chosen_memory_mib().unwrap_or(256);
+    [format!("--memory={mib}m"), format!("--memory-swap={mib}m")]
 }

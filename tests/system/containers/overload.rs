@@ -13,7 +13,6 @@
 mod clients;
 mod mix;
 
-use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -21,7 +20,7 @@ use serde_json::{Value, json};
 use self::clients::Tally;
 use self::mix::Mix;
 use super::cluster::{A, B, ContainerCluster, await_check};
-use super::{docker, number_from};
+use super::{chosen_memory_mib, number_from};
 use crate::support::requests::{self, string_of_size};
 use crate::support::{Endpoint, Metadata, Request, Response, http, slots, timeouts};
 
@@ -32,20 +31,12 @@ const SEED_VARIABLE: &str = "CAUSET_CONTAINER_LOAD_SEED";
 
 const ROUND_SECONDS_MAX: u32 = 10;
 
-/// Prints the peak of the container's memory, with either version of cgroups, and that of the
-/// node's process. The first includes the page cache, which the kernel reclaims before it kills.
-const PEAKS_SCRIPT: &str = r#"
-cd /sys/fs/cgroup
-bytes=$(cat memory.peak memory/memory.max_usage_in_bytes 2>/dev/null)
-kib=$(grep VmHWM /proc/1/status | tr -dc 0-9)
-echo "container $((${bytes:-0} >> 20)) MiB, process $((kib >> 10)) MiB""#;
-
 #[test]
 fn a_small_container_survives_mixed_requests_at_the_limits_with_its_peer_up_and_down() {
     // The load would starve the other tests.
     slots::MACHINE.take_all_slots();
     timeouts::use_defaults();
-    let Some(cluster) = ContainerCluster::start_small(2, "overload") else {
+    let Some(cluster) = ContainerCluster::start_small(2, &[], "overload") else {
         return;
     };
     let seed = number_from(SEED_VARIABLE).unwrap_or(1);
@@ -68,17 +59,20 @@ fn a_small_container_survives_mixed_requests_at_the_limits_with_its_peer_up_and_
             for request in Mix::preparation() {
                 send(&node, &request, &[200, 201]);
             }
+            if chosen_memory_mib().is_some() {
+                fill(&node);
+            }
             let round_seed = (u64::from(seed) << 32) | u64::from(round);
             report
                 .tally
                 .merge(clients::run(&node, &mix, round_seed, span));
-            assert_alive(&cluster, running);
+            cluster.assert_alive(running);
             report.tally.assert_documented();
             fill(&node);
             delete_all(&node);
             send(&node, &put_mebibyte("after-deletes"), &[200, 201]);
         }
-        assert_alive(&cluster, running);
+        cluster.assert_alive(running);
     };
     run_phase("peer up", 0, &[A, B]);
     cluster.kill(B);
@@ -97,32 +91,7 @@ struct Report<'a> {
 impl Drop for Report<'_> {
     fn drop(&mut self) {
         println!("{}, seed {}:\n{}", self.name, self.seed, self.tally);
-        for &replica in self.running {
-            let container = self.cluster.container(replica);
-            let peaks = docker::try_run(&["exec", &container, "sh", "-c", PEAKS_SCRIPT]);
-            println!(
-                "  peak memory of replica {replica}: {}",
-                peaks.as_deref().unwrap_or("unknown")
-            );
-            if thread::panicking() {
-                let state = docker::try_run(&["inspect", "--format", STATE, &container]);
-                println!("  state of replica {replica}: {state:?}");
-            }
-        }
-    }
-}
-
-const STATE: &str = "{{.State.Status}}, out of memory: {{.State.OOMKilled}}";
-
-#[track_caller]
-fn assert_alive(cluster: &ContainerCluster, replicas: &[usize]) {
-    for &replica in replicas {
-        let state = docker::check(
-            &cluster.container(replica),
-            STATE,
-            "running, out of memory: false",
-        );
-        state.unwrap_or_else(|error| panic!("replica {replica}: {error}"));
+        self.cluster.print_peaks(self.running);
     }
 }
 
@@ -158,7 +127,7 @@ fn fill(node: &Endpoint) {
             &[200, 201, 507],
         )
     };
-    let refusal = (0..256).map(put).find(|response| response.status == 507);
+    let refusal = (0..4_096).map(put).find(|response| response.status == 507);
     refusal
         .expect("the store has a limit")
         .expect_error(507, "Store is full");

@@ -4,14 +4,19 @@ use std::sync::Arc;
 
 use super::Step;
 use crate::core::id::writer::{Member, Writer};
+use crate::core::memory::MemoryPressure;
 use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect};
 use crate::core::replica::event::{EndedRepair, Remainder, Replies};
-use crate::core::replica::persistence::PersistSchedule;
+use crate::core::replica::persistence::{PersistSchedule, ValueSource};
 use crate::core::replica::repair::{RepairOutcome, RepairPlan};
 use crate::core::wire::{
     Heartbeat, PushRefusal, RepairPage, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 use crate::core::write::{Content, Write};
+
+/// A node without memory takes so many bytes of values beside each delete.
+const BYTES_PER_DELETE: usize = 256;
+const NO_ROOM: &str = "this node's memory or disk has no room for it";
 
 /// Heartbeats and pushes (protocol §3).
 impl<R: Replies> Step<'_, R> {
@@ -37,7 +42,7 @@ impl<R: Replies> Step<'_, R> {
         if self.replica.lifecycle.is_closed() {
             return self.emit(ReplicaEffect::RefusePush(PushRefusal::NotServing, reply));
         }
-        if !has_room || !self.claim_disk(&batch.writes) {
+        if !has_room || !self.claim_room(&batch.writes) {
             return self.emit(ReplicaEffect::RefusePush(PushRefusal::Overloaded, reply));
         }
         let remainder = Remainder::AcknowledgePush(batch.writer, reply);
@@ -56,15 +61,17 @@ impl<R: Replies> Step<'_, R> {
         self.gather_changes();
     }
 
-    /// Claims room for a peer's writes. Returns false if the disk has no room for their values.
-    fn claim_disk(&mut self, writes: &[Write]) -> bool {
-        let Some(disk) = &mut self.replica.disk else {
-            return true;
-        };
+    /// Claims room for a peer's writes. Returns false if the memory or the disk has no room for
+    /// their values.
+    fn claim_room(&mut self, writes: &[Write]) -> bool {
         let contents = writes.iter().map(|it| &it.version.content);
-        let values = contents.filter(|it| !it.only_removes());
-        let deletes = writes.len() - values.clone().count();
-        disk.claim_room_beside_deletes(values.map(Content::bytes), deletes)
+        let sizes = contents.filter(|it| !it.only_removes()).map(Content::bytes);
+        let deletes = || writes.len() - sizes.clone().count();
+        // A few values must not keep out the deletes that would free the memory.
+        let has_memory = self.replica.memory_pressure < MemoryPressure::RefuseValues
+            || sizes.clone().sum::<usize>() <= deletes() * BYTES_PER_DELETE;
+        let disk = self.replica.disk.as_mut();
+        has_memory && disk.is_none_or(|it| it.claim_room_beside_deletes(sizes.clone(), deletes()))
     }
 }
 
@@ -95,6 +102,15 @@ impl<R: Replies> Step<'_, R> {
             self.replica.receive_repair(number, None, now);
             return;
         };
+        self.receive_response(ended.peer, number, result);
+    }
+
+    fn receive_response(
+        &mut self,
+        peer: Member,
+        number: u64,
+        result: Result<RepairResponse, String>,
+    ) {
         let (response, failure) = match result.and_then(|it| self.fit_response(it)) {
             Ok(response) => (
                 Some(response),
@@ -102,18 +118,43 @@ impl<R: Replies> Step<'_, R> {
             ),
             Err(failure) => (None, failure),
         };
-        match self.replica.receive_repair(number, response, now) {
-            RepairOutcome::Discarded => self.report(Observation::RepairFailed(ended.peer, failure)),
+        match self
+            .replica
+            .receive_repair(number, response, self.clocks.now())
+        {
+            RepairOutcome::Discarded => self.report(Observation::RepairFailed(peer, failure)),
             RepairOutcome::ClockFetch => self.start_repairs(),
-            RepairOutcome::Apply(page, released) => self.store_page(ended.peer, page, released),
+            RepairOutcome::Stage(step) => self.notify_gate(
+                GateNotice::Staged(Box::new(step)),
+                Remainder::FinishFragment(number),
+            ),
+            RepairOutcome::Apply(page, released) => self.store_page(peer, page, released),
         }
     }
 
-    /// Claims room on the disk for a page, and shortens it to one step of the store.
+    /// Requests the next fragment of an open page, or applies the page after its last one.
+    pub(super) fn finish_fragment(&mut self, number: u64) {
+        let Some((peer, page)) = self.replica.requests.take_complete_page(number) else {
+            return self.start_repairs();
+        };
+        let (page, bytes) = page.finish(number);
+        let sizes = Some(bytes).filter(|it| *it > 0).into_iter();
+        let disk = self.replica.disk.as_mut();
+        let has_room = disk.is_none_or(|it| it.claim_room(ValueSource::Peer, sizes));
+        let response = has_room.then_some(RepairResponse::Page(page));
+        self.receive_response(peer, number, response.ok_or_else(|| NO_ROOM.to_owned()));
+    }
+
+    /// Claims room for a page, and shortens it to one step of the store.
     fn fit_response(&mut self, mut response: RepairResponse) -> Result<RepairResponse, String> {
+        if matches!(response, RepairResponse::Fragment(_))
+            && self.replica.memory_pressure >= MemoryPressure::RefuseValues
+        {
+            return Err(NO_ROOM.to_owned());
+        }
         if let RepairResponse::Page(page) = &mut response {
-            if !self.claim_disk(&page.writes) {
-                return Err("this node's disk has no room for it".to_owned());
+            if !self.claim_room(&page.writes) {
+                return Err(NO_ROOM.to_owned());
             }
             let slots = self.replica.owned_slots().len();
             let removals_max = self.replica.options.page_removals_max;
@@ -155,8 +196,12 @@ impl<R: Replies> Step<'_, R> {
     pub(super) fn serve_repair(&mut self, request: RepairRequest, reply: R::Repair) {
         let page_bytes = request.page_bytes;
         let effect = match self.replica.plan_repair(request, self.clocks.now()) {
-            RepairPlan::ReadPage(ranges) => ReplicaEffect::ReadPage {
-                ranges,
+            RepairPlan::ReadFragment(query) => {
+                ReplicaEffect::ReadFragment(Box::new(query), page_bytes, reply)
+            }
+            RepairPlan::ReadPage { queries, may_open } => ReplicaEffect::ReadPage {
+                ranges: queries,
+                may_open,
                 merge_mark: self.replica.pending_merge().unwrap_or_default(),
                 page_bytes,
                 reply,

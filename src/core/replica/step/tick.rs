@@ -19,6 +19,7 @@ impl<R: Replies> Step<'_, R> {
         let progress = self.replica.feed_progress(is_serving, wall, now);
         self.emit(ReplicaEffect::AdvanceFeeds(Box::new(progress), now));
 
+        let recipients = self.replica.push_recipients().clone();
         let gc_horizon = self.replica.garbage.raise_horizon(due.collect_upto);
         let held_back_by = self.replica.peers.held_back_by();
         let is_held_back = held_back_by.is_some();
@@ -35,6 +36,8 @@ impl<R: Replies> Step<'_, R> {
             owned_slots: self.replica.owned_slots(),
             stable_watermark: self.replica.stable().clone(),
             handoff_copies: due.handoff_copies,
+            repair_numbers: self.replica.requests.numbers(),
+            co_owners: recipients.clone(),
         })));
         if let Some((scope, slots)) = due.digest {
             self.emit(ReplicaEffect::ComputeDigest(scope, Box::new(slots)));
@@ -53,7 +56,6 @@ impl<R: Replies> Step<'_, R> {
             self.emit(ReplicaEffect::ForgetDownMembers(blocked_ms));
         }
 
-        let recipients = self.replica.push_recipients().clone();
         let recipients = recipients.iter().copied().map(Member::new);
         let report = TickReport {
             wall,

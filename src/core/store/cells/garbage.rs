@@ -56,9 +56,8 @@ impl KeyCells {
     ) -> impl Iterator<Item = (Timestamp, Garbage)> {
         let is_due = move |kind, due_at| kind == cleanup && due_at <= upto;
         let parts = self.parts.iter().filter(|_| !self.awaits_version());
-        let tombstones = parts.flat_map(|parts| parts.unhiding_tombstones());
-        let tombstones = tombstones.filter(move |(kind, it)| is_due(*kind, it.due_at()));
-        let cells = tombstones.map(|(_, it)| (it.due_at(), Garbage::Cell(it.to_name())));
+        let tombstones = parts.flat_map(move |it| it.cells().garbage(cleanup, upto, it.base()));
+        let cells = tombstones.map(|it| (it.due_at(), Garbage::Cell(it.to_name())));
         let lives = self.ended_lives().filter(move |it| is_due(it.0, it.1));
         (lives.map(|(_, due_at, garbage)| (due_at, garbage))).chain(cells.take(count_max))
     }
@@ -109,7 +108,7 @@ impl KeyCells {
             return Vec::new();
         };
         let is_included = |it: &&StoredCell| parts.group_of(it, &self.lives).is_some_and(includes);
-        let cells = parts.cells().iter().filter(is_included);
+        let cells = parts.effective_cells().filter(is_included);
         cells.map(|cell| (cell.to_name(), cell.id())).collect()
     }
 

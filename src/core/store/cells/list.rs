@@ -2,30 +2,86 @@
 //!
 //! The cells lie in short sorted vectors that grow in small steps. The nodes of a B-tree would stay
 //! half empty, and its first node would be far too large for a counter.
+//!
+//! In an outage, a small set can gather millions of tombstones. Each run therefore has a summary,
+//! by which scans skip it, and the copies of a list share the runs that neither has changed.
 
 use std::sync::Arc;
 
+use super::base::Base;
 use super::stored::{NameRef, StoredCell};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 
 /// A run with this many cells is split before it takes another.
 const RUN_LENGTH_MAX: usize = 64;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 struct Run {
-    cells: Vec<StoredCell>,
-    /// The number of tombstones in `cells`. A search for them skips the runs without any.
-    tombstones: usize,
+    cells: triomphe::Arc<Vec<StoredCell>>,
+    /// The number of tombstones that hide no part of the version.
+    garbage: usize,
+    /// For each kind of those, the time of the first collection.
+    due: ByCleanup<Timestamp>,
+    /// The latest timestamp of any cell.
+    newest: Timestamp,
+}
+
+/// Returns the kind of a tombstone that hides no part of the version.
+fn garbage_kind(cell: &StoredCell, base: &Base) -> Option<Cleanup> {
+    cell.cleanup().filter(|_| base.part(cell.name()).is_none())
+}
+
+/// Moves the cells, because shrinking in place would not make the allocator take back the rest.
+fn shrink(cells: &mut Vec<StoredCell>) {
+    let mut fitting = Vec::with_capacity(cells.len());
+    fitting.append(cells);
+    *cells = fitting;
 }
 
 impl Run {
-    fn of(cells: Vec<StoredCell>) -> Self {
-        Self {
-            tombstones: cells.iter().filter(|it| it.is_tombstone()).count(),
-            cells,
+    fn of(cells: Vec<StoredCell>, base: &Base) -> Self {
+        let mut run = Self {
+            cells: cells.into(),
+            garbage: 0,
+            due: ByCleanup::NEVER,
+            newest: Timestamp::ZERO,
+        };
+        (0..run.cells.len()).for_each(|at| run.note_added(at, base));
+        run
+    }
+
+    fn cells_mut(&mut self) -> &mut Vec<StoredCell> {
+        triomphe::Arc::make_mut(&mut self.cells)
+    }
+
+    fn note_added(&mut self, at: usize, base: &Base) {
+        let cell = &self.cells[at];
+        self.newest = self.newest.max(cell.id().timestamp);
+        if let Some(kind) = garbage_kind(cell, base) {
+            self.garbage += 1;
+            self.due[kind] = self.due[kind].min(cell.due_at());
+        }
+    }
+
+    fn note_removed(&mut self, cell: &StoredCell, base: &Base) {
+        if self.newest == cell.id().timestamp {
+            let times = self.cells.iter().map(|it| it.id().timestamp);
+            self.newest = times.max().unwrap_or_default();
+        }
+        let Some(kind) = garbage_kind(cell, base) else {
+            return;
+        };
+        self.garbage -= 1;
+        if self.due[kind] == cell.due_at() {
+            let rest = self
+                .cells
+                .iter()
+                .filter(|it| garbage_kind(it, base) == Some(kind));
+            self.due[kind] = rest.map(StoredCell::due_at).min().unwrap_or(Timestamp::MAX);
         }
     }
 
@@ -34,7 +90,7 @@ impl Run {
     }
 }
 
-/// A set of cells with distinct names.
+/// A set of cells with distinct names. All calls must pass the same [`Base`].
 #[derive(Debug, Clone, Default)]
 pub(super) struct CellList {
     /// No run is empty.
@@ -55,17 +111,73 @@ impl CellList {
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &StoredCell> {
-        self.runs.iter().flat_map(|run| &run.cells)
+        self.runs.iter().flat_map(|run| run.cells.iter())
     }
 
-    pub(super) fn tombstones(&self) -> impl Iterator<Item = &StoredCell> {
-        let runs = self.runs.iter().filter(|run| run.tombstones > 0);
-        runs.flat_map(|run| &run.cells)
-            .filter(|it| it.is_tombstone())
+    /// Iterates over the cells that affect the value, within a range of names.
+    pub(super) fn effective<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        upto: Option<NameRef<'a>>,
+        base: &'a Base,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self.scan(after, upto, |run| run.garbage < run.cells.len());
+        cells.filter(|it| garbage_kind(it, base).is_none())
+    }
+
+    /// Iterates over the cells beyond `after`, but may omit those that are not later than `since`.
+    pub(super) fn written_since<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        since: Option<Timestamp>,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        self.scan(after, None, move |run| Some(run.newest) > since)
+    }
+
+    /// Iterates over the tombstones of one kind that can be collected at the horizon `upto`.
+    pub(super) fn garbage<'a>(
+        &'a self,
+        kind: Cleanup,
+        upto: Timestamp,
+        base: &'a Base,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self.scan(None, None, move |run| {
+            run.garbage > 0 && run.due[kind] <= upto
+        });
+        cells.filter(move |it| it.due_at() <= upto && garbage_kind(it, base) == Some(kind))
+    }
+
+    /// Returns the time of the first collection of each kind.
+    pub(super) fn collection_times(&self) -> ByCleanup<Timestamp> {
+        let mut times = ByCleanup::NEVER;
+        for run in &self.runs {
+            for kind in Cleanup::ALL {
+                times[kind] = times[kind].min(run.due[kind]);
+            }
+        }
+        times
+    }
+
+    /// Iterates over a range of names within the selected runs. `None` leaves an end open.
+    fn scan<'a>(
+        &'a self,
+        after: Option<NameRef<'a>>,
+        upto: Option<NameRef<'a>>,
+        selects: impl Fn(&Run) -> bool,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let first = after.map_or(0, |name| self.run_for(name));
+        let end = upto.map_or(usize::MAX, |name| self.run_for(name) + 1);
+        let runs = self.runs.iter().take(end).skip(first);
+        runs.filter(move |run| selects(run))
+            .flat_map(|run| run.cells.iter())
+            .skip_while(move |it| Some(it.name()) <= after)
+            .take_while(move |it| upto.is_none_or(|last| it.name() <= last))
     }
 
     pub(super) fn into_cells(self) -> impl Iterator<Item = StoredCell> {
-        self.runs.into_iter().flat_map(|run| run.cells)
+        self.runs
+            .into_iter()
+            .flat_map(|run| triomphe::Arc::unwrap_or_clone(run.cells))
     }
 
     pub(super) fn get(&self, name: NameRef<'_>) -> Option<&StoredCell> {
@@ -84,7 +196,7 @@ impl CellList {
     }
 
     /// Stores a cell, and returns the one that had its name.
-    pub(super) fn insert(&mut self, mut cell: StoredCell) -> Option<StoredCell> {
+    pub(super) fn insert(&mut self, mut cell: StoredCell, base: &Base) -> Option<StoredCell> {
         self.share_template(&mut cell);
         let index = self.run_for(cell.name());
         let found = self
@@ -94,49 +206,50 @@ impl CellList {
         match found {
             Ok(at) => {
                 let run = &mut self.runs[index];
-                run.tombstones += usize::from(cell.is_tombstone());
-                let old = std::mem::replace(&mut run.cells[at], cell);
-                run.tombstones -= usize::from(old.is_tombstone());
+                let old = std::mem::replace(&mut run.cells_mut()[at], cell);
+                run.note_added(at, base);
+                run.note_removed(&old, base);
                 self.release_template(&old);
                 Some(old)
             }
             Err(at) => {
-                self.insert_new(index, at, cell);
+                self.insert_new(index, at, cell, base);
                 None
             }
         }
     }
 
-    fn insert_new(&mut self, index: usize, at: usize, cell: StoredCell) {
+    fn insert_new(&mut self, index: usize, at: usize, cell: StoredCell, base: &Base) {
         self.len += 1;
         if self.runs.is_empty() {
-            self.runs = vec![Run::of(vec![cell])];
+            self.runs = vec![Run::of(vec![cell], base)];
             return;
         }
         let run = &mut self.runs[index];
-        if run.cells.len() == run.cells.capacity() {
-            run.cells.reserve_exact(run.cells.len() / 8 + 1);
+        let cells = run.cells_mut();
+        if cells.len() == cells.capacity() {
+            cells.reserve_exact(cells.len() / 8 + 1);
         }
-        run.tombstones += usize::from(cell.is_tombstone());
-        run.cells.insert(at, cell);
-        if run.cells.len() > RUN_LENGTH_MAX {
-            let upper = Run::of(run.cells.split_off(RUN_LENGTH_MAX / 2));
-            run.tombstones -= upper.tombstones;
-            // Shrinking in place would not make the allocator take back the other half.
-            run.cells = run.cells.drain(..).collect();
-            self.runs.insert(index + 1, upper);
+        cells.insert(at, cell);
+        if cells.len() <= RUN_LENGTH_MAX {
+            return run.note_added(at, base);
         }
+        let upper = Run::of(cells.split_off(RUN_LENGTH_MAX / 2), base);
+        shrink(cells);
+        *run = Run::of(std::mem::take(cells), base);
+        self.runs.insert(index + 1, upper);
     }
 
-    pub(super) fn remove(&mut self, name: NameRef<'_>) -> Option<StoredCell> {
+    pub(super) fn remove(&mut self, name: NameRef<'_>, base: &Base) -> Option<StoredCell> {
         let index = self.run_for(name);
         let run = self.runs.get_mut(index)?;
-        let old = run.cells.remove(run.search(name).ok()?);
-        run.tombstones -= usize::from(old.is_tombstone());
+        let at = run.search(name).ok()?;
+        let old = run.cells_mut().remove(at);
+        run.note_removed(&old, base);
         if run.cells.is_empty() {
             self.runs.remove(index);
         } else if run.cells.len() <= run.cells.capacity() / 4 * 3 {
-            run.cells = run.cells.drain(..).collect();
+            shrink(run.cells_mut());
         }
         if self.runs.len() <= self.runs.capacity() / 4 {
             self.runs.shrink_to_fit();
@@ -201,6 +314,7 @@ mod tests {
     fn the_list_agrees_with_a_btree_while_it_grows_and_shrinks() {
         let mut list = CellList::default();
         let mut expected = BTreeMap::new();
+        let base = &Base::default();
         for step in 0..3_000_u16 {
             let number = usize::from(step) * 37 % 601;
             // Every third label is too long to be stored inline.
@@ -219,16 +333,21 @@ mod tests {
                     content,
                 });
                 (
-                    list.insert(cell.clone().into()),
+                    list.insert(cell.clone().into(), base),
                     expected.insert(name, cell),
                 )
             } else {
-                (list.remove((&name).into()), expected.remove(&name))
+                (list.remove((&name).into(), base), expected.remove(&name))
             };
             assert_eq!(old.map(|it| it.to_cell()), expected_old);
             let tombstones = expected.values().filter(|it| it.is_tombstone());
+            let first = tombstones.clone().map(|it| it.id.timestamp).min();
+            assert_eq!(
+                list.collection_times()[Cleanup::CollectDeleted],
+                first.unwrap_or(Timestamp::MAX)
+            );
             assert!(
-                list.tombstones()
+                list.garbage(Cleanup::CollectDeleted, Timestamp::MAX, base)
                     .map(StoredCell::to_cell)
                     .eq(tombstones.cloned())
             );

@@ -115,13 +115,13 @@ impl Parts {
 
     fn store(&mut self, cell: StoredCell, lives: &Lives) {
         self.count(&cell, lives, true);
-        if let Some(old) = self.cells.insert(cell) {
+        if let Some(old) = self.cells.insert(cell, &self.base) {
             self.count(&old, lives, false);
         }
     }
 
     pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) {
-        if let Some(old) = self.cells.remove(name) {
+        if let Some(old) = self.cells.remove(name, &self.base) {
             self.count(&old, lives, false);
         }
     }
@@ -166,11 +166,7 @@ impl Parts {
 
     /// Makes the times of the next collections exact, after tombstones have gone.
     pub(super) fn refresh_collection_times(&mut self) {
-        let mut due = ByCleanup::NEVER;
-        for (cleanup, tombstone) in self.unhiding_tombstones() {
-            due[cleanup] = due[cleanup].min(tombstone.due_at());
-        }
-        self.tombstones.due = due;
+        self.tombstones.due = self.cells.collection_times();
     }
 
     /// Adds a cell to all sums, or takes it out of them.
@@ -358,11 +354,9 @@ impl Parts {
         }
     }
 
-    /// Returns the tombstones that hide no part of the version's value, each with its kind.
-    pub(super) fn unhiding_tombstones(&self) -> impl Iterator<Item = (Cleanup, &StoredCell)> {
-        let tombstones = self.cells.tombstones();
-        let unhiding = tombstones.filter(|cell| self.base.part(cell.name()).is_none());
-        unhiding.filter_map(|cell| Some((cell.cleanup()?, cell)))
+    /// Returns all cells but the tombstones that hide no part of the version's value.
+    pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
+        self.cells.effective(None, None, &self.base)
     }
 
     /// Returns the memory of all that this value owns.

@@ -175,7 +175,7 @@ impl KeyCells {
     fn basis_among_cells(&self, life: Life, now: Timestamp) -> Basis {
         let found = self.parts.as_ref().and_then(|parts| {
             let is_live = parts.is_live_at(now, &self.lives);
-            let mut cells = parts.cells().iter();
+            let mut cells = parts.effective_cells();
             cells.find(|cell| cell.life() == life && is_live(cell))
         });
         found.map_or(Basis::Nothing, |cell| match cell.tag() {

@@ -135,7 +135,7 @@ impl KeyCells {
             return Vec::new();
         }
         let is_live = parts.is_live_at(now, &self.lives);
-        let cells = parts.cells().iter();
+        let cells = parts.effective_cells();
         let cells = cells.filter(|it| matches!(it.name(), NameRef::Increment(_)) && is_live(it));
         cells.map(|cell| (cell.label(), cell.amount())).collect()
     }
@@ -183,7 +183,7 @@ impl KeyCells {
         let json = self.live_version(now).map_or("", Value::json);
         let value_type = lead.value_type(parts);
         let is_live = parts.is_live_at(now, &self.lives);
-        let cells = parts.cells().iter();
+        let cells = parts.effective_cells();
         let cells = cells.filter(|cell| cell.name().value_type() == value_type);
         let cells = cells.map(|cell| (cell, is_live(cell)));
         Value::from_trusted(&match value_type {

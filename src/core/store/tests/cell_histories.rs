@@ -164,7 +164,7 @@ fn check_histories(seeds: impl Iterator<Item = u64>) {
             if ms % 10 == 0 {
                 assert_consistent(&store, ms);
                 replayed
-                    .apply(&store.take_changes().bytes, |_| true)
+                    .apply(&store.take_changes().take_bytes(), |_| true)
                     .unwrap();
                 assert_eq!(
                     appearance(replayed.store(), ms),

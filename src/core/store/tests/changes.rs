@@ -11,7 +11,9 @@ fn recording(from: Slot) -> Store {
 fn replayed(batches: &[StoreChanges], includes: impl Fn(Slot) -> bool) -> StoreReplay {
     let mut replay = StoreReplay::default();
     for changes in batches {
-        replay.apply(&changes.bytes, &includes).unwrap();
+        replay
+            .apply(&changes.clone().take_bytes(), &includes)
+            .unwrap();
     }
     replay
 }
@@ -80,7 +82,7 @@ fn stores_that_replay_disjoint_slots_combine_into_the_original() {
 fn replay_stops_at_a_truncated_change_and_keeps_the_earlier_ones() {
     let mut store = recording(0);
     store.apply(put(1, 1, 5));
-    let mut bytes = store.take_changes().bytes;
+    let mut bytes = store.take_changes().take_bytes();
     bytes.pop();
     let mut copy = StoreReplay::default();
     assert_eq!(copy.apply(&bytes, |_| true), Err(MalformedChanges));
@@ -90,5 +92,6 @@ fn replay_stops_at_a_truncated_change_and_keeps_the_earlier_ones() {
 #[test]
 fn a_store_without_a_change_log_reports_no_changes() {
     let mut store = store_with([put(1, 1, 5)]);
-    assert_eq!(store.take_changes(), StoreChanges::default());
+    let mut changes = store.take_changes();
+    assert!(changes.take_bytes().is_empty() && changes.complete_slots.is_empty());
 }

@@ -47,8 +47,8 @@ impl Cache {
     /// Evicts as the actors do after `trigger`, and returns the victims.
     fn evict(&mut self, mut trigger: EvictionTrigger) -> Vec<Key> {
         let mut all = Vec::new();
-        while self.eviction.review(self.store.contents(), trigger, LIMITS) {
-            for victim in self.eviction.choose_victims(self.store.contents(), LIMITS) {
+        while self.eviction.review(&self.store, trigger, LIMITS) {
+            for victim in self.eviction.choose_victims(&self.store, LIMITS) {
                 self.write(victim.as_str(), Content::Expired);
                 all.push(victim);
             }
@@ -130,6 +130,7 @@ fn after_the_writes_of_peers_a_store_waits_for_their_evictions_unless_room_is_sh
     assert_eq!(ticks, [true, true, true, false]);
     cache.fill_to(92_500, "c/");
     assert_ne!(cache.evict(EvictionTrigger::OtherWrites), []);
+    cache.store.collect_tombstones(Timestamp::MAX);
     assert!(cache.store.usage().owned_bytes() <= LIMITS.eviction_target());
 }
 
@@ -164,9 +165,7 @@ fn the_hand_stops_at_the_budget_and_continues_in_the_next_step() {
     loop {
         let before = cache.store.meter().total();
         cache.store.meter().begin_step(200);
-        let victims = cache
-            .eviction
-            .choose_victims(cache.store.contents(), LIMITS);
+        let victims = cache.eviction.choose_victims(&cache.store, LIMITS);
         // The key index is read in runs of up to 64 keys.
         assert!(cache.store.meter().total() - before < 300);
         steps += 1;

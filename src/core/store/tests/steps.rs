@@ -212,7 +212,9 @@ fn the_compaction_of_the_log_after_a_large_batch() {
         let (changes, batch) = step(&mut store, Store::take_changes);
         assert!(changes.complete_slots.len() > usize::from(SLOTS) * 9 / 10);
         let mut replayed = StoreReplay::default();
-        replayed.apply(&changes.bytes, |_| true).unwrap();
+        replayed
+            .apply(&changes.clone().take_bytes(), |_| true)
+            .unwrap();
         assert_eq!(replayed.finish().summary(), store.summary());
         [job, batch]
     });

@@ -53,6 +53,7 @@ fn invalid_requests() -> impl IntoIterator<Item = InvalidRequest> {
 
 fn service_errors() -> impl IntoIterator<Item = ServiceError> {
     let shortfall = Shortfall {
+        limit_name: "its store-max-bytes",
         node: "a:1".parse().unwrap(),
         needed_bytes: 2,
         limit_bytes: 1,

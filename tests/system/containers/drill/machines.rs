@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use causet_simulator::site::{CACHE_PREFIX, Machines, Region, Timer};
 
-use super::super::docker;
+use super::super::memory::Loader;
 use super::super::project::Project;
+use super::super::{docker, memory_options};
 use super::connections::Https;
 use crate::support::waiting::{now, sleep};
 use crate::support::{Endpoint, Request, http};
@@ -43,9 +44,8 @@ impl Containers {
                 ("CAUSET_EVICT", CACHE_PREFIX),
             ]);
             flags.extend(docker::env_flags(variables));
-            flags.extend(
-                ["--memory=256m", "--memory-swap=256m", "--no-healthcheck"].map(String::from),
-            );
+            flags.extend(memory_options());
+            flags.push("--no-healthcheck".to_owned());
             flags.push(format!("--ip={ip}"));
             project.start(service, &flags);
         }
@@ -63,6 +63,10 @@ impl Containers {
             should_run: [true; 4],
             started: now(),
         })
+    }
+
+    pub(super) fn fill_cache(&self) {
+        Loader::at(self.endpoints[0].clone()).fill(&format!("{CACHE_PREFIX}filler"), 20_000, 95);
     }
 
     pub(super) fn connections(&self) -> Https {

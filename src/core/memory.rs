@@ -1,0 +1,134 @@
+//! Judges the resident memory of the process against its limit (protocol §24, ADR 39).
+//!
+//! The store's account omits snapshots, requests in progress and the allocator's unused blocks. As
+//! the resident memory nears the limit, the node gives up what costs its users least. The rest of
+//! the limit is for the kernel's buffers, and for the growth between two measurements.
+
+use crate::core::Millis;
+
+/// The resident memory is assumed to grow by at most this much in a millisecond.
+const GROWTH_PER_MS: u64 = 1 << 20;
+const INTERVAL_MIN_MS: Millis = 10;
+const INTERVAL_MAX_MS: Millis = 2_000;
+
+/// The strongest measure that a node takes. Each includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum MemoryPressure {
+    /// The node has room.
+    #[default]
+    None,
+    /// The store moves its values together.
+    Defragment,
+    /// Exports end if the memory has grown since their start.
+    EndExports,
+    /// The store evicts, even below its limit.
+    Evict,
+    /// The store counts as full.
+    RefuseGrowth,
+    /// The node takes no value from a client or a peer.
+    RefuseValues,
+}
+
+impl MemoryPressure {
+    const ALL: [Self; 6] = [
+        Self::None,
+        Self::Defragment,
+        Self::EndExports,
+        Self::Evict,
+        Self::RefuseGrowth,
+        Self::RefuseValues,
+    ];
+
+    /// Returns the resident bytes at which the measure begins under this limit.
+    pub fn mark(self, limit: u64) -> u64 {
+        let percent = match self {
+            Self::None => 0,
+            Self::Defragment => 70,
+            Self::EndExports => 75,
+            Self::Evict => 80,
+            Self::RefuseGrowth => 86,
+            Self::RefuseValues => 90,
+        };
+        limit / 100 * percent
+    }
+}
+
+/// The latest measurement of the process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryUse {
+    /// The resident bytes that no file backs.
+    pub resident: u64,
+    /// The memory of the machine or the cgroup.
+    pub limit: u64,
+    /// The measure that is in force.
+    pub pressure: MemoryPressure,
+}
+
+impl MemoryUse {
+    /// Returns the state before the first measurement.
+    pub fn under(limit: u64) -> Self {
+        Self {
+            resident: 0,
+            limit,
+            pressure: MemoryPressure::None,
+        }
+    }
+
+    /// Returns the state after a measurement. A measure ends a hundredth of the limit below its
+    /// mark, so that it does not flap.
+    #[must_use]
+    pub fn at(self, resident: u64) -> Self {
+        let applies = |it: &MemoryPressure| {
+            let margin = u64::from(*it <= self.pressure) * (self.limit / 100);
+            resident + margin >= it.mark(self.limit)
+        };
+        let pressure = MemoryPressure::ALL
+            .into_iter()
+            .rfind(applies)
+            .unwrap_or_default();
+        Self {
+            resident,
+            pressure,
+            ..self
+        }
+    }
+
+    /// Returns the time until the next measurement.
+    pub fn interval_ms(self) -> Millis {
+        let room = MemoryPressure::EndExports
+            .mark(self.limit)
+            .saturating_sub(self.resident);
+        (room / GROWTH_PER_MS).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS)
+    }
+
+    /// True if an export must end that began at these resident bytes. A node under pressure can
+    /// still be backed up, as long as that takes no further memory.
+    pub fn ends_export_from(self, resident_at_start: u64) -> bool {
+        self.pressure >= MemoryPressure::EndExports
+            && self.resident > resident_at_start + self.limit / 32
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_measures_begin_in_order_and_end_below_their_marks() {
+        let mut memory = MemoryUse::under(1_000);
+        let pressures = [699, 700, 750, 800, 860, 900, 890, 889, 895, 0].map(|resident| {
+            memory = memory.at(resident);
+            memory.pressure as u8
+        });
+        assert_eq!(pressures, [0, 1, 2, 3, 4, 5, 5, 4, 4, 0]);
+    }
+
+    #[test]
+    fn an_export_ends_only_if_the_memory_is_short_and_has_grown() {
+        let ends = |(start, now)| MemoryUse::under(1_000).at(now).ends_export_from(start);
+        assert_eq!(
+            [(100, 740), (500, 750), (880, 890)].map(ends),
+            [false, true, false]
+        );
+    }
+}

@@ -1,0 +1,158 @@
+//! Selects the cells that a repair sends, and those that a full repair removes.
+
+use std::collections::BTreeSet;
+
+use super::lives::Lease;
+use super::stored::{NameRef, StoredCell};
+use super::{CellHeader, KeyCells};
+use crate::core::clock::vector_clock::VectorClock;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
+use crate::core::write::Write;
+use crate::core::write::cell::{CellChange, CellName};
+
+/// A cell that is examined and not sent counts as so many bytes of a page.
+const SKIPPED_CELL_BYTES: usize = 8;
+
+/// The state of a peer that asks for cells.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::core::store) struct CellQuery<'a> {
+    pub(in crate::core::store) clock: &'a VectorClock,
+    /// The peer has all cells up to this timestamp. `None` in a full repair, which lists them too.
+    pub(in crate::core::store) complete_upto: Option<Timestamp>,
+}
+
+impl CellQuery<'_> {
+    fn wants(self, id: &WriteId) -> bool {
+        self.complete_upto
+            .is_none_or(|upto| id.timestamp > upto && !self.clock.covers(id))
+    }
+}
+
+/// The cells that a peer needs from one range of names.
+#[derive(Debug, Default)]
+pub(in crate::core::store) struct CellRange {
+    pub(in crate::core::store) changes: Vec<CellChange>,
+    /// The last name of the range; `None` if it reaches the end of the key.
+    pub(in crate::core::store) upto: Option<CellName>,
+    pub(in crate::core::store) examined: usize,
+}
+
+/// The names and first IDs of the cells that a peer has for one key.
+#[derive(Debug)]
+pub(in crate::core::store) struct ListedCells<'a> {
+    listed: BTreeSet<(NameRef<'a>, WriteId)>,
+    peer_clock: &'a VectorClock,
+}
+
+impl<'a> ListedCells<'a> {
+    pub(in crate::core::store) fn new(
+        write: Option<&'a Write>,
+        peer_clock: &'a VectorClock,
+    ) -> Self {
+        let changes = write.and_then(|it| it.version.content.cell_changes());
+        let identities = changes
+            .into_iter()
+            .flat_map(|it| it.iter())
+            .map(CellChange::identity);
+        Self {
+            listed: identities
+                .map(|(name, first)| (name.into(), first))
+                .collect(),
+            peer_clock,
+        }
+    }
+
+    /// Returns the names of those `cells` that the peer has had and does not list.
+    fn omitted<'b>(&self, cells: impl Iterator<Item = CellHeader<'b>>) -> Vec<CellName> {
+        let covered = cells.filter(|it| self.peer_clock.covers(&it.first_id));
+        let omitted = covered.filter(|it| !self.listed.contains(&(it.name, it.first_id)));
+        omitted.map(|it| it.name.to_name()).collect()
+    }
+}
+
+impl KeyCells {
+    /// Returns the leases that a peer needs.
+    pub(in crate::core::store) fn leases_for(&self, peer: CellQuery) -> Vec<CellChange> {
+        let wanted = self.lease_cells().filter(|it| peer.wants(&it.id));
+        wanted
+            .map(|it| CellChange::storing(it, |id| peer.clock.covers(id)))
+            .collect()
+    }
+
+    /// Returns the other cells that a peer needs beyond the name `after`, until they reach
+    /// `bytes_max`.
+    pub(in crate::core::store) fn range_for(
+        &self,
+        peer: CellQuery,
+        after: Option<&CellName>,
+        bytes_max: usize,
+    ) -> CellRange {
+        let mut range = CellRange::default();
+        let Some(parts) = &self.parts else {
+            return range;
+        };
+        let mut cells = parts
+            .cells()
+            .written_since(after.map(NameRef::from), peer.complete_upto);
+        let mut bytes = 0;
+        while let Some(cell) = cells.next() {
+            range.examined += 1;
+            if peer.wants(&cell.id()) {
+                let change = CellChange::storing(cell.to_cell(), |id| peer.clock.covers(id));
+                bytes += change.bytes() + Write::CELL_WEIGHT;
+                range.changes.push(change);
+            } else {
+                bytes += SKIPPED_CELL_BYTES;
+            }
+            if bytes >= bytes_max {
+                range.upto = cells.next().map(|_| cell.to_name());
+                break;
+            }
+        }
+        range
+    }
+
+    /// Returns the leases that a full repair removes.
+    pub(in crate::core::store) fn unlisted_leases(&self, peer: &ListedCells) -> Vec<CellName> {
+        peer.omitted(self.lives.leases().iter().map(Lease::header))
+    }
+
+    /// Returns the other cells that it removes from a range of names. Tombstones that hide nothing
+    /// are left to the collection, which takes any number of them in bounded steps.
+    pub(in crate::core::store) fn unlisted_parts(
+        &self,
+        peer: &ListedCells,
+        after: Option<&CellName>,
+        upto: Option<&CellName>,
+    ) -> Vec<CellName> {
+        let [after, upto] = [after, upto].map(|name| name.map(NameRef::from));
+        let cells = self
+            .parts
+            .iter()
+            .flat_map(|it| it.cells().effective(after, upto, it.base()));
+        peer.omitted(cells.map(StoredCell::header))
+    }
+
+    /// Returns up to `count_max` cells that began by `horizon`, each with its first ID. They
+    /// follow the name `after`.
+    pub(in crate::core::store) fn begun_by(
+        &self,
+        horizon: Timestamp,
+        after: Option<&CellName>,
+        count_max: usize,
+    ) -> Vec<(CellName, WriteId)> {
+        let after = after.map(NameRef::from);
+        let parts = self
+            .parts
+            .iter()
+            .flat_map(|it| it.cells().written_since(after, None));
+        let all = parts
+            .map(StoredCell::header)
+            .chain(self.lives.leases().iter().map(Lease::header));
+        let old = all.filter(|it| it.first_id.timestamp <= horizon && Some(it.name) > after);
+        old.take(count_max)
+            .map(|it| (it.name.to_name(), it.first_id))
+            .collect()
+    }
+}

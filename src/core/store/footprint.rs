@@ -1,0 +1,56 @@
+//! Adapts the store to the resident memory of the process (protocol §24).
+//!
+//! When values change their size, the allocator keeps pages that are nearly empty. A pass that
+//! copies every value fills some of those pages, and frees the others. Evicting frees few of them,
+//! so the store first stops growing, and shrinks only slowly.
+
+use super::keyspace::Keyspace;
+use crate::core::memory::{MemoryPressure, MemoryUse};
+use crate::core::sharding::placement::{SLOTS, Slot};
+
+#[derive(Debug, Default)]
+pub(super) struct Footprint {
+    /// The store's bytes, with the copies of a reshard, above which it evicts for lack of memory.
+    bytes_max: Option<u64>,
+    /// The next slot to copy; `None` between passes.
+    next_slot: Option<Slot>,
+    /// The least resident memory beyond the store's account since the last pass.
+    least_overhead: u64,
+}
+
+impl Footprint {
+    /// Takes a measurement. Returns true if the store must [defragment](Self::defragment).
+    pub(super) fn measure(&mut self, memory: MemoryUse, store_bytes: u64) -> bool {
+        let is_evicting = memory.pressure >= MemoryPressure::Evict;
+        self.bytes_max = is_evicting.then(|| self.bytes_max.unwrap_or(store_bytes));
+        let overhead = memory.resident.saturating_sub(store_bytes);
+        if memory.pressure >= MemoryPressure::Defragment
+            && overhead > self.least_overhead + memory.limit / 32
+        {
+            self.next_slot.get_or_insert(0);
+        }
+        if self.next_slot.is_some() || overhead < self.least_overhead {
+            self.least_overhead = overhead;
+        }
+        self.next_slot.is_some()
+    }
+
+    /// Lowers the bound a little, because the pressure has lasted.
+    pub(super) fn tick(&mut self) {
+        self.bytes_max = self.bytes_max.map(|bytes| bytes - bytes / 64);
+    }
+
+    pub(super) fn bytes_max(&self) -> Option<u64> {
+        self.bytes_max
+    }
+
+    /// Continues the pass, as far as the step's budget allows.
+    pub(super) fn defragment(&mut self, keyspace: &mut Keyspace) {
+        while !keyspace.contents().meter.is_spent()
+            && let Some(slot) = self.next_slot
+        {
+            keyspace.reallocate(slot);
+            self.next_slot = Some(slot + 1).filter(|next| *next < SLOTS);
+        }
+    }
+}

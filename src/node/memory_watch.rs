@@ -1,0 +1,50 @@
+//! Measures the resident memory of the process, and tells the parts of the node that can free some.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::core::memory::{MemoryPressure, MemoryUse};
+use crate::messages::lifecycle::MemoryMeasured;
+use crate::messages::mailbox::Edge;
+use crate::metrics::anonymous_memory;
+use crate::service::NodeHandle;
+
+/// The log repeats a measure no sooner than this.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Runs for as long as the node does. Returns at once if the system reports no resident memory.
+pub(super) async fn run(limit: u64, handle: NodeHandle, actors: [Edge<MemoryMeasured>; 2]) {
+    if anonymous_memory().is_none() {
+        return;
+    }
+    let mut memory = MemoryUse::under(limit);
+    let mut logged = MemoryPressure::None;
+    let mut logged_at = Instant::now();
+    loop {
+        // The measurement needs a file descriptor, and can therefore fail for a moment.
+        memory = memory.at(anonymous_memory().unwrap_or(memory.resident));
+        handle.metrics().memory_pressure.set(memory.pressure as i64);
+        handle.running_exports().review(memory);
+        for actor in &actors {
+            actor.tell(MemoryMeasured(memory));
+        }
+        if memory.pressure > logged || logged_at.elapsed() > LOG_INTERVAL {
+            warn(memory);
+            logged = memory.pressure;
+            logged_at = Instant::now();
+        }
+        tokio::time::sleep(Duration::from_millis(memory.interval_ms())).await;
+    }
+}
+
+fn warn(memory: MemoryUse) {
+    let measure = match memory.pressure {
+        MemoryPressure::None | MemoryPressure::Defragment | MemoryPressure::EndExports => return,
+        MemoryPressure::Evict => "any evictable keys go early",
+        MemoryPressure::RefuseGrowth => "writes that enlarge the store get 507",
+        MemoryPressure::RefuseValues => "it takes no values from clients or peers",
+    };
+    let [resident, limit] = [memory.resident, memory.limit].map(|bytes| bytes >> 20);
+    log::warn!("this node uses {resident} of its {limit} MiB of memory, so {measure}");
+}

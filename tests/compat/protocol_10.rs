@@ -1,0 +1,150 @@
+//! Pins the bytes and the shapes of peer protocol 10.
+//!
+//! The protocol appends variants to frames and repairs, and changes the response with a large
+//! write. Its files hold the messages that use those.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use causet::core::store::{Fragment, FragmentQuery, PageRest};
+use causet::core::wire::detached::{DetachedBatch, DetachedWrite};
+use causet::core::wire::link::{Frame, VersionRange};
+use causet::core::wire::{
+    Level, RepairQuery, RepairRequest, RepairResponse, RequestedRange, large_write,
+};
+use causet::core::write::cell::CellName;
+use causet::core::write::life::Life;
+use causet::core::write::patch::Patch;
+use causet::core::write::plan::PatchPlan;
+use causet::core::write::{Content, Value, Write};
+use serde::de::DeserializeOwned;
+
+use crate::fixture::Fixtures;
+use crate::protocol_9::write_with_lives;
+use crate::samples::{self, at, calls, key, link, value, write_id};
+use crate::shape::Shape;
+
+const FIXTURES: Fixtures = Fixtures { version: 10 };
+
+/// Returns a PUT and a patch with a large value each.
+fn large_writes() -> [Write; 2] {
+    let large = Value::new(&format!("[{}0]", "1234,".repeat(410))).unwrap();
+    let fields = Patch::Fields(vec![
+        ("a".into(), Some(value())),
+        ("b".into(), Some(large.clone())),
+    ]);
+    let changes = PatchPlan::default().changes(Some(&fields), write_id(133));
+    [Content::Value(large), Content::Patch(changes)].map(|content| {
+        let mut write = write_with_lives();
+        Arc::make_mut(&mut write.version).content = content;
+        write
+    })
+}
+
+#[test]
+fn the_hello_keeps_its_bytes_at_each_level() {
+    let offered = |level| VersionRange {
+        latest: FIXTURES.version,
+        ..VersionRange::SUPPORTED.at(level)
+    };
+    let hellos = [Level::Plain, Level::Mergeable, Level::Lives].map(offered);
+    FIXTURES.assert_hellos(hellos.map(link::hello_and_refusal).as_flattened());
+}
+
+#[test]
+fn the_new_frames_keep_their_bytes() {
+    let writes = large_writes().into_iter().chain([write_with_lives()]);
+    let batch = DetachedBatch {
+        writer: samples::writer(2),
+        previous_timestamp: at(140),
+        writes: writes.map(|it| DetachedWrite::of(&it, None)).collect(),
+    };
+    FIXTURES.assert_frames(&[
+        Frame::DetachedPush(batch),
+        Frame::Reads([7, u32::MAX].into()),
+    ]);
+}
+
+#[test]
+fn large_writes_keep_their_bytes() {
+    let [put, patch] = large_writes();
+    FIXTURES.assert_write_responses(&[Some(put), Some(patch), None]);
+}
+
+/// Another compressor may choose other bytes, so only their meaning is pinned.
+#[test]
+fn compressed_values_stay_readable() {
+    let messages = FIXTURES.messages("write-response-compressed").into_iter();
+    let writes = messages.map(|it| large_write::decode(&Bytes::from(it)).unwrap());
+    assert!(writes.eq(large_writes().map(Some)));
+}
+
+#[test]
+fn the_requests_for_open_pages_keep_their_bytes() {
+    let names = [
+        CellName::Field("a".into()),
+        CellName::Member("b".into()),
+        CellName::Increment("c".into()),
+        CellName::Total(write_id(141)),
+        CellName::Lease(Life::begun_by(write_id(142))),
+    ];
+    let starts = names.map(Some).into_iter().chain([None]);
+    let fragments = starts.map(|after| {
+        RepairQuery::Fragment(FragmentQuery {
+            id: 9_010,
+            key: key(),
+            after,
+        })
+    });
+    let ranges = vec![RequestedRange {
+        slots: samples::slots(),
+        clock: samples::vector_clock(),
+    }];
+    let requests = fragments
+        .chain([RepairQuery::PagedWrites { ranges, full: true }])
+        .map(|query| RepairRequest {
+            from: samples::identity(2),
+            number: 410,
+            page_bytes: None,
+            query,
+        });
+    FIXTURES.assert_call("join-request", &requests.collect::<Vec<_>>());
+    assert_shape::<RepairRequest>("join-request");
+}
+
+#[test]
+fn open_pages_and_fragments_keep_their_bytes() {
+    let fragment = |write, upto| RepairResponse::Fragment(Some(Fragment { write, upto }));
+    FIXTURES.assert_call(
+        "join-response",
+        &[
+            RepairResponse::OpenPage(
+                calls::repair_page(),
+                PageRest {
+                    id: 9_010,
+                    keys: vec![key()],
+                },
+            ),
+            fragment(
+                Some(write_with_lives()),
+                Some(CellName::Member("red".into())),
+            ),
+            fragment(None, None),
+            RepairResponse::Fragment(None),
+        ],
+    );
+    assert_shape::<RepairResponse>("join-response");
+}
+
+/// Asserts that `M` has the shape in `NAME.shape`, and that the messages of protocols 8 and 10 use
+/// every part of it.
+#[track_caller]
+fn assert_shape<M: DeserializeOwned>(name: &str) {
+    let messages = [Fixtures { version: 8 }, FIXTURES]
+        .map(|it| it.messages(name))
+        .concat();
+    let shape = Shape::of::<M>(messages.iter().map(|it| &it[1..]));
+    assert!(shape.gaps.is_empty(), "{name}.hex: {:#?}", shape.gaps);
+    let changes = shape.changes_since(&FIXTURES.read(&format!("{name}.shape")));
+    assert!(changes.is_empty(), "{name}.shape: {changes:#?}");
+}
