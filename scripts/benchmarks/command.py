@@ -3,10 +3,12 @@
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
+  large       CPU time for a PUT of 100 KB, and the traffic of a page between zones
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
   memory      memory of one server for a session with a TTL, a touched one, and a member of a set
+  small-keys  memory of one server for a counter, a small object or set, and a saved session
   pauses      the longest pause during background work on three million keys; one run
   eviction    hit rate of a cache with room for a fifth of the keys, beside Redis' allkeys-lru
   python      CPU time of a read in a Python program, beside redis-py
@@ -40,6 +42,7 @@ from . import (
     eviction,
     footprint,
     instructions,
+    large_values,
     machine,
     memory,
     page,
@@ -48,6 +51,7 @@ from . import (
     python_client,
     results,
     scale_out,
+    small_keys,
     visibility,
 )
 from .plan import Plan, progress
@@ -57,10 +61,12 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "batches": batches.measure,
     "patches": patches.measure,
+    "large": large_values.measure,
     "scale-out": scale_out.measure,
     "visibility": visibility.measure,
     "footprint": footprint.measure,
     "memory": memory.measure,
+    "small-keys": small_keys.measure,
     "pauses": pauses.measure,
     "eviction": eviction.measure,
     "python": python_client.measure_reads,

@@ -5,26 +5,30 @@ The counts show differences of a few percent, which the noise of CPU time hides.
 
 # mypy: allow-untyped-calls
 
+import json
 import re
 import subprocess
+import time
+from dataclasses import replace
 from pathlib import Path
 
-from local_cluster import Cluster
+from local_cluster import VALUE, Cluster
 
-from .load import Generator, Load
+from .footprint import SETTLE_SECONDS
+from .load import Generator, Load, chunks, write_batches
 from .plan import Plan
 from .results import GET_64, PUT_64, Run, Section, record
 from .subjects import BUILDS
 
 KEYS, SECONDS = 1_000, 10
-INCREMENT_64 = "increment, 64 connections"
+MANY_KEYS = 100_000
 
 
 def under_callgrind(program: Path) -> Cluster:
     """Three replicas, not yet started, with timeouts that suit their slow pace."""
     cluster = Cluster(program)
     for replica in cluster.replicas:
-        replica.command[:0] = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={replica.log}.calls"]
+        replica.command[:0] = ["valgrind", "--tool=callgrind", "--fair-sched=yes", "--instr-atstart=no", f"--callgrind-out-file={replica.log}.calls"]
         for setting in ("LINK_BREAK", "OUTAGE_LONG", "CALL_TIMEOUT", "SUSPICION"):
             replica.environment[f"CAUSET_{setting}_MS"] = "20000"
         # Callgrind would count each byte that `rep stosb` clears as an instruction.
@@ -33,15 +37,28 @@ def under_callgrind(program: Path) -> Cluster:
     return cluster
 
 
+def fill(cluster: Cluster, load: Load) -> None:
+    """Brings the keys into the state in which the load keeps them. Batches are far quicker than its requests."""
+    put = {"value": VALUE}
+    steps: dict[str | None, list[object]] = {None: [put], "increment": [{"increment": 1}], "touch": [put, {"expire": 3_600}]}
+    for step in steps[load.writes]:
+        writes = [f'{{"key":"{load.prefix}{number:016}",{json.dumps(step)[1:]}' for number in range(load.keys)]
+        write_batches(cluster.addresses[0], chunks(writes))
+    if load.keys == MANY_KEYS:
+        time.sleep(SETTLE_SECONDS)
+
+
 def count(cluster: Cluster, generator: Generator, load: Load) -> float:
     def control(flag: str) -> None:
         for replica in cluster.replicas:
             assert replica.process is not None
             subprocess.run(["callgrind_control", flag, str(replica.process.pid)], capture_output=True, check=True)
 
+    control("--instr=on")
     control("--zero")
     requests = generator.run(load).requests
     control("--dump")
+    control("--instr=off")
     total = 0
     for dump in Path(cluster.directory.name).glob("*.calls.*"):
         total += sum(map(int, re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)))
@@ -51,16 +68,18 @@ def count(cluster: Cluster, generator: Generator, load: Load) -> float:
 
 def against(plan: Plan, other: Path) -> Section:
     loads = {name: Load(SECONDS * plan.scale, is_read=name == GET_64, keys=KEYS) for name in (GET_64, PUT_64)}
-    loads[INCREMENT_64] = Load(SECONDS * plan.scale, keys=KEYS, prefix="sum-", writes="increment")
+    for kind in ("increment", "touch"):
+        loads[f"{kind} of one key"] = Load(SECONDS * plan.scale, keys=1, prefix=f"{kind[:3]}-", writes=kind)
+    for kind in ("increment", "touch"):
+        loads[f"{kind} among {MANY_KEYS:,}"] = replace(loads[f"{kind} of one key"], keys=MANY_KEYS)
 
     def measure_pass() -> Run:
         run: Run = {}
         for name, program in zip(BUILDS, (other, plan.causet)):
             with under_callgrind(program) as cluster:
                 generator = Generator(plan.causet, cluster.url())
-                generator.fill(loads[PUT_64])
-                generator.fill(loads[INCREMENT_64])
                 for column, load in loads.items():
+                    fill(cluster, load)
                     record(run, name, column, count(cluster, generator, load))
         return run
 

@@ -36,11 +36,13 @@ def set_adds(sets: int) -> Iterator[tuple[str, Sequence[str]]]:
         yield from ((f"set-{number}", some) for some in chunks(members, MEMBERS_IN_ADD))
 
 
-def causet_growth(plan: Plan, batches: Sequence[Sequence[str]]) -> int:
-    with subjects.causet(plan.causet, 1).start() as servers:
-        [address], [pid] = servers.addresses, servers.pids
+def causet_growth(plan: Plan, batches: Sequence[Sequence[str]], nodes: int = 1) -> int:
+    """Sends the batches to each of the nodes, and returns the growth of the first."""
+    with subjects.causet(plan.causet, nodes).start() as servers:
+        pid = servers.pids[0]
         empty = resident_bytes(pid)
-        write_batches(address, batches)
+        for address in servers.addresses:
+            write_batches(address, batches)
         time.sleep(SETTLE_SECONDS * plan.scale)
         return resident_bytes(pid) - empty
 

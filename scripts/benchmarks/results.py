@@ -39,7 +39,10 @@ class Section(TypedDict):
 
 Results = dict[str, Section]
 
-SECTIONS = "costs", "batches", "patches", "scale-out", "visibility", "footprint", "memory", "pauses", "eviction", "python", "django"
+SECTIONS = (
+    "costs", "batches", "patches", "large", "scale-out", "visibility", "footprint", "memory", "small-keys", "pauses", "eviction",
+    "python", "django",
+)
 
 
 def record(run: Run, subject: str, column: str, *values: float) -> None:
