@@ -138,6 +138,7 @@ impl Node {
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
             zones: BTreeMap::new(),
+            down_since: BTreeMap::new(),
         });
         // Create the contexts first, so that every actor can get edges to all the others.
         let causality = Context::<Causality>::new();

@@ -128,6 +128,8 @@ export interface BatchOptions extends CallOptions {
 export interface DeletePrefixOptions extends CallOptions {
   /** Works as with `delete`, and concerns only the keys that the replicas list. */
   force?: boolean | null;
+  /** Works as with `writeMany`. */
+  replicas?: number;
   /** Gets the number of deleted keys so far, after each batch. */
   onProgress?: (deleted: number) => void;
 }
@@ -309,7 +311,7 @@ export class Session {
   get metadata(): object[];
   /** The facts of the latest response besides its result. */
   get report(): Report;
-  /** True once a call has been served without a write that the session had seen. */
+  /** True once a call has been served without a write that is missing or lost. */
   get mayBeStale(): boolean;
   /** True once a write of this session, or of one that it has merged, has succeeded. */
   get hasWritten(): boolean;
@@ -367,7 +369,11 @@ export class Session {
   writeMany(writes: Iterable<Write>, options?: BatchOptions): Promise<WriteResult[]>;
   /** Returns the number of keys with a prefix. */
   count(options?: PrefixOptions): Promise<number>;
-  /** Deletes the keys with a prefix, and returns their number. Keys written meanwhile may remain. */
+  /**
+   * Deletes the keys with a prefix, and returns their number. Keys written meanwhile may remain.
+   * If the replicas lack a write that the session has seen, it deletes the keys that they have, and
+   * throws `Unsatisfied`.
+   */
   deletePrefix(prefix: string, options?: DeletePrefixOptions): Promise<number>;
   /** Returns a copy of the keys of a prefix, once it is complete. */
   mirror(options?: PrefixOptions): Promise<Mirror>;

@@ -1266,6 +1266,13 @@ class Failures {
     return timestamps.length > 0 ? Math.max(...timestamps) : null;
   }
 
+  /** The seconds for which the writers of all missing writes have been down, or 0. */
+  get downtime() {
+    const refusals = [...this.#responses.values()].filter(({ answer }) => answer.isUnsatisfied);
+    const times = refusals.map(({ answer }) => Number(answer.members["down-ms"]) / 1000 || 0);
+    return times.length > 0 ? Math.min(...times) : 0;
+  }
+
   /** @param {Peer} node */
   hasUntriedBesides(node) {
     return this.#nodes.some((other) => other !== node && !this.#said.has(other));
@@ -1446,6 +1453,82 @@ async function sleep(seconds, signal) {
 }
 
 // ------------------------------------------------------------------------------------------------
+// src/probes.js
+//
+// Finds out in the background whether nodes respond, so that no call has to wait for a frozen one.
+// ------------------------------------------------------------------------------------------------
+
+/** A node that has failed is tried last for this long. A silent one is then probed. */
+const REST = 30;
+/** A node of another region answers a probe within this time, also on a new connection. */
+const SCREEN_WAIT = 0.5;
+
+class Probes {
+  #silence;
+  /** @type {Map<Peer, Promise<void>>} */
+  #pending = new Map();
+
+  /** @param {number} silence A probe is abandoned after this silence. */
+  constructor(silence) {
+    this.#silence = silence;
+  }
+
+  /**
+   * Probes the nodes that have no probe yet. Each promise is fulfilled if its node responds.
+   * @param {Peer[]} nodes
+   */
+  start(nodes) {
+    const probe = (/** @type {Peer} */ node) => {
+      const result = this.#probe(node);
+      this.#pending.set(node, result);
+      result.catch(() => {}).then(() => this.#pending.delete(node));
+      return result;
+    };
+    return nodes.filter((node) => !this.#pending.has(node)).map(probe);
+  }
+
+  /**
+   * Probes the silent nodes whose rest is over. They go on resting until they respond.
+   * @param {Peer[]} nodes
+   */
+  revisit(nodes) {
+    const due = nodes.filter((node) => node.isSilent && node.restsUntil <= now());
+    for (const node of due) node.restsUntil = now() + REST;
+    this.start(due);
+  }
+
+  /**
+   * Marks as silent the nodes that have not responded lately, and do not respond in a moment.
+   * @param {Peer[]} nodes
+   */
+  async screen(nodes) {
+    const unproven = nodes.filter((node) => !node.isSilent && !node.hasRespondedLately);
+    if (unproven.length === 0) return;
+    this.start(unproven);
+    await awaitAtMost(SCREEN_WAIT, Promise.allSettled(unproven.map((it) => this.#pending.get(it))));
+    for (const node of unproven.filter((it) => !it.hasRespondedLately)) {
+      [node.restsUntil, node.isSilent] = [now() + REST, true];
+    }
+  }
+
+  /** @param {Peer} node */
+  async #probe(node) {
+    const step = this.#silence;
+    const limits = { step, deadline: now() + 2 * step, hasAlternative: false };
+    // A proxy may serve only the routes for keys, and refuse this one.
+    await node.ask({ method: "GET", path: "/health" }, limits);
+    if (node.isSilent) [node.restsUntil, node.isSilent] = [0, false];
+  }
+}
+
+/** @param {number} seconds @param {Promise<unknown>} promise Its outcome is ignored. */
+async function awaitAtMost(seconds, promise) {
+  const waiting = new AbortController();
+  await Promise.race([promise, sleep(seconds, waiting.signal)]).catch(() => {});
+  waiting.abort();
+}
+
+// ------------------------------------------------------------------------------------------------
 // src/outage.js
 //
 // Lets calls fail at once while no node responds.
@@ -1460,17 +1543,15 @@ const PROBE_WAIT = 0.1;
 
 class Outage {
   #nodes;
-  #silence;
+  #probes;
   #respondedAt = -Infinity;
   /** @type {string | null} The error of the call that began the outage. */
   #cause = null;
-  /** @type {Set<Peer>} */
-  #probed = new Set();
 
-  /** @param {Peer[]} nodes @param {number} silence A probe is abandoned after this silence. */
-  constructor(nodes, silence) {
+  /** @param {Peer[]} nodes @param {Probes} probes */
+  constructor(nodes, probes) {
     this.#nodes = nodes;
-    this.#silence = silence;
+    this.#probes = probes;
   }
 
   get hasBegun() {
@@ -1495,26 +1576,10 @@ class Outage {
    * @param {string} asked
    */
   async check(asked) {
-    const probes = this.#nodes.filter((it) => !this.#probed.has(it)).map((it) => this.#probe(it));
-    const waiting = new AbortController();
-    await Promise.race([Promise.any(probes), sleep(PROBE_WAIT, waiting.signal)]).catch(() => {});
-    waiting.abort();
+    const responded = Promise.any(this.#probes.start(this.#nodes)).then(() => this.end());
+    await awaitAtMost(PROBE_WAIT, responded);
     if (!this.hasBegun) return;
     throw new Unavailable(`${asked} was not done: no node has responded since ${this.#cause}`);
-  }
-
-  /** @param {Peer} node */
-  async #probe(node) {
-    this.#probed.add(node);
-    const step = this.#silence;
-    const limits = { step, deadline: now() + 2 * step, hasAlternative: false };
-    try {
-      // A proxy may serve only the routes for keys, and refuse this one.
-      await node.ask({ method: "GET", path: "/health" }, limits);
-      this.end();
-    } finally {
-      this.#probed.delete(node);
-    }
   }
 }
 
@@ -1822,6 +1887,10 @@ class Peer {
     this.#transport = transport;
   }
 
+  get hasRespondedLately() {
+    return now() - this.#respondedAt < CONNECTED_FOR;
+  }
+
   /**
    * Returns a response that a retry would not change. After a 401, which has no effect, sends the
    * request again if there is another access token to try.
@@ -1841,7 +1910,7 @@ class Peer {
    */
   async checkConnection(limits) {
     const isFailureClear = IS_NODE_JS && this.url.startsWith("http:");
-    if (isFailureClear || now() - this.#respondedAt < CONNECTED_FOR) return;
+    if (isFailureClear || this.hasRespondedLately) return;
     const patience = new Patience(limits);
     // Any response will do, even one that a page from another origin may not read.
     /** @type {RequestInit} */
@@ -2176,8 +2245,6 @@ const SILENCE = 2;
 const RETRY_MARGIN = 0.05;
 /** The margin for asking a node again with a write that must not be applied twice. */
 const ONCE_MARGIN = 0.5;
-/** A node that has failed is tried last for this long. */
-const REST = 30;
 /** The pause before all nodes are tried again. It doubles each time. */
 const PAUSE = 0.05;
 const PAUSE_MAX = 1;
@@ -2216,6 +2283,7 @@ class Cluster {
   #nodes;
   #transport;
   #outage;
+  #probes = new Probes(SILENCE);
 
   /**
    * @param {Iterable<string | URL>} addresses
@@ -2227,7 +2295,7 @@ class Cluster {
     const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
     this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
     this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
-    this.#outage = new Outage(this.#nodes, SILENCE);
+    this.#outage = new Outage(this.#nodes, this.#probes);
     this.deadline = deadline;
     if (urls.size === 0) throw new TypeError("a session needs at least one node");
     if (typeof deadline !== "number" || !(deadline > 0)) {
@@ -2268,7 +2336,7 @@ class Cluster {
     const routes = this.#nodes.map(() => new Route(this.#transport));
     const dueIn = () => operation.waiver?.dueIn(failures) ?? Infinity;
     for await (const node of this.#turns(ends, { signal, last, dueIn })) {
-      const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
+      const silent = this.#nodes.filter((it) => it.isSilent);
       if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
       /** @type {Limits} */
@@ -2295,6 +2363,8 @@ class Cluster {
       }
       if (!failures.denials.has(node)) node.restsUntil = now() + REST;
       if (failures.isFinal) throw failures.error();
+      // The member that is down may be one of the other nodes.
+      if (failsFast && failures.downtime > 0) await this.#probes.screen(this.#nodes);
     }
     const error = failures.error();
     this.#outage.suspect(error, began);
@@ -2314,16 +2384,16 @@ class Cluster {
   }
 
   /**
-   * Yields all nodes, again and again, until the time is over.
+   * Yields all nodes, again and again, until the time is over. At first, silent ones come last.
    * @param {{first: number, again: number}} ends The ends of the first round and of later ones.
    * @param {{signal?: AbortSignal, last?: Peer, dueIn: () => number}} options `dueIn` caps pauses.
    */
   async *#turns(ends, { signal, last, dueIn }) {
     let end = ends.first;
     for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
+      this.#probes.revisit(this.#nodes);
       const order = this.inOrder(last);
-      // This call finds out whether the node works again. Other calls avoid it meanwhile.
-      if (order[0].restsUntil) order[0].restsUntil = now() + REST;
+      if (pause === PAUSE) order.sort((a, b) => Number(a.isSilent) - Number(b.isSilent));
       for (const node of order) {
         if (now() >= end) return;
         yield node;
@@ -2440,7 +2510,7 @@ class BatchProgress {
 // ------------------------------------------------------------------------------------------------
 // src/options.js
 //
-// Refuses the options that a call does not have, because ignoring one would change its effect.
+// Refuses the options that a call does not have, because ignoring one could change its effect.
 // ------------------------------------------------------------------------------------------------
 
 const WRITE_OPTIONS = "ifUnchanged, replicas, signal";
@@ -2462,12 +2532,31 @@ const FORMS = {
   getMany: "getMany(keys, { signal })",
   writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
   count: "count({ prefix, signal })",
-  deletePrefix: "deletePrefix(prefix, { force, onProgress, signal })",
+  deletePrefix: "deletePrefix(prefix, { force, onProgress, replicas, signal })",
   list: `list({ atMost, ${PAGE_OPTIONS} })`,
   listPage: `listPage({ ${PAGE_OPTIONS} })`,
   watch: "watch({ prefix, values, cursor, onInterrupt, signal })",
   mirror: "mirror({ prefix, signal })",
   waitFor: "waitFor(condition, { signal })",
+};
+
+const OF_WRITES = ["id", "force", "ordered", ...PATCH_OPTIONS.split(", ")];
+const OF_QUERIES = [...OF_WRITES, "values", "reverse", "limit", "onInterrupt"];
+
+/**
+ * The options of related calls that a call ignores, so that a program can use one object for both.
+ * @type {Partial<Record<keyof FORMS, string[]>>}
+ */
+const HARMLESS = {
+  get: OF_WRITES,
+  getMany: OF_WRITES,
+  count: [...OF_QUERIES, "after", "atMost"],
+  list: OF_QUERIES,
+  listPage: OF_QUERIES,
+  watch: OF_QUERIES,
+  mirror: [...OF_QUERIES, "cursor"],
+  waitFor: [...OF_QUERIES, "prefix"],
+  deletePrefix: ["ordered", "values", "reverse"],
 };
 
 /**
@@ -2481,7 +2570,8 @@ function checkedOptions(call, options) {
   if ("version" in options && form.includes("ifUnchanged")) {
     throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
   }
-  const isStray = (/** @type {string} */ name) => !optionsIn(form).includes(name);
+  const isStray = (/** @type {string} */ name) =>
+    !optionsIn(form).includes(name) && !HARMLESS[call]?.includes(name);
   const stray = Object.keys(options).find(isStray);
   if (stray !== undefined) throw new TypeError(`there is no option ${stray}; write ${form}`);
   checkCount("replicas", options.replicas, 1);
@@ -2702,6 +2792,7 @@ class Turnstile {
 //
 // The call first tries every node, and waits for the session's `waitForMissing`. A session pays
 // that wait once: after a waiver, it does not wait again for any write that it had seen by then.
+// The time for which the writer has been down counts towards the wait.
 // ------------------------------------------------------------------------------------------------
 
 /** A node holds a request that asks it to wait for this long. */
@@ -2710,12 +2801,14 @@ const NODE_WAIT = 1;
 /** The state of one call. */
 class Waiver {
   #context;
+  #wait;
   #waitEnds;
   #hasAsked = false;
 
   /** @param {Context} context @param {number} wait */
   constructor(context, wait) {
     this.#context = context;
+    this.#wait = wait;
     this.#waitEnds = now() + wait;
   }
 
@@ -2742,9 +2835,9 @@ class Waiver {
   }
 
   /** @param {Failures} failures */
-  #waitLeft({ newestMissing }) {
+  #waitLeft({ newestMissing, downtime }) {
     const isKnown = newestMissing !== null && newestMissing <= this.#context.waivedUntil;
-    return isKnown ? 0 : Math.max(0, this.#waitEnds - now());
+    return isKnown ? 0 : Math.max(0, Math.min(this.#waitEnds - now(), this.#wait - downtime));
   }
 }
 
@@ -3316,7 +3409,7 @@ class Session {
   }
 
   get mayBeStale() {
-    return this.#context.hasWaived;
+    return this.#context.hasWaived || this.report.lost !== null;
   }
 
   get hasWritten() {
@@ -3463,19 +3556,24 @@ class Session {
 
   /** @param {string} prefix @param {import("./causet.js").DeletePrefixOptions} options */
   async deletePrefix(prefix, options = {}) {
-    const { force, onProgress, signal } = checkedOptions("deletePrefix", options);
+    const { force, onProgress, replicas, signal } = checkedOptions("deletePrefix", options);
     if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
-    let [deleted, after] = [0, ""];
+    let [deleted, after, isPartial] = [0, "", false];
     do {
-      const page = await this.listPage({ prefix, after, signal });
-      after = page.after ?? "";
-      if (page.items.length === 0) continue;
-      const deletes = page.items.map(({ key }) => ({ key, delete: true, force }));
-      const results = await this.writeMany(deletes, { ordered: false, signal });
+      const query = { prefix, limit: `${PAGE_MAX_KEYS}`, values: "false", after };
+      const { members } = await this.#list(query, signal);
+      after = members.after ?? "";
+      isPartial ||= "missing" in members;
+      if (members.keys.length === 0) continue;
+      const deletes = Array.from(members.keys, (key) => ({ key, delete: true, force }));
+      const results = await this.writeMany(deletes, { ordered: false, replicas, signal });
       deleted += results.filter(({ status }) => status === 200).length;
       onProgress?.(deleted);
     } while (after);
-    return deleted;
+    if (!isPartial) return deleted;
+    const outcome = `${deleted} keys were deleted, and others may return`;
+    const message = `the replicas lack a write of this session; ${outcome}`;
+    throw new Unsatisfied(message, { happened: "maybe" });
   }
 
   /** @param {import("./causet.js").ListOptions} options */

@@ -10,6 +10,8 @@ use crate::core::Millis;
 const GROWTH_PER_MS: u64 = 1 << 20;
 const INTERVAL_MIN_MS: Millis = 10;
 const INTERVAL_MAX_MS: Millis = 2_000;
+/// Repairs, the log and its replay may together hold so many copies of the largest value.
+const COPIES_OF_A_VALUE: u64 = 8;
 
 /// The strongest measure that a node takes. Each includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -53,6 +55,19 @@ impl MemoryPressure {
     }
 }
 
+/// Returns the stored bytes at which a node with this memory limit takes no more values.
+///
+/// Peers' writes can take a store beyond its own limit. Under a small memory limit, the last mark
+/// would then leave too little to send, persist or load the large values that the store has.
+pub fn store_ceiling(limit: u64, store_max_bytes: u64, body_max_bytes: u64) -> u64 {
+    // A larger body than the default must not leave less than a reshard may need.
+    let copies = body_max_bytes.min(limit / 32) * COPIES_OF_A_VALUE;
+    let ceiling = MemoryPressure::RefuseValues
+        .mark(limit)
+        .saturating_sub(copies);
+    ceiling.max(store_max_bytes.saturating_add(store_max_bytes / 8))
+}
+
 /// The latest measurement of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryUse {
@@ -93,6 +108,16 @@ impl MemoryUse {
         }
     }
 
+    /// Returns the state with the last measure in force if the store has reached its
+    /// [ceiling](store_ceiling).
+    #[must_use]
+    pub fn with_store(mut self, store_bytes: u64, ceiling: u64) -> Self {
+        if store_bytes >= ceiling {
+            self.pressure = MemoryPressure::RefuseValues;
+        }
+        self
+    }
+
     /// Returns the time until the next measurement.
     pub fn interval_ms(self) -> Millis {
         let room = MemoryPressure::EndExports
@@ -121,6 +146,22 @@ mod tests {
             memory.pressure as u8
         });
         assert_eq!(pressures, [0, 1, 2, 3, 4, 5, 5, 4, 4, 0]);
+    }
+
+    #[test]
+    fn a_store_beyond_its_limit_stops_where_copies_of_a_large_value_still_fit() {
+        let ceiling = |(store, body)| store_ceiling(3_200, store, body);
+        assert_eq!(
+            [(1_600, 1), (1_600, 100), (1_600, 900), (2_400, 100)].map(ceiling),
+            [2_872, 2_080, 2_080, 2_700]
+        );
+        let pressure = |bytes| {
+            MemoryUse::under(3_200)
+                .at(2_100)
+                .with_store(bytes, 2_080)
+                .pressure as u8
+        };
+        assert_eq!([2_079, 2_080].map(pressure), [0, 5]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::patch::PatchError;
-use crate::service::ServiceError;
+use crate::service::{NodeHandle, ServiceError};
 
 /// The reason why a request gets an error response. A variant's `String` becomes the `"detail"`
 /// field of the response.
@@ -114,6 +114,8 @@ pub(super) struct ErrorBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     missing: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    down_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     ahead_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     needed_bytes: Option<u64>,
@@ -148,7 +150,8 @@ impl ApiError {
         )
     }
 
-    pub(super) fn into_response(self) -> HttpResponse {
+    /// `node` is absent while the data directory is loading.
+    pub(super) fn into_response(self, node: Option<&NodeHandle>) -> HttpResponse {
         let (status, error) = self.status_and_text();
         let mut body = ErrorBody {
             error,
@@ -190,7 +193,14 @@ impl ApiError {
             }
             Self::MalformedCursor(error) => body.detail = Some(error.to_string()),
             Self::NoRoomForEvictable => body.evictable = Some(true),
-            Self::Service(error) => body.describe(error),
+            Self::Service(error) => {
+                if let ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. }) =
+                    &error
+                {
+                    body.down_ms = node.and_then(|node| node.downtime_ms(missing));
+                }
+                body.describe(error);
+            }
             Self::NoSuchRoute
             | Self::BodyBudgetExceeded
             | Self::BodyWithoutLength

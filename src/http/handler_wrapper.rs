@@ -30,6 +30,7 @@ use super::request::{self, Request};
 use super::route::Route;
 use super::state::{SharedState, Worker};
 use crate::metrics::Metrics;
+use crate::service::Router;
 
 /// After rejecting a body, the server reads and discards up to this many times the body size limit.
 /// Some clients read the response only after sending the whole body.
@@ -104,7 +105,7 @@ impl HandlerWrapper {
                 let started = Instant::now();
                 let (http, payload) = request.into_parts();
                 let result = this.call(handler, &http, payload, &worker).await;
-                let response = this.finish(result, &http, &worker.shared);
+                let response = this.finish(result, &http, &worker);
                 if let Some(router) = worker.router() {
                     let metrics = router.handle().metrics();
                     this.record(metrics, http.method(), response.status(), started.elapsed());
@@ -171,15 +172,17 @@ impl HandlerWrapper {
         &self,
         result: Result<HttpResponse, ApiError>,
         http: &HttpRequest,
-        shared: &SharedState,
+        worker: &Worker,
     ) -> HttpResponse {
+        let shared = &worker.shared;
         let error = result.as_ref().err();
         let is_body_unread = error.is_some_and(|error| {
             error.leaves_body_unread(body::is_declared(http.headers()) || has_undeclared_body(http))
         });
         let may_have_written =
             error.is_some_and(ApiError::may_have_applied) && !http.method().is_safe();
-        let mut response = result.unwrap_or_else(ApiError::into_response);
+        let mut response =
+            result.unwrap_or_else(|it| it.into_response(worker.router().map(Router::handle)));
         // Many HTTP libraries repeat a request automatically when they see this header.
         if response.status() == StatusCode::SERVICE_UNAVAILABLE && !may_have_written {
             response

@@ -14,7 +14,12 @@ use crate::service::NodeHandle;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs for as long as the node does. Returns at once if the system reports no resident memory.
-pub(super) async fn run(limit: u64, handle: NodeHandle, actors: [Edge<MemoryMeasured>; 2]) {
+pub(super) async fn run(
+    limit: u64,
+    store_ceiling: u64,
+    handle: NodeHandle,
+    actors: [Edge<MemoryMeasured>; 2],
+) {
     if anonymous_memory().is_none() {
         return;
     }
@@ -24,6 +29,8 @@ pub(super) async fn run(limit: u64, handle: NodeHandle, actors: [Edge<MemoryMeas
     loop {
         // The measurement needs a file descriptor, and can therefore fail for a moment.
         memory = memory.at(anonymous_memory().unwrap_or(memory.resident));
+        let store_bytes = handle.metrics().store_bytes.get().unsigned_abs();
+        memory = memory.with_store(store_bytes, store_ceiling);
         handle.metrics().memory_pressure.set(memory.pressure as i64);
         handle.running_exports().review(memory);
         for actor in &actors {
@@ -43,7 +50,9 @@ fn warn(memory: MemoryUse) {
         MemoryPressure::None | MemoryPressure::Defragment | MemoryPressure::EndExports => return,
         MemoryPressure::Evict => "any evictable keys go early",
         MemoryPressure::RefuseGrowth => "writes that enlarge the store get 507",
-        MemoryPressure::RefuseValues => "it takes no values from clients or peers",
+        MemoryPressure::RefuseValues => {
+            "it takes no values from clients or peers; delete keys or add memory"
+        }
     };
     let [resident, limit] = [memory.resident, memory.limit].map(|bytes| bytes >> 20);
     log::warn!("this node uses {resident} of its {limit} MiB of memory, so {measure}");

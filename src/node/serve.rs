@@ -23,6 +23,7 @@ use super::{Environment, Node, listener, memory_watch, own_address};
 use crate::config::Settings;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
+use crate::core::memory::store_ceiling;
 use crate::core::store::PAGE_KEY_BYTES_MAX;
 use crate::core::wire::forward::PART_ENTRIES_MAX_BYTES;
 use crate::core::wire::link::VersionRange;
@@ -127,8 +128,10 @@ pub async fn serve(
     let node = Rc::new(start_node(&settings, &budget, dialer, recovered));
     start_server_metrics(node.handle().metrics(), &settings, &budget, memory);
     if let Some(limit) = memory {
+        let limits = &settings.limits;
         actix_rt::spawn(memory_watch::run(
             limit,
+            store_ceiling(limit, limits.store_max_bytes, limits.body_max_bytes as u64),
             node.handle().clone(),
             node.memory_measured.clone(),
         ));

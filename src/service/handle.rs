@@ -23,6 +23,7 @@ use crate::core::sharding::routing::{Distance, Topology};
 use crate::core::wire;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::VersionRange;
+use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, RaiseLevel, ReadCatchUp,
     ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
@@ -141,6 +142,11 @@ impl NodeHandle {
     /// Returns the current shard map and the list of live nodes.
     pub fn topology(&self) -> Arc<Topology> {
         self.parts.topology.get()
+    }
+
+    /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
+    pub(crate) fn downtime_ms(&self, missing: &Dependencies) -> Option<u64> {
+        (self.topology()).downtime_ms(missing, self.parts.uptime.now())
     }
 
     /// Waits, without a time limit, until the topology satisfies `condition`.

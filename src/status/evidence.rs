@@ -148,10 +148,14 @@ fn lag(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot, lost: &[Address]) -
     let duration = format_duration(lag.seconds(cluster.now_ms));
     let address = replica.address;
     let keys = key_progress(cluster, replica);
+    let next = if replica.gauges.is_memory_short {
+        "it may need memory to catch up"
+    } else {
+        "it catches up by itself as fast as its links allow"
+    };
     Some(Finding::new(
         format!("{address}{keys} is {duration} behind {writers}"),
-        "it catches up by itself as fast as its links allow; until then, stop or replace no other \
-         replica of its shard",
+        format!("{next}; until then, stop or replace no other replica of its shard"),
     ))
 }
 

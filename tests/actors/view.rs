@@ -112,6 +112,7 @@ impl Fixture {
             round_trips_ms: std::collections::BTreeMap::new(),
             versions: std::collections::BTreeMap::new(),
             zones: std::collections::BTreeMap::new(),
+            down_since: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();
         let (announce_liveness, announcements) = probe();

@@ -6,6 +6,7 @@ import { Failure, Rejected } from "./attempt-errors.js";
 import { Failures } from "./failures.js";
 import { Outage } from "./outage.js";
 import { Peer } from "./peer.js";
+import { Probes, REST } from "./probes.js";
 import { Route } from "./route.js";
 import { now, sleep } from "./time.js";
 import { Transport } from "./transport.js";
@@ -20,8 +21,6 @@ export const SILENCE = 2;
 const RETRY_MARGIN = 0.05;
 /** The margin for asking a node again with a write that must not be applied twice. */
 const ONCE_MARGIN = 0.5;
-/** A node that has failed is tried last for this long. */
-export const REST = 30;
 /** The pause before all nodes are tried again. It doubles each time. */
 export const PAUSE = 0.05;
 export const PAUSE_MAX = 1;
@@ -60,6 +59,7 @@ export class Cluster {
   #nodes;
   #transport;
   #outage;
+  #probes = new Probes(SILENCE);
 
   /**
    * @param {Iterable<string | URL>} addresses
@@ -71,7 +71,7 @@ export class Cluster {
     const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
     this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
     this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
-    this.#outage = new Outage(this.#nodes, SILENCE);
+    this.#outage = new Outage(this.#nodes, this.#probes);
     this.deadline = deadline;
     if (urls.size === 0) throw new TypeError("a session needs at least one node");
     if (typeof deadline !== "number" || !(deadline > 0)) {
@@ -112,7 +112,7 @@ export class Cluster {
     const routes = this.#nodes.map(() => new Route(this.#transport));
     const dueIn = () => operation.waiver?.dueIn(failures) ?? Infinity;
     for await (const node of this.#turns(ends, { signal, last, dueIn })) {
-      const silent = this.#nodes.filter((it) => it.isSilent && it.restsUntil > now());
+      const silent = this.#nodes.filter((it) => it.isSilent);
       if (!failures.mayTry(node, silent)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
       /** @type {Limits} */
@@ -139,6 +139,8 @@ export class Cluster {
       }
       if (!failures.denials.has(node)) node.restsUntil = now() + REST;
       if (failures.isFinal) throw failures.error();
+      // The member that is down may be one of the other nodes.
+      if (failsFast && failures.downtime > 0) await this.#probes.screen(this.#nodes);
     }
     const error = failures.error();
     this.#outage.suspect(error, began);
@@ -158,16 +160,16 @@ export class Cluster {
   }
 
   /**
-   * Yields all nodes, again and again, until the time is over.
+   * Yields all nodes, again and again, until the time is over. At first, silent ones come last.
    * @param {{first: number, again: number}} ends The ends of the first round and of later ones.
    * @param {{signal?: AbortSignal, last?: Peer, dueIn: () => number}} options `dueIn` caps pauses.
    */
   async *#turns(ends, { signal, last, dueIn }) {
     let end = ends.first;
     for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
+      this.#probes.revisit(this.#nodes);
       const order = this.inOrder(last);
-      // This call finds out whether the node works again. Other calls avoid it meanwhile.
-      if (order[0].restsUntil) order[0].restsUntil = now() + REST;
+      if (pause === PAUSE) order.sort((a, b) => Number(a.isSilent) - Number(b.isSilent));
       for (const node of order) {
         if (now() >= end) return;
         yield node;

@@ -75,6 +75,13 @@ export class Failures {
     return timestamps.length > 0 ? Math.max(...timestamps) : null;
   }
 
+  /** The seconds for which the writers of all missing writes have been down, or 0. */
+  get downtime() {
+    const refusals = [...this.#responses.values()].filter(({ answer }) => answer.isUnsatisfied);
+    const times = refusals.map(({ answer }) => Number(answer.members["down-ms"]) / 1000 || 0);
+    return times.length > 0 ? Math.min(...times) : 0;
+  }
+
   /** @param {Peer} node */
   hasUntriedBesides(node) {
     return this.#nodes.some((other) => other !== node && !this.#said.has(other));

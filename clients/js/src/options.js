@@ -1,4 +1,4 @@
-// Refuses the options that a call does not have, because ignoring one would change its effect.
+// Refuses the options that a call does not have, because ignoring one could change its effect.
 
 import { isObject } from "./json.js";
 
@@ -21,12 +21,31 @@ const FORMS = {
   getMany: "getMany(keys, { signal })",
   writeMany: "writeMany([{ key, value, ifUnchanged, ttl }], { ordered, replicas, signal })",
   count: "count({ prefix, signal })",
-  deletePrefix: "deletePrefix(prefix, { force, onProgress, signal })",
+  deletePrefix: "deletePrefix(prefix, { force, onProgress, replicas, signal })",
   list: `list({ atMost, ${PAGE_OPTIONS} })`,
   listPage: `listPage({ ${PAGE_OPTIONS} })`,
   watch: "watch({ prefix, values, cursor, onInterrupt, signal })",
   mirror: "mirror({ prefix, signal })",
   waitFor: "waitFor(condition, { signal })",
+};
+
+const OF_WRITES = ["id", "force", "ordered", ...PATCH_OPTIONS.split(", ")];
+const OF_QUERIES = [...OF_WRITES, "values", "reverse", "limit", "onInterrupt"];
+
+/**
+ * The options of related calls that a call ignores, so that a program can use one object for both.
+ * @type {Partial<Record<keyof FORMS, string[]>>}
+ */
+const HARMLESS = {
+  get: OF_WRITES,
+  getMany: OF_WRITES,
+  count: [...OF_QUERIES, "after", "atMost"],
+  list: OF_QUERIES,
+  listPage: OF_QUERIES,
+  watch: OF_QUERIES,
+  mirror: [...OF_QUERIES, "cursor"],
+  waitFor: [...OF_QUERIES, "prefix"],
+  deletePrefix: ["ordered", "values", "reverse"],
 };
 
 /**
@@ -40,7 +59,8 @@ export function checkedOptions(call, options) {
   if ("version" in options && form.includes("ifUnchanged")) {
     throw new TypeError(`an entry is not an options object; pass it as ifUnchanged in ${form}`);
   }
-  const isStray = (/** @type {string} */ name) => !optionsIn(form).includes(name);
+  const isStray = (/** @type {string} */ name) =>
+    !optionsIn(form).includes(name) && !HARMLESS[call]?.includes(name);
   const stray = Object.keys(options).find(isStray);
   if (stray !== undefined) throw new TypeError(`there is no option ${stray}; write ${form}`);
   checkCount("replicas", options.replicas, 1);

@@ -5,26 +5,26 @@
 // probe in the background, and waits only a moment for it.
 
 import { Unavailable } from "./errors.js";
-import { now, sleep } from "./time.js";
+import { awaitAtMost } from "./probes.js";
+import { now } from "./time.js";
 
 /** @typedef {import("./peer.js").Peer} Peer */
+/** @typedef {import("./probes.js").Probes} Probes */
 
 /** A nearby node answers a probe within this time, so the first call after its return is served. */
 const PROBE_WAIT = 0.1;
 
 export class Outage {
   #nodes;
-  #silence;
+  #probes;
   #respondedAt = -Infinity;
   /** @type {string | null} The error of the call that began the outage. */
   #cause = null;
-  /** @type {Set<Peer>} */
-  #probed = new Set();
 
-  /** @param {Peer[]} nodes @param {number} silence A probe is abandoned after this silence. */
-  constructor(nodes, silence) {
+  /** @param {Peer[]} nodes @param {Probes} probes */
+  constructor(nodes, probes) {
     this.#nodes = nodes;
-    this.#silence = silence;
+    this.#probes = probes;
   }
 
   get hasBegun() {
@@ -49,25 +49,9 @@ export class Outage {
    * @param {string} asked
    */
   async check(asked) {
-    const probes = this.#nodes.filter((it) => !this.#probed.has(it)).map((it) => this.#probe(it));
-    const waiting = new AbortController();
-    await Promise.race([Promise.any(probes), sleep(PROBE_WAIT, waiting.signal)]).catch(() => {});
-    waiting.abort();
+    const responded = Promise.any(this.#probes.start(this.#nodes)).then(() => this.end());
+    await awaitAtMost(PROBE_WAIT, responded);
     if (!this.hasBegun) return;
     throw new Unavailable(`${asked} was not done: no node has responded since ${this.#cause}`);
-  }
-
-  /** @param {Peer} node */
-  async #probe(node) {
-    this.#probed.add(node);
-    const step = this.#silence;
-    const limits = { step, deadline: now() + 2 * step, hasAlternative: false };
-    try {
-      // A proxy may serve only the routes for keys, and refuse this one.
-      await node.ask({ method: "GET", path: "/health" }, limits);
-      this.end();
-    } finally {
-      this.#probed.delete(node);
-    }
   }
 }

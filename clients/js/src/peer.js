@@ -78,6 +78,10 @@ export class Peer {
     this.#transport = transport;
   }
 
+  get hasRespondedLately() {
+    return now() - this.#respondedAt < CONNECTED_FOR;
+  }
+
   /**
    * Returns a response that a retry would not change. After a 401, which has no effect, sends the
    * request again if there is another access token to try.
@@ -97,7 +101,7 @@ export class Peer {
    */
   async checkConnection(limits) {
     const isFailureClear = IS_NODE_JS && this.url.startsWith("http:");
-    if (isFailureClear || now() - this.#respondedAt < CONNECTED_FOR) return;
+    if (isFailureClear || this.hasRespondedLately) return;
     const patience = new Patience(limits);
     // Any response will do, even one that a page from another origin may not read.
     /** @type {RequestInit} */

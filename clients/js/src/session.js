@@ -6,7 +6,7 @@ import { BatchProgress } from "./batch-progress.js";
 import { expireField, forceField, patchOptionFields, statusOf, ttlField } from "./batch.js";
 import { Cluster } from "./cluster.js";
 import { Context } from "./context.js";
-import { CausetError, KeyChanged } from "./errors.js";
+import { CausetError, KeyChanged, Unsatisfied } from "./errors.js";
 import { decode, isObject, parts } from "./json.js";
 import { tokenOf, wellFormed, withContent } from "./json.js";
 import { Mirror } from "./mirror.js";
@@ -85,7 +85,7 @@ export class Session {
   }
 
   get mayBeStale() {
-    return this.#context.hasWaived;
+    return this.#context.hasWaived || this.report.lost !== null;
   }
 
   get hasWritten() {
@@ -232,19 +232,24 @@ export class Session {
 
   /** @param {string} prefix @param {import("../causet.js").DeletePrefixOptions} options */
   async deletePrefix(prefix, options = {}) {
-    const { force, onProgress, signal } = checkedOptions("deletePrefix", options);
+    const { force, onProgress, replicas, signal } = checkedOptions("deletePrefix", options);
     if (!wellFormed(prefix, "the prefix")) throw new TypeError("the prefix is empty");
-    let [deleted, after] = [0, ""];
+    let [deleted, after, isPartial] = [0, "", false];
     do {
-      const page = await this.listPage({ prefix, after, signal });
-      after = page.after ?? "";
-      if (page.items.length === 0) continue;
-      const deletes = page.items.map(({ key }) => ({ key, delete: true, force }));
-      const results = await this.writeMany(deletes, { ordered: false, signal });
+      const query = { prefix, limit: `${PAGE_MAX_KEYS}`, values: "false", after };
+      const { members } = await this.#list(query, signal);
+      after = members.after ?? "";
+      isPartial ||= "missing" in members;
+      if (members.keys.length === 0) continue;
+      const deletes = Array.from(members.keys, (key) => ({ key, delete: true, force }));
+      const results = await this.writeMany(deletes, { ordered: false, replicas, signal });
       deleted += results.filter(({ status }) => status === 200).length;
       onProgress?.(deleted);
     } while (after);
-    return deleted;
+    if (!isPartial) return deleted;
+    const outcome = `${deleted} keys were deleted, and others may return`;
+    const message = `the replicas lack a write of this session; ${outcome}`;
+    throw new Unsatisfied(message, { happened: "maybe" });
   }
 
   /** @param {import("../causet.js").ListOptions} options */

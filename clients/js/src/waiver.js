@@ -2,6 +2,7 @@
 //
 // The call first tries every node, and waits for the session's `waitForMissing`. A session pays
 // that wait once: after a waiver, it does not wait again for any write that it had seen by then.
+// The time for which the writer has been down counts towards the wait.
 
 import { now } from "./time.js";
 
@@ -15,12 +16,14 @@ const NODE_WAIT = 1;
 /** The state of one call. */
 export class Waiver {
   #context;
+  #wait;
   #waitEnds;
   #hasAsked = false;
 
   /** @param {Context} context @param {number} wait */
   constructor(context, wait) {
     this.#context = context;
+    this.#wait = wait;
     this.#waitEnds = now() + wait;
   }
 
@@ -47,8 +50,8 @@ export class Waiver {
   }
 
   /** @param {Failures} failures */
-  #waitLeft({ newestMissing }) {
+  #waitLeft({ newestMissing, downtime }) {
     const isKnown = newestMissing !== null && newestMissing <= this.#context.waivedUntil;
-    return isKnown ? 0 : Math.max(0, this.#waitEnds - now());
+    return isKnown ? 0 : Math.max(0, Math.min(this.#waitEnds - now(), this.#wait - downtime));
   }
 }

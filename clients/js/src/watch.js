@@ -2,10 +2,11 @@
 
 import { Needed } from "./attempt.js";
 import { withoutSuperseded } from "./backlog.js";
-import { PAUSE, PAUSE_MAX, REST } from "./cluster.js";
+import { PAUSE, PAUSE_MAX } from "./cluster.js";
 import { CausetError, Unavailable, Unsatisfied } from "./errors.js";
 import { decode, memberTexts, parseObject, tokenOf, wellFormed, withContent } from "./json.js";
 import { NodeChoice } from "./node-choice.js";
+import { REST } from "./probes.js";
 import { now, onAbort, sleep } from "./time.js";
 import { WatchMetadata } from "./watch-metadata.js";
 import { WatchSource } from "./watch-source.js";

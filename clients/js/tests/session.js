@@ -81,6 +81,28 @@ test("options that a write would ignore are refused with the right form", async 
   assert.deepEqual(requests, []);
 });
 
+test("a call accepts the harmless options of related calls", async (t) => {
+  const members = { value: 1, keys: [], values: [], count: 0, "causal-metadata": {} };
+  const { url, requests } = await pretender(t, (_, response) => {
+    response.writeHead(200, { "Causal-Metadata": "{}" }).end(JSON.stringify(members));
+  });
+  const session = new Session(url);
+  const options = { replicas: 2, signal: new AbortController().signal };
+  assert.equal((await session.get("k", options)).value, 1);
+  assert.doesNotMatch(requests[0].headers.prefer, /replicas/);
+  assert.equal(await session.deletePrefix("k", options), 0);
+  const query = { prefix: "k", after: "k1", limit: 5, values: true, reverse: true, ...options };
+  assert.deepEqual([(await session.listPage(query)).items, await session.count(query)], [[], 0]);
+});
+
+test("a lost write makes a session stale", async (t) => {
+  const members = { value: 1, lost: { "0/1": { far: 7 } }, "causal-metadata": {} };
+  const { url } = await pretender(t, (_, response) => response.end(JSON.stringify(members)));
+  const session = new Session(url);
+  await session.get("k");
+  assert.ok(session.mayBeStale);
+});
+
 test("every call refuses an option that it does not have", async (t) => {
   const { url, requests } = await pretender(t, served(1));
   const session = new Session(url);

@@ -223,7 +223,7 @@ for (const [kind, server] of Object.entries(KINDS)) {
     });
 
     test("only the first request waits for a missing write, unless it is strict", async () => {
-      let stamp = 7;
+      let [stamp, downtime] = [7, {}];
       const world = new VirtualWorld();
       const node = world.node(({ headers }, response) => {
         const [metadata, missing] = [seen("a", stamp), seen("a", stamp).clocks];
@@ -231,7 +231,7 @@ for (const [kind, server] of Object.entries(KINDS)) {
         const isWaived = headers.prefer?.includes("available");
         response.writeHead(isWaived ? 200 : 503, { "Retry-After": "1", "Causal-Metadata": "{}" });
         const members = isWaived ? { value: 1, "causal-metadata": metadata } : { error };
-        response.end(JSON.stringify({ ...members, missing }));
+        response.end(JSON.stringify({ ...members, missing, ...downtime }));
       });
       const jar = new Jar();
       const read = async (options, deadline = 60) => {
@@ -252,6 +252,9 @@ for (const [kind, server] of Object.entries(KINDS)) {
       stamp++;
       await read({ wait: 2 });
       assert.equal(waited(), 2000, "a later write gets a wait of its own");
+      [stamp, downtime] = [stamp + 1, { "down-ms": 15000 }];
+      await read({ wait: 5 });
+      assert.equal(waited(), 0, "the writer has been down for longer than the wait");
     });
   });
 }

@@ -9,7 +9,7 @@
 import { CookieNames } from "./cookie-names.js";
 import { canonical, fitted, parseCookies, savedOf } from "./cookie.js";
 import { signedText, sizeOf, unsignedValue } from "./cookie.js";
-import { invitesSharedCaching, madePrivate } from "./shared-caches.js";
+import { privateHeaders } from "./shared-caches.js";
 
 /** @typedef {import("../causet.js").Session} Session */
 /** @typedef {import("./cookie.js").Cookie} Cookie */
@@ -136,7 +136,7 @@ export class CookieSessions {
 
   /**
    * Returns null if the response needs no change. Otherwise `headers` takes the signature of
-   * `signed`, and returns the values of `Set-Cookie`. `cacheControl` replaces the response's own.
+   * `signed`, and returns the values of `Set-Cookie`. `replaced` has other headers to set.
    * @param {Visit} visit @param {boolean} isHttps
    * @param {(name: string) => string} header Returns a header of the response, or an empty text.
    */
@@ -148,8 +148,8 @@ export class CookieSessions {
       ? canonical(state.saved) !== canonical(before.saved)
       : namesMore(before, state);
     if (!hasWritten && !isNew && !session.report.lost) return null;
-    const isShared = invitesSharedCaching(header("cache-control"), header("expires"));
-    if (isShared && !hasWritten) return null;
+    const replaced = privateHeaders(header);
+    if (replaced.length > 0 && !hasWritten) return null;
     const { name, value } = hasWritten ? this.#issueWrite(visit, state) : this.#issue(visit, state);
     // A parallel response may have written under the name of one of the request's cookies.
     const kept = hasWritten ? [name] : [name, ...this.#names.ofWrites];
@@ -163,8 +163,7 @@ export class CookieSessions {
       const count = Math.max(1, room / `Set-Cookie: ${removals[0]}\r\n`.length);
       return [cookie, ...removals.slice(0, count)];
     };
-    const cacheControl = isShared ? madePrivate(header("cache-control")) : null;
-    return { signed: signedText(name, value), headers, cacheControl };
+    return { signed: signedText(name, value), headers, replaced };
   }
 
   /** @param {Visit} visit @param {State} state @param {string[]} taken */

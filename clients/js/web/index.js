@@ -34,13 +34,13 @@ export function causalMiddleware(options) {
     beforeHead(res, (responseHeader) => {
       const update = sessions.close(visit, isHttps, responseHeader);
       const signature = update ? sign(sessions.secrets[0], update.signed) : "";
-      return update && { cookies: update.headers(signature), cacheControl: update.cacheControl };
+      return update && { cookies: update.headers(signature), replaced: update.replaced };
     });
     next();
   };
 }
 
-/** @typedef {{cookies: string[], cacheControl: string | null}} Changes */
+/** @typedef {{cookies: string[], replaced: string[][]}} Changes */
 
 /**
  * Changes the headers at the last moment, so that the application cannot replace the cookies.
@@ -61,7 +61,7 @@ function beforeHead(res, decide) {
     for (const [name] of given) res.removeHeader(name);
     for (const [name, value] of given) res.appendHeader(name, value);
     res.setHeader("Set-Cookie", [res.getHeader("Set-Cookie") ?? [], changes.cookies].flat());
-    if (changes.cacheControl) res.setHeader("Cache-Control", changes.cacheControl);
+    for (const [name, value] of changes.replaced) res.setHeader(name, value);
     return res.writeHead(status, ...reason);
   };
 }
@@ -105,7 +105,7 @@ export function causalHandler(options, handler) {
     for (const cookie of update.headers(await signers[0](update.signed))) {
       copy.headers.append("Set-Cookie", cookie);
     }
-    if (update.cacheControl) copy.headers.set("Cache-Control", update.cacheControl);
+    for (const [name, value] of update.replaced) copy.headers.set(name, value);
     return copy;
   };
 }

@@ -3,8 +3,29 @@
 
 const DIRECTIVE = /([^\s,="]+)(?:\s*=\s*("[^"]*"|[^\s,]*))?/g;
 
+/** A CDN obeys these in place of `Cache-Control` (RFC 9213). */
+const TARGETED = [
+  "cdn-cache-control",
+  "cloudflare-cdn-cache-control",
+  "netlify-cdn-cache-control",
+  "vercel-cdn-cache-control",
+  "surrogate-control",
+];
+
+/**
+ * Returns the headers that would keep a response out of shared caches. There are none if it invites
+ * no such cache.
+ * @param {(name: string) => string} header @returns {string[][]} Pairs of a name and a value.
+ */
+export function privateHeaders(header) {
+  const cacheControl = header("cache-control");
+  const inviting = TARGETED.filter((name) => invitesSharedCaching(header(name), ""));
+  if (inviting.length === 0 && !invitesSharedCaching(cacheControl, header("expires"))) return [];
+  return [["Cache-Control", madePrivate(cacheControl)], ...inviting.map((it) => [it, "no-store"])];
+}
+
 /** @param {string} cacheControl @param {string} expires */
-export function invitesSharedCaching(cacheControl, expires) {
+function invitesSharedCaching(cacheControl, expires) {
   const found = [...cacheControl.toLowerCase().matchAll(DIRECTIVE)];
   // `private` with a list of fields leaves the rest of the response to a shared cache.
   if (found.some(([whole]) => ["private", "no-store"].includes(whole))) return false;
@@ -15,7 +36,7 @@ export function invitesSharedCaching(cacheControl, expires) {
 }
 
 /** @param {string} cacheControl */
-export function madePrivate(cacheControl) {
+function madePrivate(cacheControl) {
   const found = [...cacheControl.matchAll(DIRECTIVE)];
   const kept = found.filter(([, name]) => !/^(public|s-maxage|private)$/i.test(name));
   return ["private", ...kept.map(([whole]) => whole)].join(", ");

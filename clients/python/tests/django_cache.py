@@ -2,20 +2,25 @@
 
 import base64
 import contextlib
+import datetime
 import decimal
 import os
+import pathlib
 import pickle
 import socket
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import causet
+import django
 from causet.django import current_session
 from causet.django.cache import Cache
 from causet.django.sessions import SessionStore
 from django.core import checks
 from django.core.cache import cache
 from django.test import SimpleTestCase, modify_settings, override_settings
+from django_redis.cache import RedisCache
 
 BACKEND = "causet.django.cache.Cache"
 LONG = "x" * 60  # A key with this part is stored under its hash.
@@ -111,12 +116,68 @@ class MethodsOfDjangoRedis(SimpleTestCase):
         cases = {"?": "!*ab", "[a-b]": "ab", "[^a]": "!*b", "[!a]": "!a", "\\*": "*", "\\[a\\]": "[a]", "c*": ""}
         self.assertEqual({pattern: "".join(sorted(cache.keys(pattern))) for pattern in cases}, cases)
 
+    def test_a_pattern_downloads_no_large_value_twice_and_no_labelled_one_at_all(self):
+        def downloaded_by_delete(number):
+            with mock.patch("causet.node.judged", wraps=causet.node.judged) as responses:
+                self.assertEqual(cache.delete_pattern(f"{LONG}{number}"), 1)
+            return sum(len(call.args[2]) for call in responses.call_args_list)
+
+        page = "x" * 40_000
+        cache.set_many({f"{LONG}{number}": page for number in range(18)})
+        cache.set(f"{LONG}18", page)
+        cache.add(f"{LONG}19", page)
+        self.assertLess(downloaded_by_delete(0), len(page))
+        # Release 0.3.0 stores no label. The search writes its labels in a session of its own.
+        for number in (1, 2):
+            current_session().delete(cache._place(f"{LONG}{number}", None).label)
+        with mock.patch.object(current_session(), "another", current_session):
+            self.assertGreater(downloaded_by_delete(1), len(page))
+        self.assertLess(downloaded_by_delete(3), len(page))
+
+    def test_a_delete_of_many_keys_fails_after_its_work_if_a_write_of_the_user_is_missing(self):
+        def with_missing(request, head, text, judged=causet.node.judged):
+            answer = judged(request, head, text)
+            return answer._replace(members={**answer.members, "missing": {}}) if "keys" in answer.members else answer
+
+        for delete in (cache.clear, lambda: cache.delete_pattern("k*")):
+            with self.settings(CAUSET={"NODES": os.environ["NODES"]}), mock.patch("causet.node.judged", with_missing):
+                cache.set("key", 1)
+                self.assertRaisesMessage(causet.Unsatisfied, "others may return", delete)
+                self.assertIsNone(cache.get("key"))
+
+    def test_conditions_and_other_forms_of_a_timeout(self):
+        conditions = [{"xx": True}, {"nx": True}, {"nx": True}, {"xx": True}, {}]
+        self.assertEqual([cache.set("key", "a", **it) for it in conditions], [False, True, False, True, True])
+        self.assertEqual([cache.incr("count", 2, ignore_key_check=True) for _ in range(2)], [2, 4])
+        when = datetime.datetime.now().astimezone() + datetime.timedelta(seconds=5000)
+        for move, argument in [(cache.pexpire, 5e6), (cache.expire_at, when), (cache.pexpire_at, when.timestamp() * 1e3)]:
+            cache.persist("key")
+            self.assertTrue(move("key", argument) and 4.9e6 < cache.pttl("key") < 5.1e6)
+        self.assertEqual(cache.delete_many(["key", "count", "absent"]), 2)
+
+    def test_each_method_exists_or_says_why_it_does_not(self):
+        absent = [name for name in dir(RedisCache) if not name.startswith("_") and not hasattr(cache, name)]
+        self.assertIn("client", absent)
+        for name in absent:
+            self.assertRaisesMessage(NotImplementedError, f"has no {name}, because", getattr, cache, name)
+
     def test_there_is_no_lock(self):
         with self.assertRaisesMessage(NotImplementedError, "two sites could both get one"):
             cache.lock("key", timeout=1)
 
 
 class Options(SimpleTestCase):
+    def test_a_compressed_page_is_small_and_any_release_reads_it(self):
+        page = (pathlib.Path(django.__file__).parent / "views/templates/technical_500.html").read_text()
+        packing = Cache("", {"OPTIONS": {"COMPRESSOR": "django_redis.compressors.zlib.ZlibCompressor"}})
+        self.addCleanup(packing.clear)
+        for key in ("short", LONG):
+            packing.set(key, page)
+            stored = current_session().get(packing._key(key, None)).value
+            self.assertLess(len(stored) / len(page), 0.4)
+            self.assertNotIn(b"causet", base64.b64decode(stored))
+            self.assertEqual((pickle.loads(base64.b64decode(stored)), cache.get(key)), (page, page))
+
     def test_ignored_exceptions_make_an_outage_a_miss(self):
         with socket.socket() as closed:
             closed.bind(("127.0.0.1", 0))

@@ -11,6 +11,7 @@ from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
 from django.test import SimpleTestCase, override_settings
 from django.urls import path
 from django.utils.cache import patch_vary_headers
+from django.views.decorators.cache import cache_control, cache_page, never_cache
 
 MIDDLEWARE = ["causet.django.CausalMiddleware", "django.contrib.sessions.middleware.SessionMiddleware"]
 UPDATE = "django.middleware.cache.UpdateCacheMiddleware"
@@ -57,7 +58,9 @@ def stream(request):
 urlpatterns = [
     path("blocking", blocking_view),
     path("asynchronous", asynchronous_view),
-    path("cache", call_cache),
+    path("cache", never_cache(call_cache)),
+    path("public", cache_control(public=True)(call_cache)),
+    path("private", never_cache(cache_page(60)(lambda _request: HttpResponse()))),
     path("page", page),
     path("stream", stream),
 ]
@@ -114,11 +117,20 @@ class Cookie(SimpleTestCase):
         self.addCleanup(cache.clear)
         renders.clear()
 
-    def test_in_a_get_request_only_a_delete_or_an_increment_of_the_cache_sets_it(self):
+    def test_in_a_get_request_each_write_of_the_cache_sets_it(self):
+        cache.set("key", 1)
+        calls = {"get": 0, "has_key": 0, "touch": 1, "set&value=1": 1, "add&value=1": 0, "incr": 1, "delete": 1}
+        for call, count in {**calls, "get_or_set&value=1": 1}.items():
+            self.assertEqual(len(self.client_class().get(f"/cache?call={call}").cookies), count, call)
+
+    def test_for_a_shared_cache_only_a_delete_or_an_increment_of_the_cache_sets_it(self):
         cache.set("key", 1)
         calls = {"get": 0, "has_key": 0, "touch": 0, "set&value=1": 0, "add&value=1": 0, "incr": 1, "delete": 1}
         for call, count in calls.items():
-            self.assertEqual(len(self.client_class().get(f"/cache?call={call}").cookies), count, call)
+            self.assertEqual(len(self.client_class().get(f"/public?call={call}").cookies), count, call)
+
+    def test_the_page_cache_does_not_set_it_even_for_a_private_response(self):
+        self.assertEqual([len(self.client.get("/private").cookies) for _ in range(2)], [0, 0])
 
     def test_the_per_site_cache_renders_a_page_that_varies_by_cookie_once(self):
         for middleware in ([UPDATE, *MIDDLEWARE, FETCH], [MIDDLEWARE[0], UPDATE, MIDDLEWARE[1], FETCH]):

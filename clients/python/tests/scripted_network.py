@@ -74,6 +74,7 @@ class ScriptedNetwork:
         self._nodes = nodes
         self._peers: list[Peer] = []
         self._requests: list[dict[str, Any]] = []
+        self._postponed: list[Callable[[], object]] = []
         self._began_ns = self.now_ns = NS_PER_S
 
     @contextlib.contextmanager
@@ -81,7 +82,8 @@ class ScriptedNetwork:
         """Replaces the clock, and the system calls in which the blocking client waits."""
         replacements: dict[str, Callable[..., object]] = {
             "time.monotonic": lambda: self.now_ns / NS_PER_S,
-            "time.sleep": self.wait,
+            "time.sleep": self._sleep,
+            "causet.blocking.in_background": self._postpone,
             "socket.create_connection": self.connect,
             "causet.blocking.is_ready": self._await_socket,
         }
@@ -132,6 +134,16 @@ class ScriptedNetwork:
     @property
     def _elapsed_ms(self) -> int:
         return round((self.now_ns - self._began_ns) / NS_PER_MS)
+
+    def _postpone(self, _name: str, call: Callable[[], object]) -> None:
+        """A thread cannot follow virtual time, so its work runs during the next sleep."""
+        self._postponed.append(call)
+
+    def _sleep(self, seconds: float) -> None:
+        began_ns = self.now_ns
+        while self._postponed:
+            self._postponed.pop(0)()
+        self.wait(seconds - (self.now_ns - began_ns) / NS_PER_S)
 
     def _record(self, host: str, prefer: str | None) -> None:
         self._requests.append({"host": host, "ms": self._elapsed_ms, "prefer": prefer})

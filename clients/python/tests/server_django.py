@@ -1,9 +1,11 @@
 """The web server of tests/system/web/servers.rs, with Django. Each request extends the user's session."""
 
 import os
+import sys
 import time
 from unittest import mock
 
+import under_gunicorn
 from causet.django.sessions import SessionStore
 from django.conf import settings
 from django.core.cache import cache
@@ -46,6 +48,19 @@ def get(request):
     return {"value": entry and entry.value, "stale": request.causet.may_be_stale}
 
 
+def log_in_anew(request):
+    """Draws a new key, as `django.contrib.auth.login` does."""
+    request.session.cycle_key()
+    request.session["user"] = "ann"
+
+
+def peek(request):
+    """Reads the session without extending it."""
+    user = request.session.get("user")
+    request.session.save = lambda: None
+    return user
+
+
 def log_out(request):
     # `django.contrib.auth.logout` also reads the session first.
     request.session.get("user")
@@ -66,14 +81,19 @@ def expire_data(request):
 
 def call_cache(request):
     method, key, *values = request.GET["call"].split("/")
-    return getattr(cache, method)(key, *(int(it) if it.isdigit() else it for it in values))
+    try:
+        return getattr(cache, method)(key, *(int(it) if it.isdigit() else it for it in values))
+    except ValueError as error:
+        return str(error)
 
 
 def fail_login(_request):
     """Counts as django-axes does."""
-    if not cache.add("failures", 1, 600):
-        cache.incr("failures")
-        cache.touch("failures", 600)
+    if cache.add("failures", 1, 600):
+        return "added"
+    cache.incr("failures")
+    cache.touch("failures", 600)
+    return "incremented"
 
 
 ACTIONS = {
@@ -81,6 +101,8 @@ ACTIONS = {
     "get": get,
     "login": lambda request: request.session.update({"user": "ann"}),
     "me": lambda request: request.session.get("user"),
+    "login_anew": log_in_anew,
+    "peek": peek,
     "logout": log_out,
     "login_in_two_keys": log_in_with_two_keys,
     "set": lambda request: request.session.update(request.GET.dict()),
@@ -105,4 +127,7 @@ def view(request, action):
 
 urlpatterns = [path("cached", cache_page(600)(view), {"action": "get"}), path("<slug:action>", view)]
 
-run("127.0.0.1", int(os.environ["PORT"]), get_wsgi_application(), threading=True)
+if "--gunicorn" in sys.argv:
+    under_gunicorn.serve(get_wsgi_application(), os.environ["PORT"])
+else:
+    run("127.0.0.1", int(os.environ["PORT"]), get_wsgi_application(), threading=True)

@@ -50,6 +50,7 @@ class Jar(dict):
 
         async def send(message):
             sent.extend(value.decode() for name, value in message["headers"] if name == b"set-cookie")
+            self.headers = [(name.decode().lower(), it.decode()) for name, it in message["headers"]]
             self.cache_control = [it.decode() for name, it in message["headers"] if name.lower() == b"cache-control"]
 
         asyncio.run(middleware({**scope, "learns": learns, "jar": self}, None, send))
@@ -146,7 +147,7 @@ class Changes(unittest.TestCase):
     def test_a_response_for_a_shared_cache_has_no_cookie_or_becomes_private(self):
         middleware, jar = server(), Jar()
         for case in CACHING:
-            given = {name: case[name] for name in ("cache-control", "expires")}
+            given = {name: value for name, value in case.items() if name != "is_shared"}
             with self.subTest(given):
                 self.assertEqual(len(jar.send(middleware, seen("a"), given=given)), 0 if case["is_shared"] else 1)
                 self.assertEqual(jar.cache_control, [given["cache-control"]])
@@ -156,6 +157,11 @@ class Changes(unittest.TestCase):
                     self.assertRegex(written.lower(), "^private(?!.*(public|s-maxage|private))")
                 else:
                     self.assertEqual(written, given["cache-control"])
+
+    def test_a_response_that_has_written_withdraws_its_invitation_to_a_cdn(self):
+        jar = Jar()
+        jar.send(server(), Writes(seen("a")), given={"cdn-cache-control": "max-age=60"})
+        self.assertEqual([it for name, it in jar.headers if name == "cdn-cache-control"], ["no-store"])
 
     def test_an_exempt_path_reads_the_cookie_and_sets_none(self):
         exempt, jar = server(exempt=["/pa"]), Jar().visit(server(), seen("a"))

@@ -16,6 +16,7 @@ def seen(stamp):
 class Waiting(unittest.TestCase):
     def setUp(self):
         self.stamp = 7  # That of the write which the node lacks.
+        self.downtime = {}
         self.node = Pretender(self.answer)
         self.addCleanup(self.node.__exit__)
         self.cookie = ""
@@ -27,7 +28,8 @@ class Waiting(unittest.TestCase):
         missing = seen(self.stamp)["clocks"]
         if "available" in asked.headers.get("prefer", ""):
             return reply(200, value=1, missing=missing, v=seen(self.stamp))
-        return reply(503, "Retry-After: 1", error="Causal dependencies not satisfied; try again later", missing=missing)
+        error = "Causal dependencies not satisfied; try again later"
+        return reply(503, "Retry-After: 1", error=error, missing=missing, **self.downtime)
 
     def visit(self, deadline=60, **options):
         """Makes a read in a new request, and returns the preferences that it sent."""
@@ -51,6 +53,14 @@ class Waiting(unittest.TestCase):
         self.assertEqual(self.waited, 2)
         self.assertEqual(self.visit(wait=20), ["", "wait=1, available"])
         self.assertEqual(self.waited, 0)
+
+    def test_no_request_waits_for_a_writer_that_has_been_down_for_longer_than_the_wait(self):
+        self.downtime = {"down-ms": 15_000}
+        self.assertEqual((self.visit(wait=5), self.waited), (["", "wait=1, available"], 0))
+
+    def test_a_lost_write_makes_a_session_stale(self):
+        self.node.answer = lambda _: reply(200, value=1, lost=seen(7)["clocks"], v={"stamp": 7, "clocks": {}})
+        self.assertEqual(self.visit(), [""])
 
     def test_a_later_write_gets_a_wait_of_its_own(self):
         self.visit(wait=0)

@@ -95,6 +95,7 @@ impl Caller {
 
     /// Executes a job, with retries, within the deadline.
     pub(crate) async fn call<J: Job>(&self, job: &J) -> Result<J::Output, Error> {
+        self.cluster.probe_silent_nodes();
         let cluster = &*self.cluster;
         let deadline = Instant::now() + self.deadline;
         let mut failures = Failures::new(
@@ -107,7 +108,7 @@ impl Caller {
         };
         let mut needed = self.context().clone();
         let mut routes = vec![Route::default(); cluster.len()];
-        while let Some((node, not_before)) = cluster.next(|node| failures.may_try(node))
+        while let Some((node, not_before)) = cluster.next(|node| failures.is_next(node))
             && not_before + self.margin(job, &failures, node) < deadline
         {
             sleep_until(not_before).await;

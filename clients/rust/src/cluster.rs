@@ -1,8 +1,8 @@
 //! The nodes of a cluster, with the connection pools and failure records that sessions share.
 
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -17,6 +17,7 @@ use crate::lock::lock;
 use crate::nodes::{Address, NodeSelector};
 use crate::overrides::Overrides;
 use crate::patience::Limits;
+use crate::request::{IfMissing, address};
 use crate::request_failure::{Failure, FailureKind};
 use crate::tls::TlsConnector;
 
@@ -106,14 +107,44 @@ impl Cluster {
         *lock(&self.nodes[node].echoes) = Some(echoes);
     }
 
-    /// Returns for each node whether it has lately failed to respond.
+    /// True if the node has lately failed to respond.
+    fn is_silent(&self, node: usize) -> bool {
+        self.nodes[node].is_silent.load(Ordering::Relaxed)
+            && lock(&self.selector).is_avoided(node, Instant::now())
+    }
+
     pub(crate) fn silent_nodes(&self) -> Vec<bool> {
-        let selector = lock(&self.selector);
-        let now = Instant::now();
-        let is_silent = |(index, node): (usize, &Node)| {
-            node.is_silent.load(Ordering::Relaxed) && selector.is_avoided(index, now)
+        (0..self.len()).map(|node| self.is_silent(node)).collect()
+    }
+
+    /// Probes in the background each silent node that has been avoided for long enough. Calls go on
+    /// avoiding it until it responds.
+    pub(crate) fn probe_silent_nodes(self: &Arc<Self>) {
+        for (index, node) in self.nodes.iter().enumerate() {
+            if node.is_silent.load(Ordering::Relaxed)
+                && lock(&self.selector).avoid_again(index, Instant::now())
+            {
+                tokio::spawn(Arc::clone(self).probe(index));
+            }
+        }
+    }
+
+    async fn probe(self: Arc<Self>, node: usize) {
+        let step = self.attempt_timeout;
+        let limits = Limits {
+            step,
+            deadline: Instant::now() + 2 * step,
+            has_alternative: false,
         };
-        self.nodes.iter().enumerate().map(is_silent).collect()
+        let mut request = Request::default();
+        *request.uri_mut() = hyper::Uri::from_static("/health");
+        address(&mut request, self.address(node), step, IfMissing::Refuse);
+        let response = self.send_once(node, request, Duration::ZERO, limits).await;
+        // A proxy may serve only the routes for keys, and refuse this one.
+        if response.is_ok_and(|it| !it.status.is_server_error()) {
+            self.set_silent(node, false);
+            self.responded(node);
+        }
     }
 
     pub(crate) fn set_silent(&self, node: usize, is_silent: bool) {

@@ -15,8 +15,10 @@ pub(crate) struct Failures<'a> {
     write: Fate,
     nodes: Vec<NodeFailures>,
     timeouts: usize,
-    /// If the call may do without a dependency, whether each node was silent before the call.
-    silent_before: Option<Vec<bool>>,
+    /// For each node, whether it had lately failed to respond when the call began.
+    silent_before: Vec<bool>,
+    /// True if the call may do without a missing write.
+    may_waive: bool,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +99,8 @@ impl<'a> Failures<'a> {
             write: Fate::DidNotHappen,
             nodes: (0..cluster.len()).map(|_| <_>::default()).collect(),
             timeouts: 0,
-            silent_before: may_waive.then(|| cluster.silent_nodes()),
+            silent_before: cluster.silent_nodes(),
+            may_waive,
         }
     }
 
@@ -105,8 +108,15 @@ impl<'a> Failures<'a> {
         self.timeouts
     }
 
+    /// True if the call may try the node now. A silent node waits until the others have been tried.
+    pub(crate) fn is_next(&self, node: usize) -> bool {
+        let is_better =
+            |it: usize| !self.silent_before[it] && !self.has_tried(it) && self.may_try(it);
+        self.may_try(node) && !(self.silent_before[node] && (0..self.nodes.len()).any(is_better))
+    }
+
     /// False for every node once a write that must not be repeated may have been applied.
-    pub(crate) fn may_try(&self, node: usize) -> bool {
+    fn may_try(&self, node: usize) -> bool {
         let is_left = self.nodes[node].exclusion.is_none();
         is_left && !self.is_in_doubt() && !self.blames_credentials() && !self.skips(node)
     }
@@ -115,16 +125,18 @@ impl<'a> Failures<'a> {
     fn skips(&self, node: usize) -> bool {
         let failures = &self.nodes[node];
         let mut all = self.nodes.iter();
-        (self.silent_before.as_ref()).is_some_and(|silent| silent[node] || failures.was_unreachable)
+        self.may_waive
+            && (self.silent_before[node] || failures.was_unreachable)
             && failures.response.is_none()
             && all.any(|it| it.response.as_deref().is_some_and(is_unsatisfied))
     }
 
     /// A call waives a dependency only after it has tried every node that has lately responded.
     pub(crate) fn if_missing(&self) -> IfMissing {
-        let Some(silent) = &self.silent_before else {
+        if !self.may_waive {
             return IfMissing::Wait;
-        };
+        }
+        let silent = &self.silent_before;
         let tried = || self.nodes.iter().map(|it| it.describe().is_some());
         if tried().any(|it| it) && tried().zip(silent).all(|(tried, silent)| tried || *silent) {
             IfMissing::Waive

@@ -86,9 +86,9 @@
 //! writes are retried until the deadline. A write with `if_unchanged`, or an increment without an
 //! `id`, is retried only if the failed attempt is known to have had no effect.
 //!
-//! The client needs a tokio runtime of either flavor with I/O and time enabled. Only a mirror
-//! spawns a task. The client looks up host names on short-lived threads, which hold up neither a
-//! call's deadline nor the shutdown of the runtime.
+//! The client needs a tokio runtime of either flavor with I/O and time enabled. It spawns a task
+//! only for a mirror, and to probe a node that has not responded. The client looks up host names on
+//! short-lived threads, which hold up neither a call's deadline nor the shutdown of the runtime.
 
 #![forbid(unsafe_code)]
 

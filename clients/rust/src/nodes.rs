@@ -108,6 +108,15 @@ impl NodeSelector {
         self.0[node].is_some_and(|at| now < at + AVOIDED_FOR)
     }
 
+    /// Avoids a node again whose time of avoidance is over. Returns false for any other node.
+    pub(crate) fn avoid_again(&mut self, node: usize, now: Instant) -> bool {
+        let is_over = self.0[node].is_some() && !self.is_avoided(node, now);
+        if is_over {
+            self.failed(node, now);
+        }
+        is_over
+    }
+
     pub(crate) fn failed(&mut self, node: usize, now: Instant) {
         self.0[node] = Some(now);
     }

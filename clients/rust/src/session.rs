@@ -11,6 +11,7 @@ use crate::call::Caller;
 use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
+use crate::error::{Fate, UNSATISFIED};
 use crate::overrides::Overrides;
 use crate::patch::{Increment, Patch, fields_json, members_json};
 use crate::request::{Operation, OperationKind};
@@ -210,7 +211,9 @@ impl Session {
     /// number so far after each batch. Keys that are written meanwhile may remain.
     ///
     /// # Errors
-    /// [`Error::Input`] for an empty prefix, or the error of a list or a batch.
+    /// [`Error::Input`] for an empty prefix, or the error of a list or a batch. If the replicas lack
+    /// a write that the session has seen, it may be to one of these keys. The call then deletes the
+    /// others, and fails with an error that [is unsatisfied](Error::is_unsatisfied).
     pub async fn delete_prefix(
         &self,
         prefix: &str,
@@ -244,7 +247,11 @@ impl Session {
                 "the prefix is empty, which would delete all keys".to_owned(),
             ));
         }
-        let mut keys = self.list(prefix).page_size(BATCH_MAX);
+        // The report of this session could be that of a concurrent call.
+        let lister = self.another();
+        lister.merge(self);
+        let mut keys = lister.list(prefix).page_size(BATCH_MAX);
+        let mut is_partial = false;
         let mut deleted = 0;
         loop {
             let mut batch = self.batch().unordered();
@@ -257,6 +264,16 @@ impl Session {
                     batch = batch.force(force);
                 }
                 size += 1;
+                is_partial |= lister.report().missing.is_some();
+            }
+            self.merge(&lister);
+            if size == 0 && (is_partial || lister.report().missing.is_some()) {
+                return Err(Error::NoAnswer {
+                    write: Some(Fate::MayHaveHappened),
+                    said: vec![format!(
+                        "the list: 503 {UNSATISFIED}; {deleted} keys were deleted, and others may return"
+                    )],
+                });
             }
             if size == 0 {
                 return Ok(deleted);

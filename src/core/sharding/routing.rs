@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
+use crate::core::write::Dependencies;
 
 use super::map::ShardMap;
 
@@ -26,6 +29,9 @@ pub struct Topology {
     pub versions: BTreeMap<Address, u8>,
     /// The last known zone of each member, also of those that are down or away.
     pub zones: BTreeMap<Address, Zone>,
+    /// For each member that is down or away, this node's uptime when it went down, or 0 if this
+    /// node has no record of that.
+    pub down_since: BTreeMap<Address, Millis>,
 }
 
 /// The distance to a peer, measured as a round trip.
@@ -76,6 +82,19 @@ impl OwnerChoice {
 }
 
 impl Topology {
+    /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
+    /// A base may stem from any member that is down.
+    pub fn downtime_ms(&self, missing: &Dependencies, now: Millis) -> Option<Millis> {
+        let mut latest = None;
+        if missing.base > Timestamp::ZERO {
+            latest = Some(self.down_since.values().max()?);
+        }
+        for (writer, _) in missing.clock.iter() {
+            latest = latest.max(Some(self.down_since.get(&writer.member.address())?));
+        }
+        latest.map(|since| now.saturating_sub(*since))
+    }
+
     /// Returns the owners of `shard` that are in the view, sorted; `None` if the shard does not
     /// exist.
     pub fn members(&self, shard: ShardId) -> Option<Vec<Address>> {
@@ -139,7 +158,7 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::member;
+    use crate::core::testing::{member, write_id};
 
     fn addresses(numbers: &[u16]) -> Vec<Address> {
         numbers.iter().map(|n| member(*n).address()).collect()
@@ -155,6 +174,7 @@ mod tests {
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
             zones: BTreeMap::new(),
+            down_since: BTreeMap::new(),
         }
     }
 
@@ -167,6 +187,26 @@ mod tests {
 
     const S0: ShardId = ShardId(0);
     const S1: ShardId = ShardId(1);
+
+    #[test]
+    fn the_downtime_of_missing_writes_is_that_of_the_writer_that_went_down_last() {
+        let mut topology = topology(&[1, 2], &[]);
+        topology.down_since = addresses(&[3, 4]).into_iter().zip([100, 700]).collect();
+        let downtime = |writers: &[u16], base_ms| {
+            let mut missing = Dependencies {
+                base: Timestamp::from_ms(base_ms),
+                ..Dependencies::default()
+            };
+            for id in writers.iter().map(|it| write_id(*it, 9)) {
+                missing.clock.raise(id.writer, id.timestamp);
+            }
+            topology.downtime_ms(&missing, 1_000)
+        };
+        assert_eq!(downtime(&[3], 0), Some(900));
+        assert_eq!(downtime(&[3, 4], 0), Some(300));
+        assert_eq!(downtime(&[], 5), Some(300));
+        assert_eq!(downtime(&[2, 3], 0), None);
+    }
 
     #[test]
     fn the_members_of_a_shard_are_its_owners_in_the_view() {

@@ -54,6 +54,7 @@ mod tests {
             round_trips_ms: BTreeMap::new(),
             versions: BTreeMap::new(),
             zones: BTreeMap::new(),
+            down_since: BTreeMap::new(),
         };
         let mut store = Store::default();
         store.journal_mut().keep_running();

@@ -31,7 +31,9 @@ pub(crate) enum ExportError {
     ShardUnreachable(String, SourceRefusal),
     #[error("no replica of shard {0} can give a complete export: {1}; see causet status")]
     ShardBehind(String, SourceRefusal),
-    #[error("the export from {0} was interrupted: {1}")]
+    #[error(
+        "the export from {0} was interrupted: {1}; the node may have stopped or run short of memory, so export again"
+    )]
     Interrupted(Endpoint, RequestError),
     #[error("the shards changed during the export, so keys may be missing; export again")]
     Resharded,

@@ -10,6 +10,7 @@ use super::members::Members;
 use super::records::Record;
 use crate::core::id::Key;
 use crate::core::write::Value;
+use crate::core::write::patch::INITIAL_ID;
 use crate::encoding::{EncodingError, check_utf8};
 use crate::tools::export_format::{Marker, WARNINGS_MEMBER};
 
@@ -198,7 +199,12 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         ttl,
         is_value_omitted: members.get("value")?.is_none(),
         dropped: dropped.map(|name| members.describe(name)).collect(),
-        ids: ids.unwrap_or_default(),
+        // An older node exports this ID, whose amount would not count beside the PUT.
+        ids: ids
+            .into_iter()
+            .flatten()
+            .filter(|(id, _)| id != INITIAL_ID)
+            .collect(),
         unknown,
         export_warnings: export_warnings.unwrap_or_default(),
     })

@@ -29,6 +29,7 @@ fn a_client_is_served_without_a_missing_write_and_gets_it_when_it_returns() {
     let read = send_available(here, get("k", &seen)).expect_status(200);
     assert_eq!(read.json()["value"], 1);
     assert!(refusal.json()["missing"].is_object(), "{refusal:?}");
+    assert!(refusal.json()["down-ms"].is_u64(), "{refusal:?}");
     assert_eq!(read.json()["missing"], refusal.json()["missing"]);
     let list = Request::new("GET", "/kvs").header("Causal-Metadata", seen.text());
     let listed = send_available(here, list).expect_status(200);

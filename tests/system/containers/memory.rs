@@ -233,3 +233,36 @@ fn two_full_caches_become_one_shard_and_two_full_stores_do_not() {
     reshard(1).expect_status(507);
     assert_survival(&cluster);
 }
+
+#[test]
+#[ignore = "takes a minute"]
+fn two_full_stores_of_large_values_meet_and_restart_and_merge_once_keys_are_deleted() {
+    const VALUE_BYTES: usize = 7_000_000;
+    let Some((cluster, loader)) = start(2, &[DISK], "united") else {
+        return;
+    };
+    let at = |replica| Loader::at(cluster.published(replica));
+    cluster.kill(B);
+    let keys = loader.fill("a", VALUE_BYTES, 100);
+    cluster.freeze(A);
+    cluster.restart(B);
+    cluster.await_views(&[B]);
+    at(B).fill("b", VALUE_BYTES, 100);
+    cluster.thaw(A);
+    for replica in [A, B] {
+        await_check("the node takes no more values", || {
+            let pressure = at(replica).gauge("causet_memory_pressure");
+            (pressure == 5).then_some(()).ok_or(pressure.to_string())
+        });
+        cluster.kill(replica);
+        cluster.restart(replica);
+        cluster.await_full_views();
+    }
+    for replica in [A, B] {
+        at(replica).write(&joined(keys, |it| {
+            format!(r#"{{"key":"a{it}","delete":true,"force":true}}"#)
+        }));
+    }
+    assert_survival(&cluster);
+    assert_eq!(at(A).gauge("causet_keys"), keys);
+}

@@ -4,35 +4,16 @@
 
 use serde_json::{Value, json};
 
-use super::servers::{Middleware, Policy, Server, Visitor, two_sites};
-use crate::support::{Cluster, TIMEOUT, until};
-
-fn django_at_each_site(cluster: &Cluster) -> Option<[Server; 2]> {
-    let start = |site: usize| Server::start(&[Middleware::Django], &cluster[site], Policy::Brief);
-    Some([start(0)?.pop()?, start(1)?.pop()?])
-}
+use super::servers::{Server, Visitor, await_exchange, django_at_each_site, two_sites};
+use crate::support::TIMEOUT;
 
 /// Calls a method of the cache for a visitor without cookies. `call` is `METHOD/ARGUMENT/…`.
 fn cache(server: &Server, call: &str) -> Value {
     Visitor::default().call(server, "POST", &format!("/cache?call={call}"))
 }
 
-/// Returns a visitor who depends on all that both sites have written so far.
-fn witness(sites: &[Server; 2]) -> Visitor {
-    let mut witness = Visitor::default();
-    for server in sites {
-        witness.call(server, "POST", "/put?key=last&value=1");
-    }
-    for server in sites {
-        until(TIMEOUT, "the site has the writes of the other", || {
-            witness.clone().call(server, "GET", "/get?key=last")["stale"] == false
-        });
-    }
-    witness
-}
-
 #[test]
-fn at_a_distance_the_later_delete_wins_and_every_failed_login_counts() {
+fn at_a_distance_the_later_delete_wins_and_every_increment_counts() {
     let (cluster, _link) = two_sites();
     let Some(sites) = django_at_each_site(&cluster) else {
         return;
@@ -41,12 +22,12 @@ fn at_a_distance_the_later_delete_wins_and_every_failed_login_counts() {
         cache(&sites[0], &format!("set/{key}/old"));
         cache(&sites[1], &format!("delete/{key}"));
     }
-    for attempt in 0..60 {
-        Visitor::default().call(&sites[attempt % 2], "POST", "/fail");
-    }
-    witness(&sites);
+    let fail = |attempt: &usize| Visitor::default().call(&sites[attempt % 2], "POST", "/fail");
+    let increments = (0..60).filter(|it| fail(it) == "incremented").count();
+    assert!(increments >= 58, "each site adds the key at most once");
+    await_exchange(&sites);
     for server in &sites {
-        assert_eq!(cache(server, "get/failures"), 60);
+        assert_eq!(cache(server, "get/failures"), 1 + increments);
         assert_eq!(cache(server, "keys/[0-9]"), json!([]));
     }
 }
@@ -61,7 +42,7 @@ fn after_a_cut_logins_and_carts_return_and_revoked_sessions_do_not() {
     let [mut shopper, mut old] = [(); 2].map(|()| Visitor::default());
     shopper.call(here, "POST", "/login");
     old.call(here, "POST", "/login_in_two_keys");
-    witness(&sites);
+    await_exchange(&sites);
     link.partition();
     cluster.await_views(TIMEOUT, &[1], &[1]);
 
@@ -93,7 +74,7 @@ fn after_a_cut_logins_and_carts_return_and_revoked_sessions_do_not() {
 
     link.heal();
     cluster.await_links(TIMEOUT);
-    witness(&sites);
+    await_exchange(&sites);
     for server in &sites {
         for visitor in [&mut reader, &mut shopper, &mut old] {
             let session = visitor.call(server, "GET", "/session");
@@ -102,7 +83,44 @@ fn after_a_cut_logins_and_carts_return_and_revoked_sessions_do_not() {
         let expected = json!({"user": "ann", "cart": "soup", "theme": "dark"});
         assert_eq!(writer.call(server, "GET", "/session"), expected);
         assert_eq!(revoked.clone().call(server, "GET", "/session"), json!({}));
-        assert_eq!(cache(server, "get/failures"), 4);
+        // Both sites have added the first failure, which counts once.
+        assert_eq!(cache(server, "get/failures"), 3);
         assert_eq!(cache(server, "get/price"), 7);
+    }
+}
+
+#[test]
+fn a_cut_neither_doubles_a_cached_number_nor_shields_a_login_from_revocation() {
+    let (cluster, link) = two_sites();
+    let Some(sites) = django_at_each_site(&cluster) else {
+        return;
+    };
+    let [east, west] = &sites;
+    link.partition();
+    cluster.await_separation();
+    cache(east, "set/price/40");
+    cache(east, "add/setting/1");
+    cache(west, "add/setting/1");
+    cache(west, "get_or_set/price/40");
+    let mut ann = Visitor::default();
+    ann.call(east, "POST", "/login");
+    let key = ann.cookies["sessionid"].clone();
+    ann.call(west, "POST", "/set?theme=dark");
+    assert_eq!(ann.call(west, "GET", "/session"), json!({"theme": "dark"}));
+
+    link.heal();
+    cluster.await_links(TIMEOUT);
+    await_exchange(&sites);
+    assert_eq!(ann.call(west, "GET", "/me"), "ann");
+    Visitor::default().call(east, "POST", &format!("/revoke?key={key}"));
+    await_exchange(&sites);
+    for server in &sites {
+        let session = ann.clone().call(server, "GET", "/session");
+        let found = json!([
+            session,
+            cache(server, "get/price"),
+            cache(server, "get/setting")
+        ]);
+        assert_eq!(found, json!([{}, 40, 1]));
     }
 }

@@ -5,7 +5,9 @@
 mod board;
 mod cookies;
 mod django;
+mod django_histories;
 mod django_sites;
+mod lost_region;
 mod outage;
 mod servers;
 mod shared_caches;

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, MutableMapping, Sequence
 from typing import Any
 
+from .asgi_state import request_state
 from .base_session import BaseSession
 from .cookie_sessions import CookieSessions, Options, Secret, came_by_https
 
@@ -54,13 +55,9 @@ class CausalMiddleware:
         if scope["type"] not in ("http", "websocket"):
             await self.app(scope, receive, send)
             return
-        received = [*scope["headers"]]
+        # Outer middleware reads what the application adds to the scope, so the scope is not copied.
+        received = scope["headers"] = [*scope["headers"]]
         visit = self._sessions.open(header(received, "cookie"))
-        # A server may give all requests of a connection the same `state`.
-        scope = {**scope, "headers": received, "state": {**scope.get("state", {}), "causet": visit.session}}
-        if self._sessions.is_exempt(scope.get("path", "")):
-            await self.app(scope, receive, send)
-            return
 
         def is_https() -> bool:
             return scope.get("scheme") in ("https", "wss") or came_by_https(header(received, "x-forwarded-proto"))
@@ -69,14 +66,13 @@ class CausalMiddleware:
             if message["type"] in HEADS:
                 headers = [*(message.get("headers") or [])]
                 update = self._sessions.close(visit, is_https, lambda name: header(headers, name))
-                if update.cache_control:
-                    headers = [it for it in headers if it[0].lower() != b"cache-control"]
-                    headers.append((b"cache-control", update.cache_control.encode("latin-1")))
-                added = [(b"set-cookie", it.header().encode()) for it in update.cookies]
-                message = {**message, "headers": [*headers, *added]}
+                kept = [it for it in headers if it[0].lower().decode("latin-1") not in update.replaced]
+                added = [(name.encode(), value.encode("latin-1")) for name, value in update.headers()]
+                message = {**message, "headers": [*kept, *added]}
             await send(message)
 
-        await self.app(scope, receive, send_with_cookies)
+        with request_state(scope.get("state", {}), visit.session) as scope["state"]:
+            await self.app(scope, receive, send if self._sessions.is_exempt(scope.get("path", "")) else send_with_cookies)
 
 
 def header(headers: Headers, name: str) -> str:

@@ -60,8 +60,8 @@ class BaseSession:
 
     @property
     def may_be_stale(self) -> bool:
-        """True once a call has been served without a write that the session had seen. See `prefer_available`."""
-        return self._context.has_waived
+        """True once a call has been served without a write that the session had seen, and that is missing or lost."""
+        return self._context.has_waived or self.report.lost is not None
 
     def merge(self, other: BaseSession) -> None:
         """From now on this session is shown nothing older than what the other one has seen until now, either."""

@@ -14,7 +14,7 @@ from .attempt import BATCH_GET, BATCH_WRITE
 from .base_session import BaseSession
 from .batch import BatchProgress, WriteResult, status_of, version_of
 from .encoding import count, entry, entry_of, members_of, path, written
-from .errors import Error
+from .errors import Error, partly_deleted
 from .listing import PAGE, Pages
 from .patch import Incremented
 from .report import Written
@@ -211,7 +211,8 @@ class Calls(BaseSession):
         """Deletes the keys that begin with `prefix`, and returns their number. Keys written meanwhile may remain.
 
         `progress` gets the number so far after each batch. `force` is as with `delete`, and
-        concerns only the keys that the replicas list.
+        concerns only the keys that the replicas list. If they lack a write that the session has seen,
+        the call deletes the keys that they have, and raises `Unsatisfied`.
         """
         if not isinstance(prefix, str) or not prefix:
             raise ValueError(f"the prefix is a text that is not empty, not {prefix!r}")
@@ -222,4 +223,6 @@ class Calls(BaseSession):
                 deleted += sum(it.status == 200 for it in results)
                 if progress:
                     progress(deleted)
+        if pages.is_partial:
+            raise partly_deleted(prefix, deleted)
         return deleted

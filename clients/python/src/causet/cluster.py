@@ -12,6 +12,7 @@ from .failures import Failures
 from .node import Answer, Failure, Node
 from .outage import Outage
 from .patience import Limits, Missing
+from .probes import REST, Probes
 from .route import Route
 from .runtime import Runtime
 from .tls import HandshakeFailed
@@ -20,7 +21,6 @@ from .waiver import Waiver
 SILENCE = 2.0  # An attempt is abandoned after this many silent seconds; doubled whenever all nodes have timed out.
 RETRY_MARGIN = 0.05  # No retry starts this close to the deadline: it would only leave the outcome of a write unknown.
 ONCE_MARGIN = 0.5  # The margin for asking a node again with a write that must not be applied twice.
-REST = 30.0  # So many seconds a node that has failed is asked after all others.
 PAUSE = 0.05  # Before all are asked once more; doubled each time.
 PAUSE_MAX = 1.0
 
@@ -36,7 +36,8 @@ class Cluster:
         if not self._nodes:
             raise ValueError("a session needs at least one node")
         self._names = frozenset(node.name for node in self._nodes)
-        self._outage = Outage(self._nodes, runtime, SILENCE)
+        self._probes = Probes(runtime, SILENCE)
+        self._outage = Outage(self._nodes, self._probes)
 
     def close_idle(self) -> None:
         for node in self._nodes:
@@ -79,7 +80,7 @@ class Cluster:
         routes: Dict[str, Route] = {}
         pause = PAUSE
         while True:
-            for node in self._in_order(last):
+            for node in self._in_order(last, is_first_round=not routes):
                 if time.monotonic() >= last_start:
                     raise self._timed_out(failures, began)
                 if not (limits := self._limits(node, failures, ends, waiver)):
@@ -100,6 +101,8 @@ class Cluster:
                     return answer
                 if failures.is_final:
                     raise failures.error()
+                if fails_fast and failures.downtime_s:  # The member that is down may be one of the other nodes.
+                    await self._probes.screen(self._nodes)
             if operation.once:
                 last_start = min(last_start, ends - min(ONCE_MARGIN, deadline / 4))
             now = time.monotonic()
@@ -122,23 +125,20 @@ class Cluster:
         if waiver:
             # A call that can do without a write does not wait again for the nodes that had it.
             now = time.monotonic()
-            silent = {it.name for it in self._nodes if it.is_silent and it.rests_until > now}
+            silent = {it.name for it in self._nodes if it.is_silent}
             if node.name in silent and failures.is_unsatisfied and not failures.has_responded(node.name):
                 return None
             missing = waiver.wish(failures, silent, now)
         step = SILENCE * 2 ** min(failures.timeouts // len(self._nodes), 8)
         return Limits(step, ends, failures.has_untried_besides(node.name), missing)
 
-    def _in_order(self, last: Optional[Node]) -> List[Node]:
+    def _in_order(self, last: Optional[Node], is_first_round: bool) -> List[Node]:
         """As the user has put them, but for those that have failed lately: they come last, whoever failed first first."""
         if last is None and not any([node.rests_until for node in self._nodes]):
             return self._nodes
+        self._probes.revisit(self._nodes)
         now = time.monotonic()
-        order = sorted(self._nodes, key=lambda node: (max(node.rests_until, now), node is last))
-        if order[0].rests_until:
-            # This call finds out whether it works again. Meanwhile the others keep away from it.
-            order[0].rests_until = now + REST
-        return order
+        return sorted(self._nodes, key=lambda it: (is_first_round and it.is_silent, max(it.rests_until, now), it is last))
 
 
 def is_from_node(reason: Union[Failure, Rejected, Undeliverable, HandshakeFailed]) -> bool:

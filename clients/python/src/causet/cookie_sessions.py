@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 import threading
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple, TypeVar, Union
 
@@ -20,7 +20,7 @@ from .base_session import BaseSession
 from .context import Context, State
 from .cookie import Cookie, fitted, genuine_cookies, size_of
 from .cookie_names import CookieNames
-from .shared_caches import invites_shared_caching, made_private
+from .shared_caches import private_headers
 
 MAX_AGE_S = 10 * 24 * 3600  # By default, a cluster waits this long for a member that is down.
 # A proxy may limit the head of a response to 4 KiB. Later responses go on with the removals.
@@ -87,11 +87,14 @@ class SetCookie(NamedTuple):
 class Update(NamedTuple):
     """The changes to the headers of a response."""
 
-    cookies: Sequence[SetCookie] = ()
-    cache_control: str | None = None  # This replaces the response's own.
+    cookies: Sequence[SetCookie]
+    replaced: Mapping[str, str]  # By name in lower case.
+
+    def headers(self) -> list[tuple[str, str]]:
+        return [*self.replaced.items(), *(("set-cookie", it.header()) for it in self.cookies)]
 
 
-NO_UPDATE = Update()
+NO_UPDATE = Update((), {})
 
 
 class Visit(Generic[S]):
@@ -163,16 +166,15 @@ class CookieSessions(Generic[S]):
         has_written = context.has_written or (has_waived and has_waited_in_vain(visit.first_state(), context.state))
         if not (has_written or context.report.lost or self._has_read_more(visit)):
             return NO_UPDATE
-        cache_control, expires = header("cache-control"), header("expires")
-        is_shared = bool(cache_control or expires) and invites_shared_caching(cache_control, expires)
-        if is_shared and not has_written:
+        replaced = private_headers(header)
+        if replaced and not has_written:
             return NO_UPDATE
         state = context.state
         cookie = self._issue_write(visit, state) if has_written else self._issue(visit, state, False)
         # A parallel response may have written under the name of one of the request's cookies.
         covered = [it.name for it in visit.cookies if has_written or it.name not in self._names.of_writes]
         headers = self._headers(cookie, [name for name in covered if name != cookie.name], is_https)
-        return Update(headers, made_private(cache_control) if is_shared else None)
+        return Update(headers, replaced)
 
     def _has_read_more(self, visit: Visit[S]) -> bool:
         context = visit.session._context

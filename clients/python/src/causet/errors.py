@@ -155,3 +155,9 @@ class Undecodable(Error):
 
     def __str__(self) -> str:
         return f"the value of {self.key!r} cannot be decoded: {self.reason}"
+
+
+def partly_deleted(selection: str, deleted: int) -> Unsatisfied:
+    """Returns the error of a delete whose list of keys lacked a write that the session has seen."""
+    said = f"the replicas lack a write of this session; {deleted} keys were deleted, and others may return"
+    return Unsatisfied(f"the delete of {selection!r}", {"the list": said}, Happened.MAYBE)

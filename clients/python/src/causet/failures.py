@@ -68,6 +68,12 @@ class Failures:
         return max(map(newest_timestamp, lacking), default=None)
 
     @property
+    def downtime_s(self) -> float:
+        """The time for which the writers of all missing writes have been down, or 0."""
+        told = [answer.members.get("down-ms") for answer, _ in self._responses.values() if answer.is_unsatisfied]
+        return min((it / 1000 if type(it) is int else 0.0 for it in told), default=0.0)
+
+    @property
     def is_final(self) -> bool:
         return self._is_in_doubt or self._excluded == self._nodes or self._blames_credentials
 

@@ -21,12 +21,14 @@ Ask = Callable[[str, str], Awaitable[Answer]]
 class Pages:
     def __init__(self, ask: Ask, query: dict[str, Any]) -> None:
         self._ask = ask
+        self.is_partial = False  # Some page was served without a write that the session has seen.
         self._query: dict[str, Any] | None = query  # None after the last page.
 
     async def next(self) -> Answer | None:
         if self._query is None:
             return None
         answer = await self._ask("GET", "/kvs?" + urlencode(self._query, quote_via=quote))
+        self.is_partial |= "missing" in answer.members
         after = answer.members["after"]
         self._query = None if after is None else {**self._query, "after": after}
         return answer

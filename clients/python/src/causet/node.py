@@ -104,6 +104,7 @@ class Node:
         self._dialer = Dialer(self.host, self.port, runtime)
         self._authority = authority if authority.isascii() else f"{self.host.encode('idna').decode()}:{self.port}"
         self.rests_until = 0.0  # After a failure, by `time.monotonic`.
+        self.responded_at = float("-inf")
         self.is_silent = False  # Whether its latest attempt got no response.
         self.echoes: Optional[bool] = None  # Whether it echoed the latest `Causal-Metadata` header.
 
@@ -157,6 +158,7 @@ class Node:
             self._kept.append(connection)
         else:
             connection.socket.close()
+        self.responded_at = time.monotonic()
         return judged(request, head, text)
 
     def _kept_connection(self) -> Optional[Connection]:

@@ -4,9 +4,27 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Callable
 from email.utils import mktime_tz, parsedate_tz
 
 DIRECTIVE = re.compile(r'''(([^\s,="]+)(?:\s*=\s*("[^"]*"|[^\s,]*))?)''')
+# A CDN obeys these in place of `Cache-Control` (RFC 9213).
+TARGETED = (
+    "cdn-cache-control",
+    "cloudflare-cdn-cache-control",
+    "netlify-cdn-cache-control",
+    "vercel-cdn-cache-control",
+    "surrogate-control",
+)
+
+
+def private_headers(header: Callable[[str], str]) -> dict[str, str]:
+    """Returns the headers that would keep a response out of shared caches, or none if it invites no such cache."""
+    cache_control, expires = header("cache-control"), header("expires")
+    inviting = [name for name in TARGETED if (value := header(name)) and invites_shared_caching(value, "")]
+    if not inviting and not ((cache_control or expires) and invites_shared_caching(cache_control, expires)):
+        return {}
+    return {"cache-control": made_private(cache_control), **dict.fromkeys(inviting, "no-store")}
 
 
 def invites_shared_caching(cache_control: str, expires: str) -> bool:

@@ -1,7 +1,8 @@
 """Decides when a call that prefers availability does without a missing write. It does no I/O.
 
 The call first tries every node, and waits for `wait_s`. A session pays that wait once: after a
-waiver, it does not wait again for any write that it had seen by then.
+waiver, it does not wait again for any write that it had seen by then. The time for which the writer
+has been down counts towards the wait.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ class Waiver:
 
     def __init__(self, context: Context, wait_s: float, now: float) -> None:
         self._context = context
+        self._wait_s = wait_s
         self._wait_ends = now + wait_s
         self._has_asked = False
 
@@ -40,4 +42,4 @@ class Waiver:
     def _wait_left(self, failures: Failures, now: float) -> float:
         newest = failures.newest_missing
         is_known = newest is not None and newest <= self._context.waived_until
-        return 0.0 if is_known else max(0.0, self._wait_ends - now)
+        return 0.0 if is_known else max(0.0, min(self._wait_ends - now, self._wait_s - failures.downtime_s))

@@ -17,13 +17,14 @@ from typing import Any, final
 
 from .attempt import Needed
 from .backlog import Decoded, without_superseded
-from .cluster import PAUSE, PAUSE_MAX, REST
+from .cluster import PAUSE, PAUSE_MAX
 from .errors import Error, Undecodable
 from .event_parser import Message
 from .event_stream import StreamEnded
 from .events import Event, decode_event
 from .node import Node
 from .node_choice import NodeChoice
+from .probes import REST
 from .runtime import Task, complete
 from .watch_metadata import WatchMetadata
 from .watch_source import Closed, Connection, WatchSource

@@ -80,7 +80,12 @@ impl Membership {
         let zones = members
             .map(Member::address)
             .filter_map(|it| Some((it, self.zone_of(it)?.clone())));
+        let away = self.cluster.away_members().map(Member::address);
+        let away = away.filter(|it| !view.contains(it)).map(|it| (it, 0));
+        let down = self.known_peers();
+        let down = down.filter_map(|(at, peer)| Some((at, peer.down_since()?)));
         Topology {
+            down_since: away.chain(down).collect(),
             own_address: self.own_address,
             map: self.cluster.active_map().clone(),
             unreachable: view.iter().copied().filter(is_unreachable).collect(),

@@ -11,7 +11,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{CellContent, ValueType};
 use crate::core::write::life::Life;
-use crate::core::write::patch::{array_strings, object_fields};
+use crate::core::write::patch::{INITIAL_ID, array_strings, object_fields};
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
 /// How much of a key with cells a reader needs.
@@ -70,7 +70,17 @@ impl KeyCells {
         let groups = groups.map(|group| (group.live_until(), group.sums.amount));
         let all = groups.chain([(self.lives.term().live_until(), parts.base().amount)]);
         let live = all.filter_map(|(until, amount)| (now < until).then_some(amount));
-        live.fold(0, i128::saturating_add)
+        live.fold(-self.overridden_initial(parts, now), i128::saturating_add)
+    }
+
+    /// Returns the amount of a live initial value whose place a live version takes, or 0.
+    fn overridden_initial(&self, parts: &Parts, now: Timestamp) -> i128 {
+        if self.live_version(now).is_none() {
+            return 0;
+        }
+        let initial = parts.cells().get(NameRef::Increment(INITIAL_ID.as_bytes()));
+        let live = initial.filter(|cell| parts.is_live_at(now, &self.lives)(cell));
+        live.map_or(0, StoredCell::amount)
     }
 
     /// Returns the state of the key at `now`. `version` is the key's own, and `id` is any write
@@ -127,6 +137,7 @@ impl KeyCells {
     }
 
     /// Returns the `id` and the amount of each increment that has one and counts at `now`, by `id`.
+    /// An initial value is left out, because it would not count beside the PUT of an import.
     pub(in crate::core::store) fn increments_at(&self, now: Timestamp) -> Vec<(&str, i128)> {
         let (Some(parts), Some(lead)) = (&self.parts, self.lead(now)) else {
             return Vec::new();
@@ -137,6 +148,7 @@ impl KeyCells {
         let is_live = parts.is_live_at(now, &self.lives);
         let cells = parts.effective_cells();
         let cells = cells.filter(|it| matches!(it.name(), NameRef::Increment(_)) && is_live(it));
+        let cells = cells.filter(|cell| cell.label() != INITIAL_ID);
         cells.map(|cell| (cell.label(), cell.amount())).collect()
     }
 

@@ -131,7 +131,7 @@ fn described_errors() -> Vec<((u16, &'static str), &'static Value)> {
 }
 
 fn status_and_text(error: &ApiError) -> (u16, String) {
-    let status = error.clone().into_response().status();
+    let status = error.clone().into_response(None).status();
     (status.as_u16(), error.to_string())
 }
 
@@ -151,7 +151,7 @@ fn the_fields_and_headers_of_every_error_are_described() {
     let described = described_errors();
     for error in public_errors() {
         let (status, text) = status_and_text(&error);
-        let (head, body) = error.into_response().into_parts();
+        let (head, body) = error.into_response(None).into_parts();
         let body: Value = serde_json::from_slice(&body.try_into_bytes().unwrap()).unwrap();
         let headers = head.headers().keys();
         let headers = headers.filter(|name| ![CONTENT_TYPE, CACHE_CONTROL].contains(name));

@@ -179,3 +179,24 @@ fn a_force_that_is_no_boolean_or_has_no_delete_is_refused() {
         .expect_status(400);
     assert_value(&replica, "k", "1");
 }
+
+#[test]
+fn an_initial_value_counts_once_and_yields_to_a_concurrent_put() {
+    let create = |replica, key| {
+        let members = r#""increment":40,"id":"$initial","if-unchanged":null"#;
+        assert_eq!(patch(replica, key, members).json()["value"], 40);
+        patch(replica, key, r#""increment":1,"if-exists":true"#).expect_status(200);
+    };
+    let (cluster, proxy) = pair();
+    cut(&cluster, &proxy);
+    cluster[0].create("put", "10");
+    create(&cluster[0], "twice");
+    create(&cluster[1], "twice");
+    create(&cluster[1], "put");
+    heal(&cluster, &proxy);
+    for replica in cluster.iter() {
+        assert_value(replica, "twice", "42");
+        assert_value(replica, "put", "11");
+    }
+    assert_eq!(patch(&cluster[1], "put", INCREMENT).json()["value"], 12);
+}

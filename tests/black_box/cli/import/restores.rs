@@ -188,3 +188,18 @@ fn a_bulk_file_of_workers_kv_is_decoded_and_expires() {
         [false, true, true]
     );
 }
+
+#[test]
+fn a_counter_with_an_initial_value_is_restored_as_it_was_read() {
+    let [source, target] = [(); 2].map(|()| Replica::start());
+    source.create("put", "7");
+    for key in ["alone", "put"] {
+        patch(&source, key, r#""increment":40,"id":"$initial""#);
+        patch(&source, key, r#""increment":2,"id":"order""#);
+    }
+    import(&target, &[], export(&source)).expect_code(0);
+    let of_older_node = r#"{"key":"older","value":42,"ids":{"$initial":40,"order":2}}"#;
+    import(&target, &[], of_older_node).expect_code(0);
+    let expected = [("alone", "42"), ("older", "42"), ("put", "9")];
+    assert_eq!(contents(&target), pairs(&expected));
+}

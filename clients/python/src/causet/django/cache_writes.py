@@ -19,7 +19,7 @@ from .keys import BATCH_KEYS, as_ttl, erase
 
 BATCH_MAX_BYTES = 1 << 20
 NO_ROOM = (413, 507)
-ADD_ID = "add"  # Concurrent increments with one ID count once.
+INITIAL_ID = "$initial"  # Concurrent increments with this ID count once, and not at all beside a PUT.
 
 
 def is_declined(refusal: Refused) -> bool:
@@ -27,20 +27,24 @@ def is_declined(refusal: Refused) -> bool:
     return refusal.status == 413 or refusal.is_evictable
 
 
-def put_labels(session: Session, place: Place, value: Any, ttl: float | None) -> None:
-    for label in place.labels(value, ttl):
+def put_labels(session: Session, place: Place, encoded: int | str, ttl: float | None) -> None:
+    for label in place.labels(encoded, ttl):
         session.put(label.key, label.value, ttl=ttl)
 
 
-def store(session: Session, place: Place, value: Any, ttl: float | None) -> None:
+def store(session: Session, place: Place, value: Any, ttl: float | None) -> bool:
+    """Returns false if the value has no room."""
+    encoded = place.encode(value)
     try:
-        put_labels(session, place, value, ttl)
-        session.put(place.key, place.encode(value), ttl=ttl)
+        put_labels(session, place, encoded, ttl)
+        session.put(place.key, encoded, ttl=ttl)
     except Refused as refusal:
         if refusal.status in NO_ROOM:
-            erase(session, [place.key])
+            erase(session, place.keys)
         if not is_declined(refusal):
             raise
+        return False
+    return True
 
 
 def in_batches(puts: Iterable[Put]) -> Iterator[list[Put]]:
@@ -59,7 +63,8 @@ def in_batches(puts: Iterable[Put]) -> Iterator[list[Put]]:
 
 def store_many(session: Session, values: Iterable[tuple[Place, Any]], ttl: float | None) -> set[str]:
     """Returns the keys that the store has refused."""
-    puts = (put for at, value in values for put in (*at.labels(value, ttl), Put(at.key, at.encode(value), ttl)))
+    entries = ((at, at.encode(value)) for at, value in values)
+    puts = (put for at, encoded in entries for put in (*at.labels(encoded, ttl), Put(at.key, encoded, ttl)))
     refused: set[str] = set()
     try:
         for batch in in_batches(puts):
@@ -95,22 +100,21 @@ def read(session: Session, place: Place) -> Entry | None:
     return session.get_many(place.keys)[place.key]
 
 
-def add(session: Session, place: Place, value: Any, ttl: float | None, *, may_count: bool) -> bool:
+def add(session: Session, place: Place, value: Any, ttl: float | None) -> bool:
     """Returns false if the key exists, or has no room.
 
-    An integer is created by an increment, which erases no increments of another site. With
-    `may_count`, a 1 counts as the first of them, and two concurrent ones make 2.
+    An integer is created by an increment, which erases no increments of another site.
     """
     if has_value(entry := read(session, place)):
         return False
+    encoded = place.encode(value)
     try:
-        put_labels(session, place, value, ttl)
+        put_labels(session, place, encoded, ttl)
         with for_condition(session) as writer:
             if entry is None and is_counter(value) and config().has_touches():
-                once = None if may_count and value == 1 else ADD_ID
-                writer.increment(place.key, value, id=once, ttl=ttl, if_unchanged=None)
+                writer.increment(place.key, value, id=INITIAL_ID, ttl=ttl, if_unchanged=None)
             else:
-                writer.put(place.key, place.encode(value), ttl=ttl, if_unchanged=entry)
+                writer.put(place.key, encoded, ttl=ttl, if_unchanged=entry)
     except KeyChanged:
         return False
     except Refused as refusal:

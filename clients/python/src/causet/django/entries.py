@@ -4,17 +4,20 @@ An integer is stored as it is, so that `incr` is an increment, which merges with
 other value is pickled, and stored as Base64 text. Release 0.2.0 writes `null` before it deletes a key.
 
 A long key is stored under its hash. So that a pattern can find it, the key follows the pickle, where
-`pickle.loads` ignores it. An integer has no such room, and its key lies in a *label* beside it.
+`pickle.loads` ignores it. An integer has no such room, and a large value is too costly to
+download, so their keys lie in a *label* beside them.
+
+A compressed value is a pickle that decompresses itself, so every release can read it.
 """
 
 from __future__ import annotations
 
 import base64
 import pickle
-from collections.abc import Iterator
+import zlib
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ..session import Session
 from ..writes import Entry, Put
 from .keys import KEY_MAX_CHARS, digest
 
@@ -22,6 +25,8 @@ HASHED = "#"  # No readable key starts with this.
 LABEL = "="  # No hash ends with this.
 TRAILER = b"\x00key"  # No pickle ends with this.
 LENGTH_BYTES = 4
+UNLABELLED_MAX_CHARS = 1024
+COMPRESSED_MIN_BYTES = 200  # A smaller pickle does not make up for the calls that decompress it.
 
 
 def is_counter(value: Any) -> bool:
@@ -34,6 +39,23 @@ def has_value(entry: Entry | None) -> bool:
 
 def decode(entry: Entry) -> Any:
     return entry.value if isinstance(entry.value, int) else pickle.loads(base64.b64decode(entry.value))
+
+
+class Deferred:
+    """Its pickle loads as the result of a call."""
+
+    def __init__(self, function: Callable[[Any], Any], argument: Any) -> None:
+        self._call = function, (argument,)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._call
+
+
+def compressed(pickled: bytes) -> bytes:
+    if len(pickled) < COMPRESSED_MIN_BYTES:
+        return pickled
+    loader = Deferred(pickle.loads, Deferred(zlib.decompress, zlib.compress(pickled)))
+    return min(pickled, pickle.dumps(loader, pickle.HIGHEST_PROTOCOL), key=len)
 
 
 def to_bytes(text: str) -> bytes:
@@ -60,6 +82,7 @@ class Place(NamedTuple):
     made: str  # The result of Django's `make_key`.
     key: str  # The key in the store.
     label: str | None  # None unless `key` is a hash.
+    compresses: bool
 
     @property
     def keys(self) -> list[str]:
@@ -69,33 +92,17 @@ class Place(NamedTuple):
         if is_counter(value):
             return int(value)
         pickled = pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
+        pickled = compressed(pickled) if self.compresses else pickled
         return with_trailer(pickled, self.made) if self.label else base64.b64encode(pickled).decode()
 
-    def labels(self, value: Any, ttl: float | None) -> list[Put]:
+    def labels(self, encoded: int | str, ttl: float | None) -> list[Put]:
         """Returns the writes that must come before that of this value."""
-        return [Put(self.label, with_trailer(b"", self.made), ttl)] if self.label and is_counter(value) else []
+        is_needed = isinstance(encoded, int) or len(encoded) > UNLABELLED_MAX_CHARS
+        return [Put(self.label, with_trailer(b"", self.made), ttl)] if self.label and is_needed else []
 
 
-def place_of(prefix: str, made: str) -> Place:
+def place_of(prefix: str, made: str, compresses: bool = False) -> Place:
     if len(prefix + made) <= KEY_MAX_CHARS and made.isprintable() and not made.startswith(HASHED):
-        return Place(made, prefix + made, None)
+        return Place(made, prefix + made, None, compresses)
     key = prefix + HASHED + digest(made)
-    return Place(made, key, key + LABEL)
-
-
-def scan(session: Session, prefix: str, start: str) -> Iterator[tuple[str, str | None]]:
-    """Yields the stored key and Django's key of the entries that may begin with `start`.
-
-    Django's key is None for a hashed entry of release 0.2.0, and for an integer whose label was evicted.
-    """
-    if len(prefix + start) <= KEY_MAX_CHARS and start.isprintable():
-        readable = (key for key in session.list(prefix + start) if not key.startswith(prefix + HASHED))
-        yield from ((key, key[len(prefix) :]) for key in readable)
-    label: tuple[str, Any] = ("", None)
-    # In this order, a label comes directly before its integer.
-    for key, value in session.list(prefix + HASHED, values=True, reverse=True):
-        if key.endswith(LABEL):
-            label = key, value
-        elif value is not None:
-            is_labelled = isinstance(value, int) and label[0] == key + LABEL
-            yield key, made_key_in(label[1] if is_labelled else value)
+    return Place(made, key, key + LABEL, compresses)

@@ -77,7 +77,7 @@ def erase_by_placeholders(session: Session, keys: Sequence[str]) -> set[str]:
     `null`. The delete then wins over the missing write.
     """
     existing = read_all(session, keys)
-    if wanted := keys if session.may_be_stale else [*existing]:
+    if wanted := keys if session._context.has_waived else [*existing]:
         placeholders: list[Write] = [Put(key, None, ttl=60) for key in wanted if key not in existing]
         try:
             session.write_many([*placeholders, *map(Delete, wanted)], ordered=False)

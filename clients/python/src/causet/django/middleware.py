@@ -15,6 +15,7 @@ from django.utils.module_loading import import_string
 
 from ..cookie_sessions import Visit, came_by_https
 from ..session import Session
+from ..shared_caches import private_headers
 from .config import config
 from .scope import Scope, request_scope
 
@@ -88,6 +89,7 @@ class CausalMiddleware:
     def _close(
         self, response: HttpResponseBase, request: HttpRequest, visit: Visit[Session], scope: Scope
     ) -> HttpResponseBase:
+        scope.unanswered = None
         # Wrapping a file would keep the server from sending it with `sendfile`.
         if response.streaming and getattr(response, "file_to_stream", None) is None:
             stream = cast(Any, response)
@@ -102,9 +104,11 @@ class CausalMiddleware:
             text = response.headers.get(name, "")
             return f"{text}, public" if name == "cache-control" and self._will_be_cached(request, response) else text
 
+        if scope.cache_writes and (visit.session._context.has_written or not private_headers(header)):
+            visit.session.merge(scope.cache_writes)
         update = self._sessions.close(visit, is_https, header)
-        if update.cache_control:
-            response.headers["Cache-Control"] = update.cache_control
+        for name, value in update.replaced.items():
+            response.headers[name.title()] = value
         for it in update.cookies:
             same_site = cast(Any, it.same_site)
             response.set_cookie(

@@ -26,6 +26,7 @@ from .keys import BATCH_KEYS, as_ttl, digest, erase
 
 PREFIX = "django/session/"
 DATA = "/data"
+ANNEX = "/+"  # With `DATA`, the name still fits into the default limit on keys.
 ANCHOR_LIFETIME_S = 365 * 24 * 3600  # The least, without `SESSION_LIFETIME`.
 
 log = logging.getLogger("causet")
@@ -57,14 +58,18 @@ def read(session: Session, name: str) -> Stored | None:
 
 def create(session: Session, name: str, encoded: str, age: float) -> Stored:
     if config().has_touches():
-        created = round(time.time(), 3)
-        value = {"data": encoded if age > 0 else None, "created": created}
-        session.put(name, value, ttl=as_ttl(min(age, time_left(created))))
-        return Stored(encoded, created)
+        return put_whole(session, name, encoded, round(time.time(), 3), age)
     # The data comes first, so that `delete_orphans` never finds a new anchor alone.
     put_data(session, name, encoded, age)
     session.put(name, True, ttl=as_ttl(config().session_lifetime_s or max(age, ANCHOR_LIFETIME_S)))
     return Stored(encoded, None)
+
+
+def put_whole(session: Session, name: str, encoded: str, created: float, age: float) -> Stored:
+    """This takes far less room than a patch, but could undo a logout at another site."""
+    value = {"data": encoded if age > 0 else None, "created": created}
+    session.put(name, value, ttl=as_ttl(min(age, time_left(created))))
+    return Stored(encoded, created)
 
 
 def update(session: Session, name: str, stored: Stored, encoded: str | None, age: float) -> bool:
