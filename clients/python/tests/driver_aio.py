@@ -36,6 +36,7 @@ def virtual_loop(network):
 
     with (
         contextlib.closing(asyncio.SelectorEventLoop(VirtualSelector(network))) as loop,
+        mock.patch("time.sleep", lambda seconds: loop.run_until_complete(asyncio.sleep(seconds))),
         mock.patch("bridge.run", loop.run_until_complete),
         mock.patch("causet.aio.runtime.AsyncioRuntime.connect", connect),
     ):

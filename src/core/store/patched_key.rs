@@ -104,7 +104,7 @@ impl PatchedKey {
     pub(super) fn packed_len(&self) -> usize {
         match &self.form {
             Form::Working(_) => 0,
-            Form::Packed(packed) => packed.len,
+            Form::Packed(packed) => packed.len(),
         }
     }
 
@@ -126,7 +126,7 @@ impl PatchedKey {
     pub(super) fn len(&self) -> usize {
         match &self.form {
             Form::Working(cells) => cells.len(),
-            Form::Packed(packed) => packed.len,
+            Form::Packed(packed) => packed.len(),
         }
     }
 
@@ -134,7 +134,7 @@ impl PatchedKey {
     pub(super) fn newest(&self) -> Option<Timestamp> {
         match &self.form {
             Form::Working(cells) => cells.newest().map(|id| id.timestamp),
-            Form::Packed(packed) => Some(packed.newest),
+            Form::Packed(packed) => Some(packed.newest()),
         }
     }
 

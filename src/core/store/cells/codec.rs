@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::lives::Lives;
 use super::stored::{NameRef, StoredCell};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
@@ -39,7 +40,20 @@ enum PackedBasis {
     Patch,
 }
 
-/// The values that have occurred so far.
+/// The facts that the store needs without unpacking.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) len: usize,
+    pub(super) newest: Timestamp,
+}
+
+impl Header {
+    pub(super) fn split(bytes: &[u8]) -> (Self, &[u8]) {
+        postcard::take_from_bytes(bytes).expect("a packer has written it")
+    }
+}
+
+/// The values that have occurred so far, or that the key holds outside its bytes.
 struct Dictionary {
     times: Vec<Timestamp>,
     writers: Vec<Writer>,
@@ -47,13 +61,13 @@ struct Dictionary {
 }
 
 impl Dictionary {
-    fn new() -> Self {
+    fn new(header: Header, live_until: Timestamp, lives: &Lives) -> Self {
         let mut times = Vec::with_capacity(16);
-        times.extend([Timestamp::ZERO, Timestamp::MAX]);
+        times.extend([Timestamp::ZERO, Timestamp::MAX, header.newest, live_until]);
         Self {
             times,
-            writers: Vec::new(),
-            lives: Vec::new(),
+            writers: lives.version_id().iter().map(|id| id.writer).collect(),
+            lives: lives.version_life().into_iter().collect(),
         }
     }
 }
@@ -64,11 +78,13 @@ pub(super) struct Packer {
 }
 
 impl Packer {
-    pub(super) fn new() -> Self {
-        Self {
+    pub(super) fn new(header: Header, live_until: Timestamp, lives: &Lives) -> Self {
+        let mut packer = Self {
             bytes: Vec::with_capacity(256),
-            seen: Dictionary::new(),
-        }
+            seen: Dictionary::new(header, live_until, lives),
+        };
+        packer.put(&header);
+        packer
     }
 
     pub(super) fn finish(self) -> Box<[u8]> {
@@ -150,10 +166,11 @@ pub(super) struct Unpacker<'a> {
 }
 
 impl<'a> Unpacker<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(super) fn new(bytes: &'a [u8], live_until: Timestamp, lives: &Lives) -> Self {
+        let (header, bytes) = Header::split(bytes);
         Self {
             bytes,
-            seen: Dictionary::new(),
+            seen: Dictionary::new(header, live_until, lives),
         }
     }
 

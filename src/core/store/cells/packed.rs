@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::KeyCells;
 use super::causes::Causes;
-use super::codec::{Packer, Unpacker};
+use super::codec::{Header, Packer, Unpacker};
 use super::lives::Lives;
 use super::parts::Parts;
 use crate::core::clock::watermark::Watermark;
@@ -20,43 +20,56 @@ use crate::core::write::Content;
 pub(in crate::core::store) struct PackedCells {
     /// `None` without a version and leases.
     lives: Option<Box<Lives>>,
+    /// Begins with the [`Header`].
     parts: Box<[u8]>,
     deps: Causes,
     writes: Causes,
-    /// The timestamp of [`KeyCells::newest`].
-    pub(in crate::core::store) newest: Timestamp,
     /// A copy of [`KeyCells::live_until`].
     pub(in crate::core::store) live_until: Timestamp,
-    /// A copy of [`KeyCells::len`].
-    pub(in crate::core::store) len: usize,
 }
 
 impl PackedCells {
     /// Returns `None` unless the cells [are small](KeyCells::is_small).
     pub(in crate::core::store) fn of(cells: &KeyCells) -> Option<Self> {
         let parts = cells.parts.as_ref().filter(|parts| parts.is_small())?;
-        let mut packer = Packer::new();
+        let header = Header {
+            len: cells.len(),
+            newest: cells.newest()?.timestamp,
+        };
+        let live_until = cells.live_until();
+        let mut packer = Packer::new(header, live_until, &cells.lives);
         parts.pack(&mut packer);
         Some(Self {
             lives: (!cells.lives.is_empty()).then(|| Box::new(cells.lives.clone())),
             parts: packer.finish(),
             deps: cells.deps.clone(),
             writes: parts.writes.clone(),
-            newest: cells.newest()?.timestamp,
-            live_until: cells.live_until(),
-            len: cells.len(),
+            live_until,
         })
     }
 
     pub(in crate::core::store) fn unpack(&self) -> KeyCells {
         let lives = self.lives.as_deref().cloned().unwrap_or_default();
-        let mut parts = Parts::unpack(&mut Unpacker::new(&self.parts), &lives);
+        let mut parts = Parts::unpack(
+            &mut Unpacker::new(&self.parts, self.live_until, &lives),
+            &lives,
+        );
         parts.writes = self.writes.clone();
         KeyCells {
             lives,
             parts: Some(Arc::new(parts)),
             deps: self.deps.clone(),
         }
+    }
+
+    /// See [`KeyCells::len`].
+    pub(in crate::core::store) fn len(&self) -> usize {
+        Header::split(&self.parts).0.len
+    }
+
+    /// Returns the timestamp of [`KeyCells::newest`].
+    pub(in crate::core::store) fn newest(&self) -> Timestamp {
+        Header::split(&self.parts).0.newest
     }
 
     /// See [`KeyCells::prune`].
