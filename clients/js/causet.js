@@ -1270,7 +1270,8 @@ class Failures {
   get downtime() {
     const refusals = [...this.#responses.values()].filter(({ answer }) => answer.isUnsatisfied);
     const times = refusals.map(({ answer }) => Number(answer.members["down-ms"]) / 1000 || 0);
-    return times.length > 0 ? Math.min(...times) : 0;
+    // A node that has restarted knows only a part of that time.
+    return Math.max(0, ...times);
   }
 
   /** @param {Peer} node */

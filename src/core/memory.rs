@@ -57,14 +57,16 @@ impl MemoryPressure {
 
 /// Returns the stored bytes at which a node with this memory limit takes no more values.
 ///
-/// Peers' writes can take a store beyond its own limit. Under a small memory limit, the last mark
-/// would then leave too little to send, persist or load the large values that the store has.
+/// Peers' writes can take a store beyond its own limit. The last mark alone would then leave too
+/// little to send, persist or load the large values that the store has.
 pub fn store_ceiling(limit: u64, store_max_bytes: u64, body_max_bytes: u64) -> u64 {
     // A larger body than the default must not leave less than a reshard may need.
     let copies = body_max_bytes.min(limit / 32) * COPIES_OF_A_VALUE;
     let ceiling = MemoryPressure::RefuseValues
         .mark(limit)
         .saturating_sub(copies);
+    // A restart also reads whole segments of the log, which grow with the store.
+    let ceiling = ceiling.min(limit / 4 * 3);
     ceiling.max(store_max_bytes.saturating_add(store_max_bytes / 8))
 }
 
@@ -153,7 +155,7 @@ mod tests {
         let ceiling = |(store, body)| store_ceiling(3_200, store, body);
         assert_eq!(
             [(1_600, 1), (1_600, 100), (1_600, 900), (2_400, 100)].map(ceiling),
-            [2_872, 2_080, 2_080, 2_700]
+            [2_400, 2_080, 2_080, 2_700]
         );
         let pressure = |bytes| {
             MemoryUse::under(3_200)

@@ -6,6 +6,7 @@ const DIRECTIVE = /([^\s,="]+)(?:\s*=\s*("[^"]*"|[^\s,]*))?/g;
 /** A CDN obeys these in place of `Cache-Control` (RFC 9213). */
 const TARGETED = [
   "cdn-cache-control",
+  "akamai-cache-control",
   "cloudflare-cdn-cache-control",
   "netlify-cdn-cache-control",
   "vercel-cdn-cache-control",
@@ -21,7 +22,8 @@ export function privateHeaders(header) {
   const cacheControl = header("cache-control");
   const inviting = TARGETED.filter((name) => invitesSharedCaching(header(name), ""));
   if (inviting.length === 0 && !invitesSharedCaching(cacheControl, header("expires"))) return [];
-  return [["Cache-Control", madePrivate(cacheControl)], ...inviting.map((it) => [it, "no-store"])];
+  const unstored = inviting.map((name) => [name, madeUnstored(header(name))]);
+  return [["Cache-Control", madePrivate(cacheControl)], ...unstored];
 }
 
 /** @param {string} cacheControl @param {string} expires */
@@ -40,4 +42,14 @@ function madePrivate(cacheControl) {
   const found = [...cacheControl.matchAll(DIRECTIVE)];
   const kept = found.filter(([, name]) => !/^(public|s-maxage|private)$/i.test(name));
   return ["private", ...kept.map(([whole]) => whole)].join(", ");
+}
+
+/**
+ * Keeps the directives that do not concern storing, such as the one that turns on ESI.
+ * @param {string} directives
+ */
+function madeUnstored(directives) {
+  const found = [...directives.matchAll(DIRECTIVE)];
+  const kept = found.filter(([, name]) => !/^(public|s-maxage|max-age)$/i.test(name));
+  return ["no-store", ...kept.map(([whole]) => whole)].join(", ");
 }

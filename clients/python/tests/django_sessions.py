@@ -90,6 +90,18 @@ class MissingSessions(SimpleTestCase):
             session.cycle_key()
         self.assertEqual((SessionStore(session.session_key).load(), keys_of(before)), ({"theme": "dark"}, []))
 
+    def test_clearing_a_missing_session_ends_it(self):
+        for reads_first in (False, True):
+            before = self.change_in_a_cut(theme="dark")
+            with request(has_waived=True, waived_until=1):
+                session = SessionStore(self.key)
+                if reads_first:
+                    session.items()
+                session.clear()
+                session["new"] = 1
+                session.save()
+            self.assertEqual((SessionStore(session.session_key).load(), keys_of(before)), ({"new": 1}, []))
+
     def test_a_stand_in_of_release_0_3_0_keeps_waiting_and_is_merged(self):
         stand_in = SessionStore()
         stand_in["_causet_missing"] = PREFIX + digest(self.key)

@@ -162,6 +162,8 @@ class Changes(unittest.TestCase):
         jar = Jar()
         jar.send(server(), Writes(seen("a")), given={"cdn-cache-control": "max-age=60"})
         self.assertEqual([it for name, it in jar.headers if name == "cdn-cache-control"], ["no-store"])
+        jar.send(server(), Writes(seen("a")), given={"surrogate-control": 'max-age=60, content="ESI/1.0"'})
+        self.assertIn(("surrogate-control", 'no-store, content="ESI/1.0"'), jar.headers)
 
     def test_an_exempt_path_reads_the_cookie_and_sets_none(self):
         exempt, jar = server(exempt=["/pa"]), Jar().visit(server(), seen("a"))

@@ -224,7 +224,7 @@ fn two_full_caches_become_one_shard_and_two_full_stores_do_not() {
     };
     let reshard = |count: u8| {
         let request = Request::new("PUT", "/shard/reshard").json(&json!({"shard-count": count}));
-        cluster.request(B, &request)
+        http::request(cluster.published(B), &request).expect("the node responds")
     };
     loader.fill("cache", 20_000, 200);
     reshard(1).expect_status(200);

@@ -69,9 +69,9 @@ class Failures:
 
     @property
     def downtime_s(self) -> float:
-        """The time for which the writers of all missing writes have been down, or 0."""
+        """The time for which the writers of all missing writes have been down, or 0. A restarted node knows less."""
         told = [answer.members.get("down-ms") for answer, _ in self._responses.values() if answer.is_unsatisfied]
-        return min((it / 1000 if type(it) is int else 0.0 for it in told), default=0.0)
+        return max((it / 1000 if type(it) is int else 0.0 for it in told), default=0.0)
 
     @property
     def is_final(self) -> bool:

@@ -11,6 +11,7 @@ DIRECTIVE = re.compile(r'''(([^\s,="]+)(?:\s*=\s*("[^"]*"|[^\s,]*))?)''')
 # A CDN obeys these in place of `Cache-Control` (RFC 9213).
 TARGETED = (
     "cdn-cache-control",
+    "akamai-cache-control",
     "cloudflare-cdn-cache-control",
     "netlify-cdn-cache-control",
     "vercel-cdn-cache-control",
@@ -24,7 +25,7 @@ def private_headers(header: Callable[[str], str]) -> dict[str, str]:
     inviting = [name for name in TARGETED if (value := header(name)) and invites_shared_caching(value, "")]
     if not inviting and not ((cache_control or expires) and invites_shared_caching(cache_control, expires)):
         return {}
-    return {"cache-control": made_private(cache_control), **dict.fromkeys(inviting, "no-store")}
+    return {"cache-control": made_private(cache_control), **{it: made_unstored(header(it)) for it in inviting}}
 
 
 def invites_shared_caching(cache_control: str, expires: str) -> bool:
@@ -48,3 +49,10 @@ def made_private(cache_control: str) -> str:
     found = DIRECTIVE.findall(cache_control)
     kept = [whole for whole, name, _ in found if name.lower() not in ("public", "s-maxage", "private")]
     return ", ".join(["private", *kept])
+
+
+def made_unstored(directives: str) -> str:
+    """Keeps the directives that do not concern storing, such as the one that turns on ESI."""
+    found = DIRECTIVE.findall(directives)
+    kept = [whole for whole, name, _ in found if name.lower() not in ("public", "s-maxage", "max-age")]
+    return ", ".join(["no-store", *kept])

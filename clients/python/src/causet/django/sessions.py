@@ -37,6 +37,7 @@ class SessionStore(SessionBase):
     _loaded_key: str | None = None
     _stored: Stored | None = None  # The session, or its annex while it is missing.
     _is_missing = False
+    _is_cleared = False
     _awaited: str | None = None  # The missing session that this one stands in for.
     _merged: tuple[str, ...] = ()  # The names whose data the load has merged, and the next save deletes.
     _creator: object | None = None  # The request that has drawn the key.
@@ -60,21 +61,30 @@ class SessionStore(SessionBase):
             return {**self.decode(annex.encoded), **data}
         return data
 
+    def clear(self) -> None:
+        super().clear()
+        self._is_cleared = True
+
     def exists(self, session_key: str | None) -> bool:
         return bool(session_key and session_keys.read(current_session(), name_of(session_key)))
 
     def create(self) -> None:
         # This key is unused, and too random for another site to choose it meanwhile.
         self._session_key = self._get_new_session_key()  # type: ignore[attr-defined]
-        self._is_missing, self._creator = False, unanswered_request()
+        self._is_missing = self._is_cleared = False
+        self._creator = unanswered_request()
         self._create(self._get_session(no_load=True))  # type: ignore[attr-defined]
         self.modified = True
 
     def save(self, must_create: bool = False) -> None:
         # Loading drops the key of a session that does not exist.
         data = self._get_session(no_load=must_create)  # type: ignore[attr-defined]
+        if self._is_cleared and not (self._stored or must_create):
+            self.load()  # `clear` has skipped the load, which finds out whether the session is missing.
         if self.session_key is None:
             self.create()
+        elif self._is_cleared and (self._is_missing or self._awaited):
+            self.cycle_key()  # Only a delete keeps the missing values from returning.
         elif must_create:
             if self.exists(self.session_key):
                 raise CreateError
