@@ -17,6 +17,7 @@ use super::last_probe::LastProbe;
 use super::running_exports::RunningExports;
 use crate::config::Limits;
 use crate::core::id::Address;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::{Distance, Topology};
@@ -146,7 +147,10 @@ impl NodeHandle {
 
     /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
     pub(crate) fn downtime_ms(&self, missing: &Dependencies) -> Option<u64> {
-        (self.topology()).downtime_ms(missing, self.parts.uptime.now())
+        let writers = missing.clock.iter().map(|(writer, _)| writer.member);
+        // A base may stem from any member.
+        let has_base = missing.base > Timestamp::ZERO;
+        (self.topology()).downtime_ms(writers, has_base, self.parts.uptime.now())
     }
 
     /// Waits, without a time limit, until the topology satisfies `condition`.

@@ -1,8 +1,8 @@
 //! Decides from the members' reports whether their data fits into a planned shard map.
 //!
-//! The estimate assumes that the bytes of a shard are spread evenly over its slots. The new shard must
-//! fit into the store, without its evictable keys. Until the reshard ends, it must also fit into
-//! the memory beside the old shard, and the node can evict only keys of the old one.
+//! The estimate assumes that the bytes of a shard are spread evenly over its slots. The new shard
+//! must fit into the store, without its evictable keys. Until the reshard ends, it must also fit
+//! into the memory beside the old shard, and the node can evict only keys of the old one.
 
 use std::collections::BTreeMap;
 

@@ -211,9 +211,9 @@ impl Session {
     /// number so far after each batch. Keys that are written meanwhile may remain.
     ///
     /// # Errors
-    /// [`Error::Input`] for an empty prefix, or the error of a list or a batch. If the replicas lack
-    /// a write that the session has seen, it may be to one of these keys. The call then deletes the
-    /// others, and fails with an error that [is unsatisfied](Error::is_unsatisfied).
+    /// [`Error::Input`] for an empty prefix, or the error of a list or a batch. If the replicas
+    /// lack a write that the session has seen, the call deletes the keys that they have. It then
+    /// fails with an error that [is unsatisfied](Error::is_unsatisfied).
     pub async fn delete_prefix(
         &self,
         prefix: &str,

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::core::Millis;
-use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId, Zone};
-use crate::core::write::Dependencies;
 
 use super::map::ShardMap;
 
@@ -82,15 +80,20 @@ impl OwnerChoice {
 }
 
 impl Topology {
-    /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
-    /// A base may stem from any member that is down.
-    pub fn downtime_ms(&self, missing: &Dependencies, now: Millis) -> Option<Millis> {
+    /// Returns the time for which all `writers` have been down, or `None` if one is not.
+    /// With `or_any`, each member that is down counts as one of them.
+    pub fn downtime_ms(
+        &self,
+        writers: impl Iterator<Item = Member>,
+        or_any: bool,
+        now: Millis,
+    ) -> Option<Millis> {
         let mut latest = None;
-        if missing.base > Timestamp::ZERO {
+        if or_any {
             latest = Some(self.down_since.values().max()?);
         }
-        for (writer, _) in missing.clock.iter() {
-            latest = latest.max(Some(self.down_since.get(&writer.member.address())?));
+        for writer in writers {
+            latest = latest.max(Some(self.down_since.get(&writer.address())?));
         }
         latest.map(|since| now.saturating_sub(*since))
     }
@@ -158,7 +161,7 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{member, write_id};
+    use crate::core::testing::member;
 
     fn addresses(numbers: &[u16]) -> Vec<Address> {
         numbers.iter().map(|n| member(*n).address()).collect()
@@ -192,20 +195,13 @@ mod tests {
     fn the_downtime_of_missing_writes_is_that_of_the_writer_that_went_down_last() {
         let mut topology = topology(&[1, 2], &[]);
         topology.down_since = addresses(&[3, 4]).into_iter().zip([100, 700]).collect();
-        let downtime = |writers: &[u16], base_ms| {
-            let mut missing = Dependencies {
-                base: Timestamp::from_ms(base_ms),
-                ..Dependencies::default()
-            };
-            for id in writers.iter().map(|it| write_id(*it, 9)) {
-                missing.clock.raise(id.writer, id.timestamp);
-            }
-            topology.downtime_ms(&missing, 1_000)
+        let downtime = |writers: &[u16], or_any| {
+            topology.downtime_ms(writers.iter().copied().map(member), or_any, 1_000)
         };
-        assert_eq!(downtime(&[3], 0), Some(900));
-        assert_eq!(downtime(&[3, 4], 0), Some(300));
-        assert_eq!(downtime(&[], 5), Some(300));
-        assert_eq!(downtime(&[2, 3], 0), None);
+        assert_eq!(downtime(&[3], false), Some(900));
+        assert_eq!(downtime(&[3, 4], false), Some(300));
+        assert_eq!(downtime(&[], true), Some(300));
+        assert_eq!(downtime(&[2, 3], false), None);
     }
 
     #[test]
