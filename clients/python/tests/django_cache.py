@@ -116,24 +116,6 @@ class MethodsOfDjangoRedis(SimpleTestCase):
         cases = {"?": "!*ab", "[a-b]": "ab", "[^a]": "!*b", "[!a]": "!a", "\\*": "*", "\\[a\\]": "[a]", "c*": ""}
         self.assertEqual({pattern: "".join(sorted(cache.keys(pattern))) for pattern in cases}, cases)
 
-    def test_a_pattern_downloads_no_large_value_twice_and_no_labelled_one_at_all(self):
-        def downloaded_by_delete(number):
-            with mock.patch("causet.node.judged", wraps=causet.node.judged) as responses:
-                self.assertEqual(cache.delete_pattern(f"{LONG}{number}"), 1)
-            return sum(len(call.args[2]) for call in responses.call_args_list)
-
-        page = "x" * 40_000
-        cache.set_many({f"{LONG}{number}": page for number in range(18)})
-        cache.set(f"{LONG}18", page)
-        cache.add(f"{LONG}19", page)
-        self.assertLess(downloaded_by_delete(0), len(page))
-        # Release 0.3.0 stores no label. The search writes its labels in a session of its own.
-        for number in (1, 2):
-            current_session().delete(cache._place(f"{LONG}{number}", None).label)
-        with mock.patch.object(current_session(), "another", current_session):
-            self.assertGreater(downloaded_by_delete(1), len(page))
-        self.assertLess(downloaded_by_delete(3), len(page))
-
     def test_a_delete_of_many_keys_fails_after_its_work_if_a_write_of_the_user_is_missing(self):
         def with_missing(request, head, text, judged=causet.node.judged):
             answer = judged(request, head, text)
@@ -239,3 +221,28 @@ class Eviction(SimpleTestCase):
             sessions[-1].save()
         self.assertEqual([SessionStore(it.session_key).get("user") for it in sessions], [*range(200)])
         self.assertIn(len(cache.keys("page*")), range(10, 40))
+
+
+class Traffic(SimpleTestCase):
+    """Below level 3, a delete also reads the values that it deletes."""
+
+    def setUp(self):
+        self.addCleanup(cache.clear)
+
+    def test_a_pattern_downloads_no_large_value_twice_and_no_labelled_one_at_all(self):
+        def downloaded_by_delete(number):
+            with mock.patch("causet.node.judged", wraps=causet.node.judged) as responses:
+                self.assertEqual(cache.delete_pattern(f"{LONG}{number}"), 1)
+            return sum(len(call.args[2]) for call in responses.call_args_list)
+
+        page = "x" * 40_000
+        cache.set_many({f"{LONG}{number}": page for number in range(18)})
+        cache.set(f"{LONG}18", page)
+        cache.add(f"{LONG}19", page)
+        self.assertLess(downloaded_by_delete(0), len(page))
+        # Release 0.3.0 stores no label. The search writes its labels in a session of its own.
+        for number in (1, 2):
+            current_session().delete(cache._place(f"{LONG}{number}", None).label)
+        with mock.patch.object(current_session(), "another", current_session):
+            self.assertGreater(downloaded_by_delete(1), len(page))
+        self.assertLess(downloaded_by_delete(3), len(page))

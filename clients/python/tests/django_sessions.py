@@ -142,17 +142,6 @@ class Sessions(SimpleTestCase):
         call_command("clearsessions")
         self.assertEqual([*current_session().list(PREFIX)], expected)
 
-    def test_only_the_request_that_creates_a_session_saves_it_without_a_patch(self):
-        session, patches = SessionStore(), []
-        for step in (session.cycle_key, session.items):
-            with request() as causal, mock.patch.object(causal, "update_fields", wraps=causal.update_fields) as spy:
-                step()
-                session["saves"] = len(patches)
-                session.save()
-            self.assertEqual(SessionStore(session.session_key)["saves"], len(patches))
-            patches.append(spy.call_count)
-        self.assertEqual(patches, [0, 1])
-
     def test_a_save_in_the_creating_request_does_not_undo_a_logout(self):
         with request():
             session = logged_in()
@@ -184,3 +173,18 @@ class Sessions(SimpleTestCase):
             self.assertEqual(SessionStore(key).get("user"), "ann")
             with mock.patch("time.time", return_value=time.time() + 1001):
                 self.assertIsNone(SessionStore(key).get("user"))
+
+
+class Size(SimpleTestCase):
+    """Below level 3, no save is a patch."""
+
+    def test_only_the_request_that_creates_a_session_saves_it_without_a_patch(self):
+        session, patches = SessionStore(), []
+        for step in (session.cycle_key, session.items):
+            with request() as causal, mock.patch.object(causal, "update_fields", wraps=causal.update_fields) as spy:
+                step()
+                session["saves"] = len(patches)
+                session.save()
+            self.assertEqual(SessionStore(session.session_key)["saves"], len(patches))
+            patches.append(spy.call_count)
+        self.assertEqual(patches, [0, 1])

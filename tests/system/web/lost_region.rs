@@ -1,9 +1,10 @@
 //! Django under gunicorn, while its users move over from a region that is lost.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::servers::{Server, Visitor, two_sites};
+use crate::support::waiting::now;
 use crate::support::{Metadata, TIMEOUT, until};
 
 const USERS: usize = 100;
@@ -54,7 +55,7 @@ fn no_request_fails_and_none_waits_for_a_region_that_has_been_down_for_longer_th
         .expect_status(200);
     // Each user takes along a write that the other region lacks.
     link.partition();
-    let lost_at = Instant::now();
+    let lost_at = now();
     for user in &mut users {
         user.call(&east, "POST", "/put?key=page&value=1");
     }
@@ -68,7 +69,7 @@ fn no_request_fails_and_none_waits_for_a_region_that_has_been_down_for_longer_th
     });
     println!(
         "the other users arrive {:?} after the loss",
-        lost_at.elapsed()
+        now() - lost_at
     );
     for group in late.chunks_mut(EARLY_USERS) {
         let (waits, longest) = move_over(group, &west);
