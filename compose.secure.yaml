@@ -23,6 +23,8 @@ x-settings: &settings
   VIEW: alice:8090,bob:8090,carol:8090
   CAUSET_DATA_DIR: /data
   CAUSET_EVICT: ${CAUSET_EVICT:-}
+  CAUSET_REDIS_PORT: ${CAUSET_REDIS_PORT:-}
+  CAUSET_REDIS_LOCAL: ${CAUSET_REDIS_LOCAL:-}
   CAUSET_CLUSTER_SECRET_FILE: /credentials/cluster-secret
   CAUSET_TLS_CERT_FILE: /credentials/cert.pem
   CAUSET_TLS_KEY_FILE: /credentials/key.pem

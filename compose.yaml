@@ -3,6 +3,8 @@
 # deletes the data.
 #
 # With `CAUSET_EVICT=django/cache/ docker compose up`, the replicas may delete those keys for room.
+# With CAUSET_REDIS_PORT=6379, other containers of the project can use redis://alice:6379.
+# deploy/compose/redis.yaml also publishes the Redis ports.
 #
 # The ports are published on loopback only, because these replicas accept every client.
 # compose.secure.yaml adds encryption and tokens.
@@ -21,6 +23,8 @@ services:
       VIEW: &view alice:8090,bob:8090,carol:8090
       CAUSET_DATA_DIR: &data /data
       CAUSET_EVICT: &evict ${CAUSET_EVICT:-}
+      CAUSET_REDIS_PORT: &redis-port ${CAUSET_REDIS_PORT:-}
+      CAUSET_REDIS_LOCAL: &redis-local ${CAUSET_REDIS_LOCAL:-}
     ports: ["127.0.0.1:8082:8090"]
     volumes: ["alice:/data"]
   bob:
@@ -31,6 +35,8 @@ services:
       VIEW: *view
       CAUSET_DATA_DIR: *data
       CAUSET_EVICT: *evict
+      CAUSET_REDIS_PORT: *redis-port
+      CAUSET_REDIS_LOCAL: *redis-local
     ports: ["127.0.0.1:8083:8090"]
     volumes: ["bob:/data"]
   carol:
@@ -41,6 +47,8 @@ services:
       VIEW: *view
       CAUSET_DATA_DIR: *data
       CAUSET_EVICT: *evict
+      CAUSET_REDIS_PORT: *redis-port
+      CAUSET_REDIS_LOCAL: *redis-local
     ports: ["127.0.0.1:8084:8090"]
     volumes: ["carol:/data"]
 

@@ -23,10 +23,13 @@ use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
-use crate::core::store::{EvictablePrefixes, JobPace};
+use crate::core::store::{JobPace, KeyPrefixes};
 
 /// The entry of `allowed-origins` that allows every origin.
 pub const ANY_ORIGIN: &str = "*";
+
+/// The start of all keys that Redis clients can reach.
+pub const REDIS_KEY_ROOT: &str = "redis/";
 
 /// The validated settings with which a node starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +55,11 @@ pub struct Settings {
     /// The limits on the resources that clients can use.
     pub limits: Limits,
     /// The keys that the node may delete for room.
-    pub evict: EvictablePrefixes,
+    pub evict: KeyPrefixes,
+    /// The port for Redis clients, on the interface `listen`. `None` turns it off.
+    pub redis_port: Option<u16>,
+    /// The keys for which Redis clients may use commands that each replica decides by itself.
+    pub redis_local: KeyPrefixes,
     /// The settings of persistence.
     pub storage: StorageSettings,
     /// The files with the secret, the certificate and the tokens.
@@ -83,7 +90,9 @@ impl Settings {
             replication: ReplicationSettings::default(),
             membership: MembershipSettings::default(),
             limits: Limits::default(),
-            evict: EvictablePrefixes::default(),
+            evict: KeyPrefixes::default(),
+            redis_port: None,
+            redis_local: KeyPrefixes::default(),
             storage: StorageSettings::default(),
             security: SecuritySettings::default(),
             allowed_origins: Vec::new(),

@@ -13,8 +13,10 @@
 //! | [`actors`] | the actors that own the state machines and perform their effects |
 //! | `status` | the verdict on a cluster's health, from its members' reports |
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
+//! | `budget` | limits on the memory of requests and responses |
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
-//! | [`server`] | sockets, TLS and threads below the HTTP interface |
+//! | [`redis`] | the Redis port: a second interface to the service |
+//! | [`server`] | sockets, TLS and threads below both interfaces |
 //! | [`node`] | assembles and runs one node |
 //! | `terminal` | messages and progress on standard error |
 //! | [`tools`] | programs that drive a cluster from outside: admin, bench, verify, import, export |
@@ -28,6 +30,7 @@
 #![forbid(unsafe_code)]
 
 pub mod actors;
+mod budget;
 pub mod checker;
 pub mod cli;
 pub mod config;
@@ -39,6 +42,7 @@ pub mod messages;
 pub mod metrics;
 pub mod node;
 mod prose;
+pub mod redis;
 pub mod security;
 pub mod server;
 pub mod service;

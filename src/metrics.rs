@@ -119,6 +119,18 @@ families! {
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
+    /// The number of the Redis port; absent if that port is off.
+    redis_port: IntGaugeVec("causet_redis_port", &[]);
+    /// Open connections of the Redis port, which also count as those of clients.
+    redis_connections: IntGaugeVec("causet_redis_connections", &[]);
+    /// Commands that the Redis port has run, by name.
+    redis_commands: IntCounterVec("causet_redis_commands_total", &["command"]);
+    /// Error replies of the Redis port, by code.
+    redis_errors: IntCounterVec("causet_redis_errors_total", &["code"]);
+    /// Unix time at which the Redis port last refused a command as unsupported, by name.
+    redis_refused: IntGaugeVec("causet_redis_refused_timestamp_seconds", &["command"]);
+    /// Requests of the Redis port that ran without writes on which they depend: missing or lost.
+    redis_skipped_writes: IntCounterVec("causet_redis_skipped_writes_total", &["cause"]);
     /// Seconds that a request spends in the queues of the node, sampled once in 128 requests.
     queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
     /// CPU seconds for which an actor held the actors' thread at a time, by actor.

@@ -27,6 +27,7 @@ pub(crate) mod level;
 pub(crate) mod links;
 mod outages;
 pub(crate) mod poll;
+mod redis;
 pub(crate) mod report;
 mod samples;
 pub(crate) mod security;

@@ -1,6 +1,7 @@
 """Measures causet beside Redis and etcd, and writes the performance page.
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
+  redis-port  CPU time for a command at the Redis port, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
   large       CPU time for a PUT of 100 KB, and the traffic of a page between zones
@@ -49,6 +50,7 @@ from . import (
     patches,
     pauses,
     python_client,
+    redis_port,
     results,
     scale_out,
     small_keys,
@@ -59,6 +61,7 @@ from .results import SECTIONS, Results, Section
 
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
+    "redis-port": redis_port.measure,
     "batches": batches.measure,
     "patches": patches.measure,
     "large": large_values.measure,

@@ -40,8 +40,8 @@ class Section(TypedDict):
 Results = dict[str, Section]
 
 SECTIONS = (
-    "costs", "batches", "patches", "large", "scale-out", "visibility", "footprint", "memory", "small-keys", "pauses", "eviction",
-    "python", "django",
+    "costs", "redis-port", "batches", "patches", "large", "scale-out", "visibility", "footprint", "memory", "small-keys", "pauses",
+    "eviction", "python", "django",
 )
 
 

@@ -72,7 +72,7 @@ def webdis(on_disk: bool = False, gateways: int = 1) -> Subject:
 
 
 def plain_redis() -> Subject:
-    settings = f"{redis.describe(redis.IN_MEMORY)}. The load comes from `redis-benchmark`, without pipelining"
+    settings = f"{redis.describe(redis.IN_MEMORY)}. The load comes from `redis-benchmark`"
     start = partial(redis.redis_cluster, redis.IN_MEMORY)
     return Subject("Redis, own protocol", "redis", start, settings, ("redis-server", "redis-benchmark"))
 

@@ -42,7 +42,7 @@ use crate::core::replica::persistence::SyncPolicy;
 use crate::core::replica::{
     Replica, ReplicaCheckpoint, ReplicaConfig, ReplicaEffect, ReplicaEvent, ReplicaOptions, Replies,
 };
-use crate::core::store::EvictablePrefixes;
+use crate::core::store::KeyPrefixes;
 use crate::core::wire::{Level, PushResponse, RepairResponse};
 use crate::messages::causality::{
     AwaitCopies, ClientChannel, DigestReport, Drain, ExportSnapshot, PersistTick,
@@ -169,7 +169,7 @@ pub struct CausalityParts {
     /// The actor's limits and intervals.
     pub config: CausalityConfig,
     /// The keys that the node may delete for room.
-    pub evictable: EvictablePrefixes,
+    pub evictable: KeyPrefixes,
     /// The edges to the other actors.
     pub edges: CausalityEdges,
     /// The node's metrics.

@@ -25,7 +25,7 @@ use self::persistence::AwaitingPersist;
 use self::watching::Watching;
 use crate::core::gate::{ClientOutcome, RoomReporter};
 use crate::core::store::{
-    EvictablePrefixes, EvictionTrigger, Job, JobPace, Jobs, LimitReporter, PageLimits, ServedPages,
+    EvictionTrigger, Job, JobPace, Jobs, KeyPrefixes, LimitReporter, PageLimits, ServedPages,
     Store as VersionStore, StoreLimits, StoreSnapshot,
 };
 use crate::core::watch::{FeedLimits, Feeds};
@@ -59,7 +59,7 @@ pub struct StoreParts {
     /// The limits on bytes and tombstones.
     pub limits: StoreLimits,
     /// The keys that the node may delete for room.
-    pub evictable: EvictablePrefixes,
+    pub evictable: KeyPrefixes,
     /// The size of the steps of background jobs.
     pub pace: JobPace,
     /// The limits of the feeds for watches.

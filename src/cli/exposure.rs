@@ -14,10 +14,15 @@ pub(super) fn warning(settings: &Settings, security: &Security) -> Option<String
         _ => "all interfaces".to_owned(),
     };
     let clients = "any client can read and write all keys and change the view (set --tokens-file)";
+    let redis = settings
+        .redis_port
+        .filter(|_| security.tokens.is_none() || !security.requires_tls);
+    let redis = redis.map(|port| format!("the same holds for the Redis port {port}"));
     let gaps = [
         peer_gap(settings, security),
         security.tokens.is_none().then_some(clients),
         traffic_gap(security),
+        redis.as_deref(),
     ];
     let gaps = gaps.into_iter().flatten().collect::<Vec<_>>().join("; ");
     (!gaps.is_empty()).then(|| format!("listening on {interface} without full protection: {gaps}"))

@@ -71,7 +71,7 @@ impl FromArgMatches for SettingsArgs {
 
 fn argument(setting: &'static Setting) -> Arg {
     let action = match setting.kind {
-        SettingKind::Prefixes => ArgAction::Append,
+        SettingKind::Prefixes | SettingKind::RedisPrefixes => ArgAction::Append,
         _ => ArgAction::Set,
     };
     Arg::new(setting.flag)
@@ -105,7 +105,8 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::View => "HOST:PORT,…",
         SettingKind::Listen => "IP",
         SettingKind::Origins => "ORIGIN,…",
-        SettingKind::Prefixes => "PREFIX",
+        SettingKind::Prefixes | SettingKind::RedisPrefixes => "PREFIX",
+        SettingKind::RedisPort => "PORT",
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
         SettingKind::Directory => "DIR",

@@ -39,6 +39,10 @@ pub enum SettingKind {
     Origins,
     /// The prefixes of evictable keys, comma-separated. The flag may also be repeated.
     Prefixes,
+    /// The Redis port. A blank value turns it off.
+    RedisPort,
+    /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
+    RedisPrefixes,
     /// A log filter.
     Log,
     /// The name of a [`LogFormat`](super::LogFormat).
@@ -144,10 +148,12 @@ impl Setting {
             SettingKind::Zone
             | SettingKind::Origins
             | SettingKind::Prefixes
+            | SettingKind::RedisPrefixes
             | SettingKind::ClusterName
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
+            SettingKind::RedisPort => "off".to_owned(),
             SettingKind::LogFormat => "text".to_owned(),
             SettingKind::PlainHttp => "refuse".to_owned(),
             SettingKind::Sync => "interval".to_owned(),
@@ -236,6 +242,8 @@ pub static SETTINGS: &[Setting] = &[
     text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
     number!("level", "LEVEL", Count("levels"), 1..=3, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, and 3 touches. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
+    text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3 and of --key-max-chars to 1024"),
+    text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),
     text!("log-format", "CAUSET_LOG_FORMAT", LogFormat, "Form of the log on standard error: text, or json for one object on each line"),

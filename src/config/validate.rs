@@ -1,5 +1,6 @@
 //! Parses the operator's raw values, and checks that the resulting settings are consistent.
 
+mod redis;
 mod security;
 
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ use super::{
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
-use crate::core::store::EvictablePrefixes;
+use crate::core::store::KeyPrefixes;
 
 /// The unparsed value that an operator gave for one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,11 +103,11 @@ impl RawSetting {
     ///
     /// # Errors
     /// Fails if the list is empty, or if a prefix looks like a pattern or like several prefixes.
-    pub fn prefixes(&self) -> Result<EvictablePrefixes, SettingsError> {
+    pub fn prefixes(&self) -> Result<KeyPrefixes, SettingsError> {
         const EXPECTED: &str = "the start of keys, such as cache/, comma-separated; or * alone";
         let parts = self.text.split(',').map(trim_value);
         let prefixes = parts.filter(|it| !it.is_empty()).map(|part| match part {
-            EvictablePrefixes::ALL_KEYS => Ok(""),
+            KeyPrefixes::ALL_KEYS => Ok(""),
             _ if part.contains('*') => Err(self.invalid(part, "has a wildcard", EXPECTED)),
             _ if part.contains(char::is_control) => {
                 Err(self.invalid(part, "has a control character", EXPECTED))
@@ -120,7 +121,7 @@ impl RawSetting {
         if prefixes.is_empty() {
             return Err(self.invalid(&self.text, "names no prefix", EXPECTED));
         }
-        Ok(EvictablePrefixes::new(prefixes))
+        Ok(KeyPrefixes::new(prefixes))
     }
 
     /// Returns the choice that the value names, in upper or lower case.
@@ -177,6 +178,7 @@ impl Settings {
                 apply(&mut settings, setting, text)?;
             }
         }
+        redis::raise_defaults(&mut settings, given)?;
         check_rules(&settings, given)?;
         security::check_rules(&settings, given)?;
         Ok(settings)
@@ -208,6 +210,8 @@ fn apply(
         SettingKind::Listen => settings.listen = Some(listen(given, settings)?),
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
         SettingKind::Prefixes => settings.evict = given.prefixes()?,
+        SettingKind::RedisPort => settings.redis_port = redis::port(given, settings)?,
+        SettingKind::RedisPrefixes => settings.redis_local = redis::prefixes(given)?,
         SettingKind::Log => settings.log = parse_log(given)?,
         SettingKind::LogFormat => settings.log_format = given.log_format()?,
         SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),

@@ -45,7 +45,7 @@ use crate::core::metadata::Metadata;
 use crate::core::replica::{Admission, AdmitError, GateNotice, Replica};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::snapshot::AdmittedQuery;
-use crate::core::store::EvictablePrefixes;
+use crate::core::store::KeyPrefixes;
 use crate::core::wire::forward::{PartQuery, Wait};
 
 /// The limits of a [`Gate`]. Times are in milliseconds.
@@ -64,7 +64,7 @@ pub struct GateConfig {
     /// process.
     pub tick_ms: u64,
     /// The keys whose writes must leave room for those of all others.
-    pub evictable: EvictablePrefixes,
+    pub evictable: KeyPrefixes,
 }
 
 /// The requests that are in progress at one node. `C` is their [`ReplyChannel`].

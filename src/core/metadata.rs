@@ -22,6 +22,7 @@
 
 pub(super) mod binary;
 pub mod json_integer;
+pub(crate) mod overdue;
 pub mod waiver;
 
 use std::fmt;
@@ -153,6 +154,26 @@ impl Metadata {
             timestamp > self.deps.clock.get(writer) || responses.iter().copied().all(has_entry)
         });
         joined
+    }
+
+    /// Adds the `response` to a request that carried `sent`, an earlier state of this metadata. Like
+    /// [`Metadata::join`] of both, but in place.
+    pub fn advance(&mut self, sent: &Self, response: &Self) {
+        self.timestamp = self.timestamp.max(response.timestamp);
+        if response.deps == sent.deps {
+            return;
+        }
+        let deps = Arc::make_mut(&mut self.deps);
+        deps.base = deps.base.max(response.deps.base);
+        let is_new = |writer: &Writer, timestamp| timestamp > sent.deps.clock.get(writer);
+        deps.clock.retain(|writer, timestamp| {
+            is_new(writer, timestamp) || response.deps.clock.get(writer) > Timestamp::ZERO
+        });
+        for (writer, timestamp) in response.deps.clock.iter() {
+            if is_new(&writer, timestamp) {
+                deps.clock.raise(writer, timestamp);
+            }
+        }
     }
 
     /// Drops the entries for which `is_dropped` is true, which must be stable or lost. If there are

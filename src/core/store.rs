@@ -30,7 +30,6 @@ mod chunked;
 mod clients;
 mod contents;
 mod digest;
-mod evictable;
 mod eviction;
 mod expiry;
 mod footprint;
@@ -49,6 +48,7 @@ mod page;
 mod part;
 mod patched_key;
 mod patched_keys;
+mod prefixes;
 mod pruning;
 mod recent_deletes;
 mod recent_use;
@@ -73,7 +73,6 @@ pub use self::changes::StoreChanges;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::clients::WritePlan;
 use self::contents::Contents;
-pub use self::evictable::EvictablePrefixes;
 pub use self::eviction::EvictionTrigger;
 pub(crate) use self::expiry::ExpiryScan;
 pub use self::expiry::KeyCensus;
@@ -90,6 +89,7 @@ pub use self::merge_cache::MergeStats;
 pub use self::meter::{JobPace, WorkMeter};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
 pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, Versions};
+pub use self::prefixes::KeyPrefixes;
 use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::recent_use::SHARED_READS_MAX;
@@ -308,7 +308,7 @@ impl Store {
 impl Store {
     /// Declares the evictable keys, and sizes the cache of merged values. Returns the cache's
     /// limit. A store is configured at most once.
-    pub fn configure(&mut self, evictable: EvictablePrefixes, limits: StoreLimits) -> usize {
+    pub fn configure(&mut self, evictable: KeyPrefixes, limits: StoreLimits) -> usize {
         self.keyspace.declare_evictable(evictable, limits.bytes);
         let mut cache = self.contents().merge_cache.borrow_mut();
         cache.fit_to(limits.bytes)

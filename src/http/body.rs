@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use futures::{FutureExt, StreamExt};
 use tokio::time::{Instant, timeout_at};
 
-use super::budget::Reservation;
 use super::error::ApiError;
+use crate::budget::Reservation;
 use crate::transport::http::declared_length;
 
 /// A buffer gets the declared size of its body once this fraction of the body has arrived. Growing

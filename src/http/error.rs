@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::response;
+use crate::budget::BudgetExceeded;
 use crate::core::metadata::deps_to_json;
 use crate::core::request::ClientRefusal;
 use crate::core::watch::MalformedCursor;
@@ -86,6 +87,12 @@ pub(super) enum AccessRefusal {
     /// `token` is the token's name.
     #[error("the token {token} lacks {needed}")]
     NotGranted { token: String, needed: &'static str },
+}
+
+impl From<BudgetExceeded> for ApiError {
+    fn from(_: BudgetExceeded) -> Self {
+        Self::BodyBudgetExceeded
+    }
 }
 
 impl From<InvalidRequest> for ApiError {

@@ -22,13 +22,13 @@ use tokio::time::Instant;
 
 use super::access::{self, Caller};
 use super::body::{self, BodyLimits, BodyTimeout};
-use super::budget::BodyBudget;
 use super::connection_state::ConnectionState;
 use super::error::{AccessRefusal, ApiError};
 use super::handlers::operator;
 use super::request::{self, Request};
 use super::route::Route;
 use super::state::{SharedState, Worker};
+use crate::budget::BodyBudget;
 use crate::metrics::Metrics;
 use crate::service::Router;
 

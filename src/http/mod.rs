@@ -14,14 +14,13 @@
 //! | `target`, `request`, `json` | parsing the path and query, the headers, and the body |
 //! | `precondition` | `If-Match` and `If-None-Match` on a write |
 //! | `response`, `error` | building responses; every error's status and JSON body |
-//! | `body`, `budget`, `shedding` | limits of size, time and memory; refusals under overload |
+//! | `body`, `shedding` | limits of size, time and memory; refusals under overload |
 //! | `state`, `connection_state` | the state of a node, a thread and a connection |
 //! | `series`, `credential_metrics` | the request metrics that start at 0; those of credentials |
 
 mod access;
 mod audit;
 mod body;
-mod budget;
 mod connection_state;
 pub(crate) mod cors;
 mod credential_metrics;

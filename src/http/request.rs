@@ -11,11 +11,11 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use super::access::Caller;
-use super::budget::Reservation;
 use super::error::ApiError;
 use super::json;
 use super::response::{self, CAUSAL_METADATA, JsonParts};
 use super::state::SharedState;
+use crate::budget::Reservation;
 use crate::core::metadata::Metadata;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::{NodeHandle, RequestContext, Router, ServiceError, availability};
@@ -120,6 +120,7 @@ impl Request<'_> {
             waiver = Some(availability::waiver(self.handle(), &metadata).await?);
         }
         Ok(RequestContext {
+            skipped: Vec::new(),
             metadata,
             wait_ms: self.preferred_wait_ms(),
             waiver,

@@ -1,6 +1,5 @@
 //! Builds JSON responses.
 
-mod budget;
 mod chunks;
 pub(super) mod events;
 mod parts;
@@ -13,7 +12,6 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Serialize;
 
-pub(super) use self::budget::ResponseBudget;
 pub(super) use self::chunks::{CHUNK_BYTES, SharedBody};
 pub(super) use self::parts::JsonParts;
 use crate::core::clock::losses::lost_to_json;

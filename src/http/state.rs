@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use super::budget::BodyBudget;
-use super::response::ResponseBudget;
 use super::shedding::{LoadDecision, Shedder};
+use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::Limits;
 use crate::core::request::ClientRefusal;
-use crate::core::store::EvictablePrefixes;
+use crate::core::store::KeyPrefixes;
 use crate::metrics::Metrics;
 use crate::security::Security;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
@@ -29,14 +28,14 @@ pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct SharedState {
     pub(super) limits: Limits,
-    pub(super) security: Security,
-    pub(super) evictable: EvictablePrefixes,
+    pub(crate) security: Security,
+    pub(super) evictable: KeyPrefixes,
     /// The size limit for the body of a request from another node, in bytes.
     pub(super) peer_body_max: usize,
     // Clients and peers have separate budgets, so that neither can starve the other.
-    pub(super) client_bodies: BodyBudget,
+    pub(crate) client_bodies: BodyBudget,
     pub(super) peer_bodies: BodyBudget,
-    pub(super) responses: ResponseBudget,
+    pub(crate) responses: ResponseBudget,
     /// A watcher may pause for any time, so its events must not take the room of responses.
     pub(super) events: ResponseBudget,
     /// `None` if requests arrive without a server.
@@ -56,7 +55,7 @@ impl SharedState {
         Self {
             limits,
             security: Security::default(),
-            evictable: EvictablePrefixes::default(),
+            evictable: KeyPrefixes::default(),
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
@@ -77,7 +76,7 @@ impl SharedState {
         Self { security, ..self }
     }
 
-    pub(crate) fn with_evictable(self, evictable: EvictablePrefixes) -> Self {
+    pub(crate) fn with_evictable(self, evictable: KeyPrefixes) -> Self {
         Self { evictable, ..self }
     }
 

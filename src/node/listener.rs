@@ -1,4 +1,4 @@
-//! Binds the one TCP port on which a node serves clients and peers.
+//! Binds a TCP port on which a node serves clients or peers.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};

@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
@@ -31,8 +31,9 @@ use crate::core::write::patch::KEY_BYTES_MAX;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, SharedState};
 use crate::metrics::Metrics;
+use crate::redis;
 use crate::security::Security;
-use crate::server::{self, Acceptor};
+use crate::server::{self, Acceptor, Listeners};
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::call_slots::CallSlots;
@@ -101,11 +102,14 @@ pub async fn serve(
     settings.limits.connections_max = budget.inbound.clients;
     let dialer = Dialer::new(security.secrets.clone());
     let handle = Arc::new(OnceLock::new());
-    let (listener, address) = listen(&settings, &dialer).await?;
+    let (listeners, address) = listen(&settings, &dialer).await?;
     let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
-    let started = start_http(listener, &settings, security, &budget, new_router);
+    let started = start_http(listeners, &settings, security, &budget, new_router);
     let (server, mut new_links) = started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
+    if let Some(port) = settings.redis_port {
+        log::info!("Redis clients connect to port {port}");
+    }
     let server_handle = server.handle();
     let server = actix_rt::spawn(server);
     let mut ended = std::pin::pin!(async {
@@ -157,25 +161,35 @@ pub async fn serve(
     }
 }
 
-/// Binds the node's port, and checks that its address leads to no other node.
+/// Binds the node's ports, and checks that its address leads to no other node.
 async fn listen(
     settings: &Settings,
     dialer: &Dialer,
-) -> Result<(TcpListener, SocketAddr), ServeError> {
+) -> Result<(Listeners, SocketAddr), ServeError> {
     let stall_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
-    let listener = listener::bind(settings.listen, settings.address.port(), stall_timeout);
-    let listener = listener.map_err(|(address, error)| ServeError::Listen { address, error })?;
+    let bind = |port| {
+        let listener = listener::bind(settings.listen, port, stall_timeout);
+        listener.map_err(|(address, error)| ServeError::Listen { address, error })
+    };
+    let listener = bind(settings.address.port())?;
     let address = listener.local_addr().map_err(ServeError::Http)?;
     let is_used = own_address::is_used_by_another(dialer, &listener, settings.address).await;
     if is_used.map_err(|error| ServeError::Listen { address, error })? {
         return Err(ServeError::AddressInUse(settings.address));
     }
-    Ok((listener, address))
+    let redis = settings.redis_port.map(bind).transpose()?;
+    Ok((
+        Listeners {
+            http: listener,
+            redis,
+        },
+        address,
+    ))
 }
 
 /// Returns the HTTP server, and the receiver of the connections that turn out to be links.
 fn start_http(
-    listener: TcpListener,
+    listeners: Listeners,
     settings: &Settings,
     security: Security,
     budget: &FileBudget,
@@ -187,7 +201,7 @@ fn start_http(
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);
-    let server = server::serve(listener, settings, acceptor, shared, new_router)?;
+    let server = server::serve(listeners, settings, acceptor, shared, new_router)?;
     Ok((server, new_links))
 }
 
@@ -240,6 +254,9 @@ fn start_server_metrics(
     memory: Option<u64>,
 ) {
     http::start_request_series(metrics);
+    if let Some(port) = settings.redis_port {
+        redis::start_series(metrics, port);
+    }
     metrics.set_limit("peer-connections-max", budget.inbound.peers);
     metrics.set_limit("waiting-connections-max", budget.inbound.waiting);
     if let Some(path) = &settings.storage.data_dir {

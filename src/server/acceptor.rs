@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -28,6 +29,7 @@ use super::connection::{ClientSocket, Timeouts};
 use super::fixed_responses::CONNECTION_REFUSED;
 use crate::http::{Channel, ConnectionGauges};
 use crate::metrics::{Metrics, as_gauge};
+use crate::redis;
 use crate::security::Security;
 use crate::security::peer_key::Purpose;
 use crate::transport::handshake::{SECRET_REQUIRED_RESPONSE, STEP_TIMEOUT};
@@ -50,6 +52,9 @@ const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lower bound of [`ConnectionLimits::overflow_timeout`].
 const OVERFLOW_TIMEOUT_MIN: Duration = Duration::from_millis(50);
+
+/// The Redis port leaves one in this many client slots free, so that `/health` still answers.
+const HTTP_SHARE: usize = 16;
 
 /// The start of every call. A peer sends it in one segment.
 const CALL_PREFIX: &[u8] = b"POST /internal/";
@@ -120,12 +125,20 @@ impl ConnectionLimits {
     }
 }
 
-/// A connection that may be served as HTTP. It can still move to another thread.
+/// The port at which a connection has arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interface {
+    Http,
+    Redis,
+}
+
+/// A connection that may be served. It can still move to another thread.
 #[derive(Debug)]
 pub(super) struct Admitted {
     pub(super) stream: Stream,
+    pub(super) interface: Interface,
     channel: Channel,
-    timeouts: Timeouts,
+    pub(super) timeouts: Timeouts,
     slot: OwnedSemaphorePermit,
 }
 
@@ -194,6 +207,58 @@ impl Acceptor {
         let opened = opened.inspect_err(|refusal| self.refusals.record(*refusal, sender));
         let (stream, kind) = opened.ok()?;
         self.seat(stream, kind, place).await
+    }
+
+    /// Like [`Acceptor::admit`], at the Redis port. Its clients keep idle connections for any time,
+    /// so they do not queue for a slot, and leave some slots to HTTP.
+    pub(super) async fn admit_redis(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
+        let has_room = self.client_slots.available_permits() > self.limits.clients / HTTP_SHARE;
+        let slot = has_room.then(|| self.client_slots.clone().try_acquire_owned().ok());
+        let Some(slot) = slot.flatten() else {
+            self.refused.fetch_add(1, Ordering::Relaxed);
+            self.refuse(Stream::plain(socket), redis::TOO_MANY_CLIENTS)
+                .await;
+            return None;
+        };
+        socket.set_nodelay(true).ok()?;
+        let keepalive = TcpKeepalive::new().with_time(CLIENT_IDLE_TIMEOUT);
+        SockRef::from(&socket).set_tcp_keepalive(&keepalive).ok()?;
+        let start = if self.security.requires_tls || self.security.tokens.is_some() {
+            timeout(CLIENT_IDLE_TIMEOUT, peek_start(&socket))
+                .await
+                .ok()?
+        } else {
+            peek_start(&socket).await
+        };
+        let (stream, channel) = match start? {
+            Start::Tls => {
+                let handshake = Box::pin(async {
+                    let offered = OfferedTls::read(socket).await?;
+                    offered
+                        .accept_client(self.security.certificate.as_ref())
+                        .await
+                });
+                let opened = before(Instant::now() + self.request_timeout, handshake).await;
+                let opened = opened.inspect_err(|refusal| self.refusals.record(*refusal, sender));
+                (opened.ok()?, Channel::Tls)
+            }
+            Start::Plain(_) if self.security.requires_tls => {
+                self.refuse(Stream::plain(socket), redis::TLS_REQUIRED)
+                    .await;
+                return None;
+            }
+            Start::Plain(_) => (Stream::plain(socket), Channel::Plain),
+        };
+        Some(Admitted {
+            stream,
+            interface: Interface::Redis,
+            channel,
+            timeouts: Timeouts {
+                request: self.request_timeout,
+                idle: CLIENT_IDLE_TIMEOUT,
+            },
+            slot,
+        })
     }
 
     fn take_place(&self) -> Place {
@@ -300,6 +365,7 @@ impl Acceptor {
         };
         let request = self.request_timeout;
         Some(Admitted {
+            interface: Interface::Http,
             stream,
             channel,
             timeouts: Timeouts { request, idle },

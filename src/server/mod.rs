@@ -1,5 +1,5 @@
 //! The sockets and threads below actix-web: accepts connections, and serves the routes of
-//! [`http`] on them.
+//! [`http`] or the commands of [`redis`] on them.
 //!
 //! The server is assembled from `actix-server` and `actix-http`, because actix-web's `HttpServer`
 //! cannot wrap the accepted socket in a `ClientSocket`.
@@ -20,6 +20,7 @@ mod inline;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_http::{HttpService, KeepAlive, Request};
@@ -34,12 +35,13 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::net::TcpStream;
 
-use self::acceptor::Admitted;
 pub use self::acceptor::{Acceptor, ConnectionLimits};
+use self::acceptor::{Admitted, Interface};
 use self::connection::ClientSocket;
 use self::inline::InlineThread;
 use crate::config::Settings;
 use crate::http::{self, ConnectionState, SharedState, cors};
+use crate::redis;
 use crate::security::tokens::TokenCache;
 use crate::service::Router;
 use crate::transport::stream::Stream;
@@ -52,30 +54,51 @@ type ConnectionService = Rc<dyn Fn(Admitted, SocketAddr) -> LocalBoxFuture<'stat
 struct ServiceParts<R> {
     new_router: R,
     shared: SharedState,
+    /// `None` if the Redis port is off.
+    redis: Option<Arc<redis::Port>>,
     allowed_origins: Vec<String>,
     client_timeout: Duration,
     stopping: GracefulShutdownSignal,
 }
 
-/// Serves HTTP on `listener`, with worker threads and with the current thread, which must be the
+/// The bound ports of a node.
+#[derive(Debug)]
+pub struct Listeners {
+    /// The port for HTTP clients and peers.
+    pub http: TcpListener,
+    /// The port for Redis clients, unless it is off.
+    pub redis: Option<TcpListener>,
+}
+
+/// Serves the `listeners`, with worker threads and with the current thread, which must be the
 /// actors'. Each thread calls `new_router` until it has a router. Without one, it answers `/health`
 /// and refuses all other requests because the replica is starting.
 ///
 /// # Errors
 /// If the listener cannot be used.
 pub fn serve(
-    listener: TcpListener,
+    listeners: Listeners,
     settings: &Settings,
     acceptor: Acceptor,
     shared: SharedState,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<Server> {
     let limits = *acceptor.limits();
-    let server = Server::build()
+    let mut server = Server::build()
         .workers(limits.workers)
         .max_concurrent_connections(limits.total().div_ceil(limits.workers))
         .disable_signals();
+    let redis = listeners.redis.as_ref().map(|_| {
+        let security = shared.security.clone();
+        Arc::new(redis::Port::new(
+            settings,
+            security,
+            shared.client_bodies.clone(),
+            shared.responses.clone(),
+        ))
+    });
     let parts = ServiceParts {
+        redis,
         new_router,
         shared: shared.with_connection_gauges(acceptor.clone()),
         allowed_origins: settings.allowed_origins.clone(),
@@ -90,7 +113,7 @@ pub fn serve(
                 .await;
         }
     }));
-    let worker = move || {
+    let worker = move |interface| {
         let parts = parts.clone();
         let acceptor = acceptor.clone();
         let inline = inline.clone();
@@ -100,6 +123,7 @@ pub fn serve(
             let inline = inline.clone();
             async move {
                 let thread = Rc::new(WorkerThread {
+                    interface,
                     stopping: parts.stopping.clone(),
                     service: parts.build().await?,
                     acceptor,
@@ -109,11 +133,18 @@ pub fn serve(
             }
         })
     };
-    Ok(server.listen("http", listener, worker)?.run())
+    if let Some(listener) = listeners.redis {
+        let worker = worker.clone();
+        server = server.listen("redis", listener, move || worker(Interface::Redis))?;
+    }
+    Ok(server
+        .listen("http", listeners.http, move || worker(Interface::Http))?
+        .run())
 }
 
 /// The state with which a worker thread takes new connections.
 struct WorkerThread {
+    interface: Interface,
     acceptor: Acceptor,
     inline: InlineThread,
     service: ConnectionService,
@@ -126,9 +157,15 @@ impl WorkerThread {
         let mut peer = socket.peer_addr().map_err(drop)?;
         // A dual-stack listener reports an IPv4 client with a mapped IPv6 address.
         peer.set_ip(peer.ip().to_canonical());
+        let admission = async {
+            match self.interface {
+                Interface::Http => self.acceptor.admit(socket, peer.ip()).await,
+                Interface::Redis => self.acceptor.admit_redis(socket, peer.ip()).await,
+            }
+        };
         let admitted = tokio::select! {
             biased;
-            admitted = self.acceptor.admit(socket, peer.ip()) => admitted.ok_or(())?,
+            admitted = admission => admitted.ok_or(())?,
             () = self.stopping.notified() => return Err(()),
         };
         if let Some(admitted) = self.inline.offer(admitted, peer).await {
@@ -138,10 +175,16 @@ impl WorkerThread {
     }
 }
 
-impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
+impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
     async fn build(self) -> Result<ConnectionService, ()> {
         let origins = &self.allowed_origins;
         let stopping = self.stopping;
+        let redis = self.redis.map(|port| {
+            redis_service(
+                redis::Worker::new(port, self.new_router.clone()),
+                stopping.clone(),
+            )
+        });
         let app = App::new()
             .wrap(Condition::new(!origins.is_empty(), cors::allowing(origins)))
             .configure(|config| http::configure_lazily(config, self.new_router, self.shared));
@@ -172,9 +215,36 @@ impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
             .h1(app);
         let http = http.new_service(()).await?;
         Ok(Rc::new(move |admitted: Admitted, peer| {
-            http.call((admitted.into(), Some(peer)))
-                .map(drop)
-                .boxed_local()
+            match (admitted.interface, &redis) {
+                (Interface::Redis, Some(redis)) => redis(admitted, peer),
+                _ => http
+                    .call((admitted.into(), Some(peer)))
+                    .map(drop)
+                    .boxed_local(),
+            }
         }))
     }
+}
+
+/// Returns the service for Redis clients. It closes their connections when the server stops.
+fn redis_service(worker: redis::Worker, stopping: GracefulShutdownSignal) -> ConnectionService {
+    let worker = Rc::new(worker);
+    Rc::new(move |mut admitted: Admitted, peer| {
+        let worker = worker.clone();
+        let stopping = stopping.clone();
+        // With a task of its own, a command does not poll the signal.
+        let mut connection = actix_rt::spawn(async move {
+            worker
+                .serve(&mut admitted.stream, peer, admitted.timeouts.idle)
+                .await;
+            drop(admitted);
+        });
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = &mut connection => {}
+                () = stopping.notified() => connection.abort(),
+            }
+        })
+    })
 }

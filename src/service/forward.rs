@@ -113,11 +113,18 @@ enum Attempt {
 pub(super) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
+    /// True if any owner may execute any operation: a conditional write goes to the nearest, and
+    /// another owner stands in while this node lacks a dependency.
+    pub(super) accepts_any_owner: bool,
 }
 
 impl Forwarder {
     pub(super) fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
-        Self { handle, transport }
+        Self {
+            handle,
+            transport,
+            accepts_any_owner: false,
+        }
     }
 
     /// Forwards an operation that any owner may execute.

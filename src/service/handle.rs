@@ -145,12 +145,16 @@ impl NodeHandle {
         self.parts.topology.get()
     }
 
+    pub(super) fn uptime_ms(&self) -> u64 {
+        self.parts.uptime.now()
+    }
+
     /// Returns the time for which all writers of `missing` have been down, or `None` if one is not.
     pub(crate) fn downtime_ms(&self, missing: &Dependencies) -> Option<u64> {
         let writers = missing.clock.iter().map(|(writer, _)| writer.member);
         // A base may stem from any member.
         let has_base = missing.base > Timestamp::ZERO;
-        (self.topology()).downtime_ms(writers, has_base, self.parts.uptime.now())
+        (self.topology()).downtime_ms(writers, has_base, self.uptime_ms())
     }
 
     /// Waits, without a time limit, until the topology satisfies `condition`.
@@ -292,6 +296,10 @@ impl NodeHandle {
     pub(super) fn encode_for(&self, peer: Address, message: &impl Serialize) -> Bytes {
         let version = self.topology().version_for(peer);
         wire::encode_in(version.unwrap_or(wire::PROTOCOL), message).into()
+    }
+
+    pub(super) fn has_directory(&self) -> bool {
+        self.parts.directory_id.is_some()
     }
 
     pub(crate) fn directory_id(&self) -> Option<Arc<str>> {

@@ -28,6 +28,7 @@
 //! | `capacity` | refuses a reshard that would fill a store |
 //! | `router` | [`Router`]: local or remote execution |
 //! | [`availability`] | requests that do without the writes of members that are down |
+//! | `unconfirmed`, `shared_client` | one causal client for callers that carry no metadata |
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
@@ -50,8 +51,10 @@ mod probe;
 mod router;
 mod running_exports;
 mod scatter;
+mod shared_client;
 mod snapshot;
 mod status;
+mod unconfirmed;
 mod waiver;
 mod watch;
 mod write_run;
@@ -62,8 +65,10 @@ pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;
+pub(crate) use self::shared_client::{SharedClient, SharedMetadata};
 pub use self::snapshot::{KeyCount, RequestContext};
 pub use self::status::SharedPoll;
+pub(crate) use self::unconfirmed::Unconfirmed;
 pub use self::watch::{Watch, WatchRequest};
 pub use crate::status::capacity::Shortfall;
 

@@ -44,7 +44,7 @@ const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
 #[derive(Debug)]
 pub struct Router {
     handle: NodeHandle,
-    forwarder: Forwarder,
+    pub(super) forwarder: Forwarder,
     feeds: Rc<FeedSource>,
     transport: Rc<dyn PeerTransport>,
 }

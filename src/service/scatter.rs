@@ -66,12 +66,23 @@ pub(super) async fn at_one_owner(
         if is_owner {
             match local::respond(handle, operation.with_wait(deadline.remaining())).await {
                 Err(ServiceError::Refused(ClientRefusal::Starting)) => {}
+                Err(unmet @ ServiceError::Refused(ClientRefusal::UnmetDependencies { .. }))
+                    if forwarder.accepts_any_owner =>
+                {
+                    return match Box::pin(forwarder.to_any_owner_now(operation)).await {
+                        Ok(ForwardResponse::Failed(_)) | Err(ServiceError::NoOwnerAvailable) => {
+                            Err(unmet)
+                        }
+                        result => result,
+                    };
+                }
                 result => return result,
             }
         }
         if topology.map.is_sharded() || !is_owner {
             let outdated = compat::outdated_owners(operation, &topology);
-            let result = match (operation.is_conditional(), outdated.is_empty()) {
+            let needs_first = operation.is_conditional() && !forwarder.accepts_any_owner;
+            let result = match (needs_first, outdated.is_empty()) {
                 (false, _) => forwarder.to_any_owner(operation, deadline).await,
                 (true, true) => {
                     (forwarder.to_first_owner(operation, || deadline.remaining())).await

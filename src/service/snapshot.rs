@@ -11,7 +11,7 @@ use super::handle::NodeHandle;
 use super::waiver::{Served, waiver};
 use super::{local, scatter};
 use crate::core::compat;
-use crate::core::id::writer::ShardRange;
+use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
@@ -37,6 +37,8 @@ pub struct RequestContext {
     pub wait_ms: Option<u64>,
     /// The waiver for `metadata`, if the client prefers availability.
     pub waiver: Option<Waiver>,
+    /// The writers that any further waiver covers although they are up.
+    pub skipped: Vec<Writer>,
 }
 
 /// The number of existing keys in an interval of a prefix.
@@ -213,7 +215,9 @@ impl<'a> Reader<'a> {
                 ReadStep::Round => {}
             }
             if self.context.waiver.is_some() {
-                read.waive(&waiver(self.handle, read.cut()).await?);
+                let mut waiver = waiver(self.handle, read.cut()).await?;
+                waiver.skip(&self.context.skipped, &read.cut().deps);
+                read.waive(&waiver);
             }
             let requests = read.requests().into_iter();
             let responses = try_join_all(requests.map(|it| self.later_part(it, deadline))).await?;

@@ -5,6 +5,7 @@ use super::handle::NodeHandle;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::Waiver;
+use crate::core::sharding::routing::Topology;
 use crate::core::write::Dependencies;
 
 /// A response, and the dependencies without which it was served.
@@ -28,12 +29,14 @@ impl<T> From<T> for Served<T> {
 /// # Errors
 /// If the actors are overloaded or have stopped.
 pub async fn waiver(handle: &NodeHandle, metadata: &Metadata) -> Result<Waiver, ServiceError> {
-    let view = &handle.topology().view;
-    let mut writers = metadata.deps.clock.iter().map(|(writer, _)| writer);
-    if metadata.deps.base == Timestamp::ZERO
-        && writers.all(|writer| view.contains(&writer.member.address()))
-    {
+    if metadata.deps.base == Timestamp::ZERO && are_writers_up(metadata, &handle.topology()) {
         return Ok(Waiver::default());
     }
     handle.waiver(metadata.deps.clone()).await
+}
+
+/// True if all writers that `metadata` names are in the view.
+pub(super) fn are_writers_up(metadata: &Metadata, topology: &Topology) -> bool {
+    let mut entries = metadata.deps.clock.iter();
+    entries.all(|(writer, _)| topology.view.contains(&writer.member.address()))
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
-use super::{eviction, evidence, outages, security};
+use super::{eviction, evidence, outages, redis, security};
 use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
@@ -56,6 +56,7 @@ impl Diagnosis {
         warnings.extend(unassigned_nodes(cluster));
         warnings.extend(confined_shards(cluster));
         warnings.extend(eviction::differing_prefixes(cluster));
+        warnings.extend(redis::refused_commands(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }
     }

@@ -30,7 +30,7 @@ pub(crate) struct Gauges {
     /// `None` for a release without levels.
     pub(super) level: Option<u64>,
     pub(super) zone: Option<String>,
-    /// The number of clients' requests for keys and lists since the node started.
+    /// The number of requests for keys and lists, and of Redis commands, since the node started.
     pub(super) key_requests: Option<u64>,
     pub(super) memory_bytes: Option<u64>,
     pub(super) memory_limit: Option<u64>,
@@ -91,6 +91,9 @@ pub(crate) struct Gauges {
     /// The kinds of credential files whose current contents are invalid.
     pub(super) outdated_credentials: Vec<String>,
 
+    pub(crate) redis_port: Option<u64>,
+    /// The Unix time, in seconds, at which the Redis port last refused each command.
+    pub(super) redis_refused_s: BTreeMap<String, u64>,
     /// The same state for readers of version 0.1.
     #[serde(skip)]
     pub(super) text: String,
@@ -158,7 +161,7 @@ impl Gauges {
             are_tombstones_crowded: is_set("causet_tombstones_crowded"),
             has_dropped_deletes: is_set("causet_deletes_dropped"),
             has_dropped_expired: is_set("causet_expired_dropped"),
-            data_loss_ages_s: data_loss_ages_s(samples),
+            data_loss_ages_s: by_label(samples, "causet_data_loss_age_seconds", "shard"),
             directory: info("causet_directory_info", "path"),
             disk_bytes: count("causet_directory_bytes"),
             disk_free_bytes,
@@ -184,6 +187,8 @@ impl Gauges {
             refusals: refusals(samples),
             certificate_expiry_s: count("causet_certificate_expiry_timestamp_seconds"),
             outdated_credentials: samples.labels("causet_credentials_outdated", "kind"),
+            redis_port: count("causet_redis_port"),
+            redis_refused_s: by_label(samples, "causet_redis_refused_timestamp_seconds", "command"),
             text,
         }
     }
@@ -221,10 +226,11 @@ impl Gauges {
     }
 }
 
-fn data_loss_ages_s(samples: &Samples<'_>) -> BTreeMap<String, u64> {
-    let series = samples.series("causet_data_loss_age_seconds");
-    let ages = series.filter_map(|it| it.label("shard").zip(it.integer()));
-    ages.collect()
+fn by_label(samples: &Samples<'_>, name: &str, label: &str) -> BTreeMap<String, u64> {
+    let series = samples.series(name);
+    series
+        .filter_map(|it| it.label(label).zip(it.integer()))
+        .collect()
 }
 
 fn key_requests(samples: &Samples<'_>) -> u64 {
@@ -233,6 +239,7 @@ fn key_requests(samples: &Samples<'_>) -> u64 {
         route.is_some_and(|route| route.starts_with("/kvs"))
     };
     let series = samples.raised(REQUESTS).filter(is_for_keys);
+    let series = series.chain(samples.raised("causet_redis_commands_total"));
     series.filter_map(Series::integer::<u64>).sum()
 }
 

@@ -81,6 +81,7 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "behind-seconds": lag.map_or(0, |lag| lag.seconds(now_ms)),
         "behind": lag.map(|lag| &lag.writers),
         "zone": replica.zone,
+        "redis-port": replica.gauges.redis_port,
         "evict": replica.gauges.evictable_prefixes,
         "links": replica.gauges.links.iter().map(link_json).collect::<Value>(),
     });

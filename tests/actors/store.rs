@@ -24,7 +24,7 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::snapshot::AdmittedQuery;
 use causet::core::store::{
-    DeleteRetention, EvictablePrefixes, JobPace, KeyOrder, ListQuery, PageLimits, PatchContext,
+    DeleteRetention, JobPace, KeyOrder, KeyPrefixes, ListQuery, PageLimits, PatchContext,
     Selection, Store as VersionStore, StoreLimits, version_weight,
 };
 use causet::core::watch::FeedLimits;
@@ -52,7 +52,7 @@ struct Setup {
     page_bytes: usize,
     bytes_max: u64,
     tombstones_max: u64,
-    evictable: EvictablePrefixes,
+    evictable: KeyPrefixes,
     pace: JobPace,
 }
 
@@ -64,7 +64,7 @@ impl Default for Setup {
             page_bytes: 1 << 20,
             bytes_max: 1 << 30,
             tombstones_max: 1_000,
-            evictable: EvictablePrefixes::default(),
+            evictable: KeyPrefixes::default(),
             pace: JobPace::DEFAULT,
         }
     }

@@ -12,6 +12,7 @@ mod cli;
 mod clients;
 mod faults;
 mod operations;
+mod redis;
 mod security;
 #[path = "../support/mod.rs"]
 mod support;

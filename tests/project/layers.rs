@@ -16,6 +16,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("time", "core"),
     ("encoding", ""),
     ("prose", ""),
+    ("budget", ""),
+    ("redis", "budget config core metrics security service time"),
     ("status", "core prose"),
     ("security", "config core encoding time"),
     ("transport", "core security"),
@@ -29,15 +31,15 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "config core metrics security service status time transport",
+        "budget config core metrics security service status time transport",
     ),
     (
         "server",
-        "config http metrics security service time transport",
+        "config http metrics redis security service time transport",
     ),
     (
         "node",
-        "actors config core disk http messages metrics security server service time transport",
+        "actors config core disk http messages metrics redis security server service time transport",
     ),
     ("checker", ""),
     (

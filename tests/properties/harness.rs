@@ -36,7 +36,7 @@ use causet::core::replica::{
 };
 use causet::core::request::{Change, ClientWrite};
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{EvictablePrefixes, PageLimits, PatchContext, Store};
+use causet::core::store::{KeyPrefixes, PageLimits, PatchContext, Store};
 use causet::core::wire::{
     Digest, DigestScope, Heartbeat, Level, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
@@ -106,7 +106,7 @@ impl Node {
             wait_default_ms: Some(0),
             max_drift_ms: CONFIG.max_drift_ms,
             tick_ms: 250,
-            evictable: EvictablePrefixes::default(),
+            evictable: KeyPrefixes::default(),
         };
         Self {
             generation: replica.identity().generation,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use actix_web::test::TestRequest;
-use causet::core::store::EvictablePrefixes;
+use causet::core::store::KeyPrefixes;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -21,7 +21,7 @@ async fn start(size: u8, store_max_bytes: u64) -> Cluster {
         let settings = &mut cluster.settings[at];
         settings.limits.tombstones_max = TOMBSTONES_MAX;
         settings.limits.store_max_bytes = store_max_bytes;
-        settings.evict = EvictablePrefixes::new(["cache:"]);
+        settings.evict = KeyPrefixes::new(["cache:"]);
         cluster.start_next();
     }
     wait(10).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use causet::core::metadata::Metadata;
-use causet::core::store::EvictablePrefixes;
+use causet::core::store::KeyPrefixes;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, run};
@@ -17,7 +17,7 @@ fn churn(value_bytes: usize) {
         let mut cluster = Cluster::unstarted(2, 1);
         for at in 0..2 {
             cluster.settings[at].limits.store_max_bytes = STORE_BYTES as u64;
-            cluster.settings[at].evict = EvictablePrefixes::new(["c/"]);
+            cluster.settings[at].evict = KeyPrefixes::new(["c/"]);
             cluster.start_next();
         }
         let put = async |key: &str, bytes| {

@@ -31,6 +31,7 @@ pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod proxy;
 pub(crate) mod python;
+pub(crate) mod redis;
 pub(crate) mod replica;
 pub(crate) mod requests;
 pub(crate) mod rust_library;

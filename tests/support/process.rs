@@ -33,6 +33,7 @@ pub(crate) fn causet_at(program: &OsStr, arguments: &[&str]) -> Command {
     command.args(arguments).stdin(Stdio::null());
     command.env_clear().env("RUST_BACKTRACE", "1");
     command.envs(timeouts::variables().iter().copied());
+    command.envs(std::env::vars_os().filter(|(name, _)| name == "CAUSET_TEST_MUTANT"));
     command
 }
 

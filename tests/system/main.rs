@@ -14,6 +14,7 @@ mod full_disk;
 #[cfg(target_os = "linux")]
 mod network;
 mod openapi;
+mod redis;
 mod rigs;
 #[expect(
     dead_code,

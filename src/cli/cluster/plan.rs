@@ -12,12 +12,14 @@ use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
-use crate::core::store::EvictablePrefixes;
+use crate::core::store::KeyPrefixes;
 use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 8] = [
+const OVERRIDDEN_SETTINGS: [&str; 10] = [
+    "redis-port",
+    "redis-local",
     "evict",
     "socket-address",
     "view",
@@ -50,6 +52,10 @@ pub(crate) struct ClusterArgs {
     data_dir: Option<RawSetting>,
     #[arg(long, value_name = "PREFIX", value_parser = RawParser("evict"), help = "Prefix of the keys that the cluster may delete for room; may be repeated [env: CAUSET_EVICT] [default: none]")]
     evict: Vec<RawSetting>,
+    #[arg(long, value_name = "PORT", value_parser = RawParser("redis-port"), help = "Redis port of the first replica, such as 6379; each further replica uses the next higher port [env: CAUSET_REDIS_PORT] [default: off]")]
+    redis_port: Option<RawSetting>,
+    #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-local"), help = "Prefix of the keys, such as redis/1/, that take SETNX and similar commands; may be repeated [env: CAUSET_REDIS_LOCAL] [default: none]")]
+    redis_local: Vec<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
     log: Option<RawSetting>,
     #[arg(long, value_name = "text|json", value_parser = RawParser("log-format"), help = "Form of the replicas' merged log [env: CAUSET_LOG_FORMAT] [default: text]")]
@@ -65,8 +71,19 @@ impl ClusterArgs {
     /// Returns these arguments, with each missing flag taken from its environment variable.
     fn with_variables(&self, variables: &Variables) -> Self {
         let evict = RawSetting::joined(&self.evict);
+        let redis_local = RawSetting::joined(&self.redis_local);
         Self {
             evict: Vec::from_iter(variables.flag_or(evict.as_ref(), "evict", "CAUSET_EVICT")),
+            redis_port: variables.flag_or(
+                self.redis_port.as_ref(),
+                "redis-port",
+                "CAUSET_REDIS_PORT",
+            ),
+            redis_local: Vec::from_iter(variables.flag_or(
+                redis_local.as_ref(),
+                "redis-local",
+                "CAUSET_REDIS_LOCAL",
+            )),
             nodes: variables.flag_or(self.nodes.as_ref(), "nodes", "CAUSET_NODES"),
             shards: variables.flag_or(self.shards.as_ref(), "shards", "SHARD_COUNT"),
             base_port: variables.flag_or(self.base_port.as_ref(), "base-port", "CAUSET_BASE_PORT"),
@@ -137,7 +154,11 @@ pub(super) struct ClusterPlan {
     /// The parent of the replicas' data directories, or `None` to keep all data in memory.
     pub(super) data_dir: Option<PathBuf>,
     /// The keys that the replicas may delete for room.
-    pub(super) evictable: EvictablePrefixes,
+    pub(super) evictable: KeyPrefixes,
+    /// The Redis port of each replica; empty if they have none.
+    pub(super) redis_ports: Vec<u16>,
+    /// The replicas' `redis-local` setting.
+    pub(super) redis_local: KeyPrefixes,
     /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
     /// The form of the replicas' logs and of the merged log.
@@ -152,10 +173,11 @@ pub(super) struct ClusterPlan {
 
 /// The error for a port that a replica needs but cannot bind. No replica has been started yet.
 #[derive(Debug, thiserror::Error)]
-#[error("TCP port {} of {} cannot be used: {error}; stop the program that uses it, or choose other ports with --base-port", address.port(), address.ip())]
+#[error("TCP port {} of {} cannot be used: {error}; stop the program that uses it, or choose other ports with --{flag}", address.port(), address.ip())]
 pub(super) struct PortInUse {
     address: SocketAddr,
     error: std::io::Error,
+    flag: &'static str,
 }
 
 /// Returns the name of the data directory of the replica with this zero-based index.
@@ -182,6 +204,20 @@ fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
     })
 }
 
+/// Returns one port from `first` on for each of the `http` ports.
+fn redis_ports(raw: &RawSetting, first: u16, http: &Range<u16>) -> Result<Vec<u16>, SettingsError> {
+    let ports: Vec<u16> = (first..=u16::MAX).take(http.len()).collect();
+    if ports.len() < http.len() || ports.iter().any(|port| http.contains(port)) {
+        let problem = format!("leaves no room for {} consecutive ports", http.len());
+        return Err(raw.invalid(
+            &raw.text,
+            problem,
+            "a port apart from --base-port, such as 6379",
+        ));
+    }
+    Ok(ports)
+}
+
 impl ClusterPlan {
     /// Builds the plan. The replicas' settings are validated here, so that an error is reported
     /// once and not by every replica.
@@ -200,7 +236,9 @@ impl ClusterPlan {
         let mut plan = Self {
             addresses,
             data_dir: None,
-            evictable: EvictablePrefixes::default(),
+            evictable: KeyPrefixes::default(),
+            redis_ports: Vec::new(),
+            redis_local: KeyPrefixes::default(),
             log: args.log.as_ref().map(|raw| raw.text.clone()),
             log_format: LogFormat::Text,
             map: ShardMap::unsharded(),
@@ -214,6 +252,10 @@ impl ClusterPlan {
         }
         plan.log_format = settings.log_format;
         plan.evictable = settings.evict.clone();
+        plan.redis_local = settings.redis_local.clone();
+        if let Some((raw, first)) = args.redis_port.as_ref().zip(settings.redis_port) {
+            plan.redis_ports = redis_ports(raw, first, &args.ports()?)?;
+        }
         plan.data_dir.clone_from(&settings.storage.data_dir);
         if let Ok(map) = settings.shard_map() {
             plan.map = map;
@@ -236,7 +278,9 @@ impl ClusterPlan {
                     .filter_map(|socket| socket.try_into().ok())
                     .collect(),
                 data_dir: None,
-                evictable: EvictablePrefixes::default(),
+                evictable: KeyPrefixes::default(),
+                redis_ports: Vec::new(),
+                redis_local: KeyPrefixes::default(),
                 log: Some("error".to_owned()),
                 log_format: LogFormat::Text,
                 map: ShardMap::unsharded(),
@@ -268,6 +312,8 @@ impl ClusterPlan {
         raw.extend(args.log_format.clone());
         raw.extend(args.data_dir.clone());
         raw.extend(args.evict.clone());
+        raw.extend(args.redis_port.clone());
+        raw.extend(args.redis_local.clone());
         raw.extend(shards);
         raw.extend(
             variables
@@ -295,8 +341,15 @@ impl ClusterPlan {
     /// Checks that all ports are free, by binding and releasing them.
     pub(super) fn check_ports(&self) -> Result<(), PortInUse> {
         let mut held = Vec::new();
-        for address in self.addresses.iter().filter_map(|it| it.socket()) {
-            held.push(TcpListener::bind(address).map_err(|error| PortInUse { address, error })?);
+        let http = self.addresses.iter().map(|it| (it.port(), "base-port"));
+        let redis = self.redis_ports.iter().map(|port| (*port, "redis-port"));
+        for (port, flag) in http.chain(redis) {
+            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+            held.push(TcpListener::bind(address).map_err(|error| PortInUse {
+                address,
+                error,
+                flag,
+            })?);
         }
         Ok(())
     }

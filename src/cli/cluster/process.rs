@@ -129,8 +129,16 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     if plan.map.is_sharded() {
         command.args(["--shard-count", &plan.map.shard_count().to_string()]);
     }
+    let index = plan.addresses.iter().position(|it| *it == address);
+    if let Some(port) = index.and_then(|index| plan.redis_ports.get(index)) {
+        command.args(["--redis-port", &port.to_string()]);
+    } else {
+        command.env_remove("CAUSET_REDIS_PORT");
+    }
+    for prefix in plan.redis_local.names() {
+        command.args(["--redis-local", prefix]);
+    }
     if let Some(parent) = &plan.data_dir {
-        let index = plan.addresses.iter().position(|it| *it == address);
         let name = plan::directory_name(index.unwrap_or_default());
         command.arg("--data-dir").arg(parent.join(name));
     }

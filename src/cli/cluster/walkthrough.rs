@@ -8,6 +8,7 @@ use super::secure::Credentials;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
 use crate::core::sharding::placement::slot_of_str;
+use crate::prose::and_list;
 use crate::status::report::ClusterStatus;
 
 /// The key that the printed example commands write and read.
@@ -44,8 +45,30 @@ pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> 
     if let [(first, _), .., (last, pid)] = owners.as_slice() {
         text += &fall_behind(plan, *first, *last, *pid);
     }
+    text += &redis_commands(plan).unwrap_or_default();
     text += "\nCtrl-C ends the cluster.\n\n";
     text
+}
+
+/// Returns commands that use the first and the last Redis port, if there are any.
+fn redis_commands(plan: &ClusterPlan) -> Option<String> {
+    let first = plan.redis_ports.first()?;
+    let last = plan.redis_ports.last()?;
+    let ports = and_list(&plan.redis_ports);
+    let program = match plan.credentials {
+        Some(_) => {
+            r#"REDISCLI_AUTH=$(cat "$CAUSET_TOKEN_FILE") redis-cli --tls --cacert "$CAUSET_CA_FILE""#
+        }
+        None => "redis-cli",
+    };
+    Some(format!(
+        "
+Redis clients connect to port {ports}:
+
+  {program} -p {first} SET lunch noodles EX 3600
+  {program} -p {last} GET lunch
+"
+    ))
 }
 
 /// Returns `text` as one word of a POSIX shell, quoted if necessary.

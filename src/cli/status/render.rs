@@ -80,7 +80,7 @@ fn table(cluster: &ClusterSnapshot) -> Table {
     let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND", "COPIED"];
     names.extend(FIGURES.map(|(name, ..)| name));
     names.extend(links::WORST_COLUMNS);
-    names.extend(["ENCRYPTED", "ZONE", "VERSION", "LEVEL"]);
+    names.extend(["ENCRYPTED", "ZONE", "VERSION", "LEVEL", "REDIS"]);
     let has_zones = cluster.replicas.iter().any(|it| it.zone.is_some());
     let shows_encryption = has_encrypted_link(cluster);
     let mut table = Table::new(&names);
@@ -126,6 +126,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
         ));
         let level = replica.level().map(|level| level.to_string());
         row.push((level.unwrap_or_default(), Tone::Plain));
+        let redis_port = replica.gauges.redis_port.map(|port| port.to_string());
+        row.push((redis_port.unwrap_or_default(), Tone::Plain));
         table.row(row);
     }
     table

@@ -7,9 +7,9 @@ fn evictable_prefixes_are_a_list_and_a_star_means_all_keys() {
         settings.unwrap().evict
     };
     for text in ["cache/,page:", "page:, cache/,", "'cache/',\"page:\"\r"] {
-        assert_eq!(prefixes(text), EvictablePrefixes::new(["cache/", "page:"]));
+        assert_eq!(prefixes(text), KeyPrefixes::new(["cache/", "page:"]));
     }
-    assert_eq!(prefixes("*"), EvictablePrefixes::new([""]));
+    assert_eq!(prefixes("*"), KeyPrefixes::new([""]));
     assert!(validated(&[ADDRESS]).unwrap().evict.is_empty());
 }
 

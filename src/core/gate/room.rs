@@ -10,7 +10,7 @@
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
-use crate::core::store::{EvictablePrefixes, FreeBytes};
+use crate::core::store::{FreeBytes, KeyPrefixes};
 
 /// The store's report on its room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,11 +26,11 @@ pub struct RoomReport {
 pub(super) struct Room {
     free_bytes: FreeBytes,
     reserved_bytes: u64,
-    evictable: EvictablePrefixes,
+    evictable: KeyPrefixes,
 }
 
 impl Room {
-    pub(super) fn new(evictable: EvictablePrefixes) -> Self {
+    pub(super) fn new(evictable: KeyPrefixes) -> Self {
         Self {
             free_bytes: FreeBytes::of(u64::MAX),
             reserved_bytes: 0,
@@ -121,7 +121,7 @@ mod tests {
         const LIMIT: u64 = 10_000;
         let key = Key::placeholder();
         for in_flight_max in [1, 7, 1_000] {
-            let mut room = Room::new(EvictablePrefixes::default());
+            let mut room = Room::new(KeyPrefixes::default());
             let mut reporter = RoomReporter::default();
             let mut used = 0;
             room.update(reporter.report(FreeBytes::of(LIMIT)));
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn an_evictable_key_displaces_others_unless_it_needs_over_half_of_the_cache() {
         let [page, login] = ["page/1", "login/1"].map(|it| Key::new(it).unwrap());
-        let mut room = Room::new(EvictablePrefixes::new(["page/"]));
+        let mut room = Room::new(KeyPrefixes::new(["page/"]));
         let mut reporter = RoomReporter::default();
         let free = |evictable| FreeBytes {
             lasting: 1_000,

@@ -23,7 +23,7 @@ use crate::core::id::writer::{Member, WriteId};
 use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
-use crate::core::store::{EvictablePrefixes, RepairPage, WritePlan, put_weight_max};
+use crate::core::store::{KeyPrefixes, RepairPage, WritePlan, put_weight_max};
 use crate::core::wire::Level;
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
@@ -56,7 +56,7 @@ impl<C> WriteContext<'_, '_, C> {
 }
 
 impl<C: ReplyChannel> Writing<C> {
-    pub(super) fn new(max_drift_ms: u64, evictable: EvictablePrefixes) -> Self {
+    pub(super) fn new(max_drift_ms: u64, evictable: KeyPrefixes) -> Self {
         Self {
             checks: OpenChecks::default(),
             turns: Turns::default(),

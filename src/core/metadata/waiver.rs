@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
@@ -27,6 +28,14 @@ impl Waiver {
         clock.merge(&self.available.clock);
         if self.missing.base > Timestamp::ZERO {
             *base = self.available.base;
+        }
+    }
+
+    /// Also waives the entries of `deps` for these writers, whether or not they are down.
+    pub fn skip(&mut self, writers: &[Writer], deps: &Dependencies) {
+        for (writer, timestamp) in deps.clock.iter().filter(|(it, _)| writers.contains(it)) {
+            self.missing.clock.raise(writer, timestamp);
+            self.available.clock.retain(|it, _| *it != writer);
         }
     }
 

@@ -50,6 +50,11 @@ pub enum Expire {
     Never,
 }
 
+impl Expire {
+    /// The longest time to live: 100 years.
+    pub const MAX_MS: u64 = 36_525 * 86_400_000;
+}
+
 impl WriteOptions {
     /// True if the write needs level 3.
     pub fn needs_lives(self) -> bool {

@@ -28,10 +28,10 @@ use super::changed_keys::ChangedKeys;
 use super::changes::compaction::LogUsage;
 use super::changes::{ChangeLog, StoreChanges};
 use super::contents::{Contents, PRELOAD_COUNT};
-use super::evictable::EvictablePrefixes;
 use super::journal::Journal;
 use super::list::KeyIndex;
 use super::patched_key::PatchedKey;
+use super::prefixes::KeyPrefixes;
 use super::recent_deletes::{CopiedDeletes, RecentDeletes};
 use super::recent_use::RecentUse;
 use super::schedule::Cleanup;
@@ -583,7 +583,7 @@ impl Keyspace {
     }
 
     /// Declares the evictable keys, and counts those that exist already.
-    pub(super) fn declare_evictable(&mut self, prefixes: EvictablePrefixes, store_bytes: u64) {
+    pub(super) fn declare_evictable(&mut self, prefixes: KeyPrefixes, store_bytes: u64) {
         let contents = &mut self.contents;
         debug_assert!(contents.recent_use.is_none());
         if !prefixes.is_empty() {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::evictable::EvictablePrefixes;
 use super::patched_key::PatchedKey;
+use super::prefixes::KeyPrefixes;
 use super::schedule::{ByCleanup, Cleanup, SlotQueue};
 use super::slot::SlotData;
 use super::summary::StoreSummary;
@@ -75,7 +75,7 @@ pub(super) struct Ledger {
     pub(super) exempt_summary: StoreSummary,
     pub(super) queues: ByCleanup<SlotQueue>,
     pub(super) cutoff: DigestCutoff,
-    pub(super) evictable: EvictablePrefixes,
+    pub(super) evictable: KeyPrefixes,
 }
 
 impl Ledger {
@@ -197,11 +197,7 @@ impl Ledger {
     }
 
     /// Adopts the first evictable prefixes, and counts their keys in `slots`.
-    pub(super) fn count_evictable(
-        &mut self,
-        prefixes: EvictablePrefixes,
-        slots: &mut [Arc<SlotData>],
-    ) {
+    pub(super) fn count_evictable(&mut self, prefixes: KeyPrefixes, slots: &mut [Arc<SlotData>]) {
         for (slot, data) in (0..).zip(slots).filter(|(_, data)| !data.is_empty()) {
             let mut sizes = StoreSummary::default();
             for row in (data.versions.rows()).filter(|row| prefixes.contains(row.key())) {

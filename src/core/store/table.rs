@@ -22,7 +22,7 @@ use self::mark::Mark;
 use super::chunked::ChunkedVec;
 use super::schedule::Cleanup;
 use super::stored_deps::StoredDeps;
-use super::{EvictablePrefixes, StoreSummary, weights};
+use super::{KeyPrefixes, StoreSummary, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
@@ -480,7 +480,7 @@ impl VersionTable {
     pub(super) fn prune(
         &mut self,
         is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
-        evictable: &EvictablePrefixes,
+        evictable: &KeyPrefixes,
     ) -> StoreSummary {
         let mut freed = StoreSummary::default();
         for stable in (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps)) {

@@ -14,6 +14,9 @@ use crate::core::write::value::Value;
 /// response and a repair send a key whole.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
 
+/// The most fields or members in one patch.
+pub const PARTS_MAX: usize = 10_000;
+
 /// The increment with this ID counts only while its key has no live version (ADR 41).
 pub const INITIAL_ID: &str = "$initial";
 

@@ -7,17 +7,14 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 
+use crate::budget::Reservation;
 use crate::core::request::{Change, Expire, WriteOptions};
-use crate::core::write::patch::Patch;
+use crate::core::write::patch::{PARTS_MAX, Patch};
 use crate::core::write::{Value, Write};
-use crate::http::budget::Reservation;
 use crate::http::error::ApiError;
 use crate::http::json;
 
-/// The longest time to live, in seconds: 100 years.
-const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
-/// The most fields or members in one patch.
-const PARTS_MAX: usize = 10_000;
+const TTL_MAX_S: f64 = Duration::from_millis(Expire::MAX_MS).as_secs_f64();
 /// The longest `id` of an increment.
 const ID_BYTES_MAX: usize = 256;
 /// The memory of a parsed field or member, apart from its text.
@@ -96,7 +93,7 @@ pub(super) fn reserve_alone(reservation: &Reservation<'_>, patch: &Patch) -> Res
         return Ok(());
     }
     let bytes = parsed_bytes(patch) + patch.cell_count() * Write::CELL_WEIGHT;
-    reservation.grow(bytes.min(reservation.growth_max()))
+    Ok(reservation.grow(bytes.min(reservation.growth_max()))?)
 }
 
 /// Names the kinds of patch in an error.

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use actix_web::body::{BodySize, MessageBody};
 use bytes::Bytes;
 
-use super::budget::Hold;
+use crate::budget::Hold;
 
 /// The maximum size of one chunk of a response body, in bytes.
 pub(in crate::http) const CHUNK_BYTES: usize = 32 << 10;

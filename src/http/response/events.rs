@@ -7,8 +7,8 @@ use std::iter::once;
 
 use bytes::Bytes;
 
-use super::budget::ResponseBudget;
 use super::chunks::CHUNK_BYTES;
+use crate::budget::ResponseBudget;
 use crate::core::watch::{KeyChange, KeyState, WatchEvent, WatchUpdate};
 
 /// A comment, which tells the client that the watch is alive.

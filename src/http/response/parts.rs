@@ -6,8 +6,8 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use bytes::Bytes;
 
-use super::budget::ResponseBudget;
 use super::{CHUNK_BYTES, SharedBody, json_text};
+use crate::budget::ResponseBudget;
 use crate::core::request::ClientRefusal;
 use crate::core::write::Value;
 use crate::service::ServiceError;

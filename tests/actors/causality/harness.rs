@@ -21,7 +21,7 @@ use causet::core::replica::persistence::SyncPolicy;
 use causet::core::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::request::ClientRefusal;
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::EvictablePrefixes;
+use causet::core::store::KeyPrefixes;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
     self, Heartbeat, Level, ProgressReport, PushResponse, ServingStatus, WriteBatch,
@@ -195,7 +195,7 @@ impl Setup {
             checkpoint: self.checkpoint,
             sync: self.sync,
             config: self.config,
-            evictable: EvictablePrefixes::new(["cache/"]),
+            evictable: KeyPrefixes::new(["cache/"]),
             edges,
             metrics: metrics.clone(),
             uptime,

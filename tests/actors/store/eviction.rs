@@ -19,7 +19,7 @@ fn page(name: &str, ms: u64) -> Write {
 async fn nearly_full() -> Fixture {
     let store = Fixture::start(Setup {
         bytes_max: 100_000,
-        evictable: EvictablePrefixes::new(["c"]),
+        evictable: KeyPrefixes::new(["c"]),
         ..Setup::default()
     });
     store.apply([page("a", 1)]);

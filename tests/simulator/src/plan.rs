@@ -24,7 +24,7 @@ use causet::core::id::Address;
 use causet::core::id::writer::Member;
 use causet::core::request::Expire;
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::{EvictablePrefixes, JobPace};
+use causet::core::store::{JobPace, KeyPrefixes};
 use serde::Serialize;
 
 use self::connections::with_connection_faults;
@@ -266,8 +266,8 @@ impl ClusterConfig {
         settings
     }
 
-    pub(super) fn evictable(&self) -> EvictablePrefixes {
-        EvictablePrefixes::new(&self.evictable)
+    pub(super) fn evictable(&self) -> KeyPrefixes {
+        KeyPrefixes::new(&self.evictable)
     }
 
     /// Returns the longest round trip between regions, or zero if there are none.

@@ -1,5 +1,6 @@
 //! The drill: a web site on 2 + 2 containers of 256 MiB, with disks and TLS, goes through cuts, the
 //! loss of each region and restarts. The load and the oracle are those of the simulator's sites.
+//! One of the sites uses the Redis port.
 //!
 //! The short form has small stores. The long form has the default ones, and lasts at least
 //! the given time:
@@ -10,6 +11,7 @@
 
 mod connections;
 mod machines;
+mod redis;
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -18,7 +20,9 @@ use causet_simulator::site::Incident::{
     AwaitForgetting, Cut, Heal, Lose, Reboot, Restore, Roll, Settle, Wait,
 };
 use causet_simulator::site::Region::{East, West};
-use causet_simulator::site::{Incident, Load, Operator, Region, Site, Situation, Timer};
+use causet_simulator::site::{
+    Connections, Incident, Load, Operator, Region, Site, Situation, Timer,
+};
 use causet_simulator::violation::Violation;
 use futures::executor::block_on;
 
@@ -74,6 +78,12 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     let situation = &Situation::default();
     let site = |seed| Site::new(machines.connections(), situation, form.load, seed);
     let mut sites: Vec<_> = (0..form.sites).map(site).collect();
+    let mut redis_site = [Site::new(
+        machines.redis_connections(),
+        situation,
+        form.load,
+        form.sites,
+    )];
     let mut drill = Drill {
         operator: Operator {
             machines,
@@ -88,20 +98,35 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     }
     thread::scope(|scope| {
         let _guard = EndOnDrop(situation);
-        for site in &mut sites {
-            scope.spawn(move || {
-                let _guard = EndOnDrop(situation);
-                expect(site.serve());
-            });
-        }
+        serve(scope, &mut sites, situation);
+        serve(scope, &mut redis_site, situation);
         drill.perform(&[Settle]);
         drill.run_incidents();
         let rest_ms = duration_ms.saturating_sub(drill.operator.machines.now_ms());
         drill.perform(&[Wait(rest_ms)]);
     });
     expect(drill.operator.settle());
+    audit(&mut sites);
+    audit(&mut redis_site);
+    drill.operator.machines.assert_alive();
+}
+
+fn serve<'a>(
+    scope: &'a thread::Scope<'a, '_>,
+    sites: &'a mut [Site<impl Connections + Send>],
+    situation: &'a Situation,
+) {
+    for site in sites {
+        scope.spawn(move || {
+            let _guard = EndOnDrop(situation);
+            expect(site.serve());
+        });
+    }
+}
+
+fn audit(sites: &mut [Site<impl Connections>]) {
     let mut counts = BTreeMap::<String, u64>::new();
-    for site in &mut sites {
+    for site in sites {
         expect(site.audit());
         for (event, count) in site.counts() {
             *counts.entry(event.clone()).or_default() += count;
@@ -111,7 +136,6 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     for event in ["logins extended", "other logouts", "cache hits"] {
         assert!(counts.contains_key(event), "no {event}");
     }
-    drill.operator.machines.assert_alive();
 }
 
 struct Drill<'a> {

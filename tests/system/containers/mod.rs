@@ -20,6 +20,7 @@ mod memory;
 mod overload;
 mod partition;
 mod project;
+mod redis_limits;
 mod restart;
 mod secured;
 mod shards;

@@ -23,7 +23,12 @@ fn an_api_server_accepts_the_manifests_and_their_pods_as_restricted() {
     let Some(server) = ApiServer::start() else {
         return;
     };
-    for variant in [Variant::Base, Variant::Secure, Variant::Zoned] {
+    for variant in [
+        Variant::Base,
+        Variant::Secure,
+        Variant::Zoned,
+        Variant::Redis,
+    ] {
         let manifests = Manifests::render(variant).unwrap();
         server.admit(manifests.objects()).unwrap();
         server.admit(&[manifests.pod()]).unwrap();
@@ -68,6 +73,27 @@ fn the_services_and_the_budget_select_the_pods() {
     for constraint in pod["spec"]["topologySpreadConstraints"].as_array().unwrap() {
         assert_eq!(constraint["labelSelector"]["matchLabels"], *labels);
     }
+}
+
+#[test]
+fn the_redis_service_leads_to_the_port_that_the_pods_open() {
+    let Some(manifests) = Manifests::render(Variant::Redis) else {
+        return;
+    };
+    let pod = manifests.pod();
+    let service = &manifests.find("Service", "causet-redis")["spec"];
+    assert_eq!(service["selector"], pod["metadata"]["labels"]);
+    let has = |list: &str, item| {
+        manifests::items(&pod["spec"]["containers"][0][list]).any(|it| *it == item)
+    };
+    assert!(has(
+        "ports",
+        json!({"name": service["ports"][0]["targetPort"], "containerPort": 6379})
+    ));
+    assert!(has(
+        "env",
+        json!({"name": "CAUSET_REDIS_PORT", "value": "6379"})
+    ));
 }
 
 /// Replaces each pod, from the highest number down, as soon as the previous one is ready.

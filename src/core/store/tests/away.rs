@@ -99,7 +99,7 @@ fn all_bytes_of_a_dead_patched_key_count_as_tombstones() {
 
 fn cache() -> Store {
     let mut store = Store::default();
-    store.configure(EvictablePrefixes::new(["k1", "counter"]), ROOMY);
+    store.configure(KeyPrefixes::new(["k1", "counter"]), ROOMY);
     store
 }
 

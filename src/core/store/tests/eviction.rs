@@ -21,7 +21,7 @@ struct Cache {
 impl Cache {
     fn new() -> Self {
         let mut store = Store::default();
-        store.configure(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
+        store.configure(KeyPrefixes::new(["c/", "d/"]), LIMITS);
         build_index(&mut store);
         Self {
             store,
@@ -248,7 +248,7 @@ fn the_count_of_evictable_keys_is_the_same_whenever_the_prefixes_are_declared() 
         );
         cache.store.apply(patch.unwrap());
     }
-    (late.store).configure(EvictablePrefixes::new(["c/", "d/"]), LIMITS);
+    (late.store).configure(KeyPrefixes::new(["c/", "d/"]), LIMITS);
     assert_eq!(late.store.summary(), early.store.summary());
     assert_eq!(early.store.summary().evictable_keys, 3);
 

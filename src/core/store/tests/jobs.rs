@@ -104,7 +104,7 @@ fn expiry_waits_for_the_feeds() {
 fn no_victims_are_chosen_while_earlier_ones_await_their_deletion() {
     let mut jobs = Jobs::new(PACE, LIMITS);
     let mut store = store_with((1..30).map(|key| put(key, 1, key)));
-    store.configure(EvictablePrefixes::new(["k"]), LIMITS);
+    store.configure(KeyPrefixes::new(["k"]), LIMITS);
     build_index(&mut store);
     for _ in 0..2 {
         jobs.review_eviction(&store, EvictionTrigger::ClientWrite);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, WriteId};
-use causet::core::store::{EvictablePrefixes, StoreLimits};
+use causet::core::store::{KeyPrefixes, StoreLimits};
 
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
@@ -79,7 +79,7 @@ impl Run {
 /// writes cannot have filled.
 fn unjustified_eviction(
     writes: &[RecordedWrite],
-    evictable: &EvictablePrefixes,
+    evictable: &KeyPrefixes,
     limits: StoreLimits,
 ) -> Option<Violation> {
     let mut sizes = SizeBound::default();
@@ -119,7 +119,7 @@ mod tests {
                 bytes: 1_000,
                 tombstones: 1,
             };
-            let evictable = EvictablePrefixes::new(["k1"]);
+            let evictable = KeyPrefixes::new(["k1"]);
             unjustified_eviction(&[put, eviction], &evictable, limits).map(|it| it.name)
         };
         assert_eq!(verdict("k1", 901), None);

@@ -105,6 +105,7 @@ impl Exchange {
         let waiver = waiver_for(prefers_available, router, sent.metadata()).await;
         self.clients.borrow_mut().waive(sent, &waiver);
         RequestContext {
+            skipped: Vec::new(),
             metadata: sent.metadata().clone(),
             wait_ms: self.planned.wait_s.map(|seconds| seconds * 1_000),
             waiver: prefers_available.then_some(waiver),

@@ -147,6 +147,7 @@ async fn context_for(
 ) -> RequestContext {
     let waiver = waiver_for(planned.prefers_available, router, metadata).await;
     RequestContext {
+        skipped: Vec::new(),
         metadata: metadata.clone(),
         wait_ms: planned.wait_s.map(|seconds| seconds * 1_000),
         waiver: planned.prefers_available.then_some(waiver),

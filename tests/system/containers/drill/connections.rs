@@ -10,7 +10,7 @@ use crate::support::waiting::sleep;
 use crate::support::{Connection, Endpoint, Request};
 
 /// A container that is gone refuses no connection, so a site tries the next node after this time.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// One persistent connection to each node.
 pub(super) struct Https {

@@ -11,6 +11,7 @@ use super::super::memory::Loader;
 use super::super::project::Project;
 use super::super::{docker, memory_options};
 use super::connections::Https;
+use super::redis::{self, Resp};
 use crate::support::waiting::{now, sleep};
 use crate::support::{Endpoint, Request, http};
 
@@ -32,8 +33,8 @@ impl Containers {
         let ips = [11, 12, 21, 22].map(|host| Ipv4Addr::new(10, 231, project.subnet, host));
         let hosts = ips.map(|ip| ip.to_string()).join(",");
         project.admin(&format!("credentials /credentials --host {hosts}"));
-        let grants =
-            ["login", "cache", "rate", "visits"].map(|it| format!("--read {it} --write {it}"));
+        let grants = ["login", "cache", "rate", "visits", "redis/0/"]
+            .map(|it| format!("--read {it} --write {it}"));
         let token = project.admin(&format!("token add site --monitor {}", grants.join(" ")));
         let view = ips.map(|ip| format!("{ip}:8090")).join(",");
         for (service, ip) in SERVICES.into_iter().zip(ips) {
@@ -41,7 +42,11 @@ impl Containers {
                 ("SOCKET_ADDRESS", &format!("{ip}:8090")),
                 ("VIEW", &view),
                 ("CAUSET_ZONE", &service[..4]),
-                ("CAUSET_EVICT", CACHE_PREFIX),
+                (
+                    "CAUSET_EVICT",
+                    &format!("{CACHE_PREFIX},redis/0/{CACHE_PREFIX}"),
+                ),
+                ("CAUSET_REDIS_PORT", &redis::PORT.to_string()),
             ]);
             flags.extend(docker::env_flags(variables));
             flags.extend(memory_options());
@@ -71,6 +76,10 @@ impl Containers {
 
     pub(super) fn connections(&self) -> Https {
         Https::new(self.endpoints.clone(), self.started)
+    }
+
+    pub(super) fn redis_connections(&self) -> Resp {
+        Resp::new(self.endpoints.clone(), self.started)
     }
 
     /// Asserts that no node has ended by itself, or was killed for its memory.

@@ -18,6 +18,8 @@ pub(super) enum Variant {
     Secure,
     /// The base, with a list of the pods' zones.
     Zoned,
+    /// The base, with the Redis port.
+    Redis,
 }
 
 /// The rendered objects.
@@ -48,6 +50,7 @@ impl Manifests {
         let base = guide::code("Installing", "yaml");
         let kustomization = match variant {
             Variant::Base => base,
+            Variant::Redis => base + &guide::code("The Redis port", "yaml"),
             Variant::Secure => base.replace("kubernetes/base", "kubernetes/secure"),
             Variant::Zoned => base + &guide::code("Zones", "yaml"),
         };

@@ -1,16 +1,16 @@
-//! The keys that the operator has declared evictable.
+//! The keys to which a setting applies, such as those that the operator has declared evictable.
 
 use std::sync::Arc;
 
 use crate::core::id::Key;
 
-/// A set of key prefixes. The default is empty, so that nothing is evictable. Cheap to clone.
+/// A set of key prefixes. The default is empty. Cheap to clone.
 ///
 /// Invariant: the prefixes are sorted, and none starts with another.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct EvictablePrefixes(Arc<[String]>);
+pub struct KeyPrefixes(Arc<[String]>);
 
-impl EvictablePrefixes {
+impl KeyPrefixes {
     /// The spelling of the empty prefix, which every key has, in settings and metrics.
     pub const ALL_KEYS: &str = "*";
 
@@ -22,12 +22,12 @@ impl EvictablePrefixes {
         Self(prefixes.into())
     }
 
-    /// True if no key is evictable.
+    /// True if the set has no key.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// True if `key` is evictable.
+    /// True if `key` starts with one of the prefixes.
     pub fn contains(&self, key: &Key) -> bool {
         self.iter()
             .any(|prefix| key.as_bytes().starts_with(prefix.as_bytes()))
@@ -51,13 +51,13 @@ mod tests {
 
     #[test]
     fn equal_sets_of_keys_have_equal_prefixes() {
-        let prefixes = EvictablePrefixes::new(["page/en/", "cache/", "page/", "cache/"]);
-        assert_eq!(prefixes, EvictablePrefixes::new(["cache/", "page/"]));
+        let prefixes = KeyPrefixes::new(["page/en/", "cache/", "page/", "cache/"]);
+        assert_eq!(prefixes, KeyPrefixes::new(["cache/", "page/"]));
         let is_evictable = |name| prefixes.contains(&Key::new(name).unwrap());
         assert_eq!(
             ["cache/1", "page/", "page", "login/cache/"].map(is_evictable),
             [true, true, false, false]
         );
-        assert!(EvictablePrefixes::new(["a", ""]).names().eq(["*"]));
+        assert!(KeyPrefixes::new(["a", ""]).names().eq(["*"]));
     }
 }

@@ -18,29 +18,26 @@ struct Usage {
 
 /// A limit on the bytes that unsent responses refer to. Clones share the count.
 #[derive(Debug, Clone)]
-pub(in crate::http) struct ResponseBudget {
+pub(crate) struct ResponseBudget {
     usage: Arc<Mutex<Usage>>,
     limit: usize,
 }
 
 impl ResponseBudget {
-    pub(in crate::http) fn with_limit(limit: usize) -> Self {
+    pub(crate) fn with_limit(limit: usize) -> Self {
         Self {
             usage: Arc::default(),
             limit,
         }
     }
 
-    pub(in crate::http) fn used(&self) -> usize {
+    pub(crate) fn used(&self) -> usize {
         self.usage().bytes
     }
 
     /// Counts `buffers` until the result is dropped. Returns `None` if they exceed the limit beside
     /// those of other responses. One response alone may have any size.
-    pub(in crate::http) fn hold<'a>(
-        &self,
-        buffers: impl Iterator<Item = &'a [u8]>,
-    ) -> Option<Hold> {
+    pub(crate) fn hold<'a>(&self, buffers: impl Iterator<Item = &'a [u8]>) -> Option<Hold> {
         let buffers: Vec<BufferId> = buffers.map(|it| (it.as_ptr().addr(), it.len())).collect();
         let mut usage = self.usage();
         let mut added = 0;
@@ -57,14 +54,47 @@ impl ResponseBudget {
         Some(Hold { budget, buffers }).filter(|_| fits)
     }
 
+    /// Returns an empty share for a buffer that changes its size.
+    pub(crate) fn charge(&self) -> Charge {
+        let budget = self.clone();
+        Charge { budget, bytes: 0 }
+    }
+
     fn usage(&self) -> MutexGuard<'_, Usage> {
         self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
+/// The share of a [`ResponseBudget`] for bytes that no other response refers to.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    budget: ResponseBudget,
+    bytes: usize,
+}
+
+impl Charge {
+    /// Sets the share to `bytes`. Returns false if they exceed the limit beside other responses.
+    /// They count even then, so the caller must not let them grow further.
+    pub(crate) fn set(&mut self, bytes: usize) -> bool {
+        if bytes == 0 && self.bytes == 0 {
+            return true;
+        }
+        let mut usage = self.budget.usage();
+        usage.bytes = usage.bytes - self.bytes + bytes;
+        self.bytes = bytes;
+        bytes == 0 || usage.bytes <= self.budget.limit.max(bytes)
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
 /// One response's share of a [`ResponseBudget`].
 #[derive(Debug)]
-pub(in crate::http) struct Hold {
+pub(crate) struct Hold {
     budget: ResponseBudget,
     buffers: Vec<BufferId>,
 }

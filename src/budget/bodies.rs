@@ -6,17 +6,19 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::error::ApiError;
+/// The budget has no room for a reservation, which is unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct BudgetExceeded;
 
 /// A limit on the bytes reserved by all requests in progress. Clones share the count.
 #[derive(Debug, Clone)]
-pub(super) struct BodyBudget {
+pub(crate) struct BodyBudget {
     used: Arc<AtomicUsize>,
     limit: usize,
 }
 
 impl BodyBudget {
-    pub(super) fn with_limit(limit: usize) -> Self {
+    pub(crate) fn with_limit(limit: usize) -> Self {
         Self {
             used: Arc::default(),
             limit,
@@ -24,7 +26,7 @@ impl BodyBudget {
     }
 
     /// Returns an empty reservation for one request.
-    pub(super) fn reservation(&self) -> Reservation<'_> {
+    pub(crate) fn reservation(&self) -> Reservation<'_> {
         Reservation {
             budget: self,
             bytes: Cell::new(0),
@@ -32,32 +34,58 @@ impl BodyBudget {
     }
 
     /// Returns the number of bytes that are currently reserved.
-    pub(super) fn used(&self) -> usize {
+    pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 }
 
 /// One request's share of a [`BodyBudget`]. Dropping it releases the bytes.
 #[derive(Debug)]
-pub(super) struct Reservation<'a> {
+pub(crate) struct Reservation<'a> {
     budget: &'a BodyBudget,
     bytes: Cell<usize>,
 }
 
 impl Reservation<'_> {
     /// Reserves `bytes` more. If that would exceed the budget, fails and reserves nothing.
-    pub(super) fn grow(&self, bytes: usize) -> Result<(), ApiError> {
+    pub(crate) fn grow(&self, bytes: usize) -> Result<(), BudgetExceeded> {
         let before = self.budget.used.fetch_add(bytes, Ordering::Relaxed);
         if before + bytes > self.budget.limit {
             self.budget.used.fetch_sub(bytes, Ordering::Relaxed);
-            return Err(ApiError::BodyBudgetExceeded);
+            return Err(BudgetExceeded);
         }
         self.bytes.set(self.bytes.get() + bytes);
         Ok(())
     }
 
+    /// Grows or shrinks the reservation to `bytes`.
+    pub(crate) fn resize(&self, bytes: usize) -> Result<(), BudgetExceeded> {
+        let present = self.bytes.get();
+        if bytes > present {
+            return self.grow(bytes - present);
+        }
+        self.shrink(bytes);
+        Ok(())
+    }
+
+    /// Releases all but `bytes`.
+    pub(crate) fn shrink(&self, bytes: usize) {
+        let present = self.bytes.get();
+        if bytes < present {
+            self.budget
+                .used
+                .fetch_sub(present - bytes, Ordering::Relaxed);
+            self.bytes.set(bytes);
+        }
+    }
+
+    /// Returns the size of the whole budget.
+    pub(crate) fn limit(&self) -> usize {
+        self.budget.limit
+    }
+
     /// Returns the most that the request could reserve further if it were the only one.
-    pub(super) fn growth_max(&self) -> usize {
+    pub(crate) fn growth_max(&self) -> usize {
         self.budget.limit.saturating_sub(self.bytes.get())
     }
 }
@@ -80,7 +108,7 @@ mod tests {
         let first = budget.reservation();
         let second = budget.reservation();
         first.grow(6).unwrap();
-        assert_eq!(second.grow(5), Err(ApiError::BodyBudgetExceeded));
+        assert_eq!(second.grow(5), Err(BudgetExceeded));
         second.grow(4).unwrap();
         drop(first);
         second.grow(6).unwrap();

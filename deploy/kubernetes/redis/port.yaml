@@ -1,0 +1,13 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: causet
+spec:
+  template:
+    spec:
+      containers:
+        - name: causet
+          ports:
+            - {name: redis, containerPort: 6379}
+          env:
+            - {name: CAUSET_REDIS_PORT, value: "6379"}

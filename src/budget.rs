@@ -1,0 +1,7 @@
+//! The limits on the memory of requests and responses, which the HTTP and Redis ports share.
+
+mod bodies;
+mod responses;
+
+pub(crate) use self::bodies::{BodyBudget, BudgetExceeded, Reservation};
+pub(crate) use self::responses::{Charge, Hold, ResponseBudget};

@@ -1,0 +1,52 @@
+//! The writers for which a shared client has stopped waiting (ADR 42).
+//!
+//! After a heal, no owner has the writes of both sides until the repair ends. A client that depends
+//! on both would make each of its callers wait in vain.
+
+use std::collections::BTreeMap;
+
+use crate::core::Millis;
+use crate::core::id::writer::Writer;
+use crate::core::write::Dependencies;
+
+/// A writer is awaited again once no request has skipped it for this long.
+const OVERDUE_MS: Millis = 5_000;
+
+/// The time at which a request last skipped each writer.
+#[derive(Debug, Default)]
+pub(crate) struct OverdueWriters(BTreeMap<Writer, Millis>);
+
+impl OverdueWriters {
+    /// Records that a request has skipped `missing`.
+    pub(crate) fn record(&mut self, missing: &Dependencies, now: Millis) {
+        self.0
+            .retain(|_, skipped_at| now < *skipped_at + OVERDUE_MS);
+        self.0
+            .extend(missing.clock.iter().map(|(writer, _)| (writer, now)));
+    }
+
+    pub(crate) fn contains(&self, writer: Writer, now: Millis) -> bool {
+        self.0
+            .get(&writer)
+            .is_some_and(|skipped_at| now < skipped_at + OVERDUE_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::id::timestamp::Timestamp;
+    use crate::core::testing::writer;
+
+    #[test]
+    fn a_writer_is_overdue_only_while_requests_keep_skipping_it() {
+        let mut missing = Dependencies::default();
+        missing.clock.raise(writer(1), Timestamp::from_ms(1));
+        let mut overdue = OverdueWriters::default();
+        overdue.record(&missing, 0);
+        overdue.record(&missing, 10);
+        assert!(overdue.contains(writer(1), OVERDUE_MS));
+        assert!(!overdue.contains(writer(1), OVERDUE_MS + 10));
+        assert!(!overdue.contains(writer(2), 10));
+    }
+}

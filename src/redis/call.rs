@@ -1,0 +1,197 @@
+//! A running command: its arguments, its reply, and its access to the store.
+
+use super::error::{CommandError, CommandResult, NOT_AN_INTEGER};
+use super::output::Output;
+use super::pace::Pace;
+use super::port::{ClientState, Port};
+use super::request::{Request, integer};
+use super::signature::Signature;
+use crate::core::batch::BATCH_MAX;
+use crate::core::id::Key;
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::snapshot::Snapshot;
+use crate::core::store::PartEntry;
+use crate::core::wire::forward::{KvsOperation, KvsResponse};
+use crate::core::write::Value;
+use crate::service::{ServiceError, SharedClient, Unconfirmed};
+
+/// A command that has passed its checks.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Call<'a> {
+    pub(super) name: &'static str,
+    pub(super) request: &'a Request,
+    /// The stored keys, in the order of the arguments.
+    pub(super) keys: &'a [Key],
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn key(self) -> &'a Key {
+        &self.keys[0]
+    }
+
+    pub(super) fn argument(self, index: usize) -> &'a [u8] {
+        self.request.argument(index)
+    }
+
+    pub(super) fn integer(self, index: usize) -> CommandResult<i64> {
+        integer(self.argument(index)).ok_or(NOT_AN_INTEGER)
+    }
+}
+
+/// The result of reading one key.
+#[derive(Debug, Default)]
+pub(super) struct KeyState {
+    pub(super) value: Option<Value>,
+    pub(super) ttl_ms: Option<u64>,
+    /// The condition for a write that requires this state.
+    pub(super) token: u64,
+}
+
+/// The part of a connection that its commands use.
+#[derive(Debug)]
+pub(super) struct Context<'a> {
+    pub(super) port: &'a Port,
+    pub(super) store: &'a SharedClient,
+    pub(super) signatures: &'a [Signature],
+    pub(super) client: ClientState,
+    pub(super) out: Output,
+    pub(super) pace: Pace<'a>,
+    pub(super) unconfirmed: Unconfirmed,
+    /// True during EXEC, when a wait would hold up the other clients of its keys.
+    pub(super) is_in_transaction: bool,
+}
+
+impl Context<'_> {
+    /// Reads a key. After a write, the caller must not pass on [`CommandError::NoRoom`], or the
+    /// command would run again.
+    pub(super) async fn read(&mut self, key: &Key) -> CommandResult<KeyState> {
+        let operation = KvsOperation::Get { key: key.clone() };
+        let response = self.store.kvs(&operation, &mut self.unconfirmed).await?;
+        self.hold(response.value.as_ref().map_or(0, |it| it.value.size()))
+            .await?;
+        Ok(KeyState {
+            ttl_ms: response.value.as_ref().and_then(|it| it.ttl_ms),
+            value: response.value.map(|it| it.value),
+            token: response.metadata.read_token,
+        })
+    }
+
+    /// Reads up to [`BATCH_MAX`] keys at once. Returns `None` if their values are too large for that.
+    pub(super) async fn snapshot(&mut self, keys: &[Key]) -> CommandResult<Option<Snapshot>> {
+        let snapshot = match Box::pin(self.store.snapshot(keys)).await {
+            Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => return Ok(None),
+            result => result?,
+        };
+        self.hold(snapshot.entries.iter().map(PartEntry::value_bytes).sum())
+            .await?;
+        Ok(Some(snapshot))
+    }
+
+    /// Passes the value of each key to `visit`, in order.
+    pub(super) async fn read_each(
+        &mut self,
+        keys: &[Key],
+        mut visit: impl FnMut(&mut Output, Option<&Value>) -> CommandResult,
+    ) -> CommandResult {
+        for keys in keys.chunks(BATCH_MAX) {
+            let snapshot = if keys.len() > 1 {
+                self.snapshot(keys).await?
+            } else {
+                None
+            };
+            for key in keys {
+                let value = match &snapshot {
+                    Some(snapshot) => snapshot.get(key).and_then(|it| it.value.clone()),
+                    None => self.read(key).await?.value,
+                };
+                visit(&mut self.out, value.as_ref())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Accounts for the memory of values that were read, and for the work of decoding them.
+    pub(super) async fn hold(&mut self, bytes: usize) -> CommandResult {
+        self.out.pin(bytes)?;
+        self.pace.spend(bytes).await;
+        Ok(())
+    }
+
+    /// Makes a write. Its outcome may be [`KeyOutcome::Absent`], but no other failure.
+    pub(super) async fn try_write(&mut self, write: ClientWrite) -> CommandResult<KvsResponse> {
+        let operation = KvsOperation::Write(write);
+        let response = self.store.kvs(&operation, &mut self.unconfirmed).await?;
+        match response.outcome {
+            KeyOutcome::Conflict => Err(CommandError::Changed),
+            KeyOutcome::Rejected(error) => Err(error.into()),
+            _ => Ok(response),
+        }
+    }
+
+    /// Makes a write. If that needs its key, and the key has gone since it was read, the command
+    /// starts again.
+    pub(super) async fn write(&mut self, write: ClientWrite) -> CommandResult<KeyOutcome> {
+        match self.try_write(write).await?.outcome {
+            KeyOutcome::Absent => Err(CommandError::Changed),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Makes PUTs or deletions of distinct keys, and adds them to `progress`.
+    pub(super) async fn write_all(
+        &mut self,
+        writes: impl Iterator<Item = ClientWrite>,
+        progress: &mut WriteProgress,
+    ) -> CommandResult {
+        let mut writes = writes.peekable();
+        while writes.peek().is_some() {
+            // A peer takes no larger call than a client's body, which these writes may exceed.
+            let mut room = self.port.limits.body_max_bytes;
+            let mut batch = Vec::new();
+            while batch.len() < BATCH_MAX
+                && let Some(write) = writes.next_if(|it| batch.is_empty() || size(it) <= room)
+            {
+                room = room.saturating_sub(size(&write));
+                batch.push(write);
+            }
+            let result = Box::pin(self.store.write_all(batch, |it| progress.record(it))).await;
+            result.map_err(|error| progress.explain(error.into()))?;
+        }
+        Ok(())
+    }
+}
+
+fn size(write: &ClientWrite) -> usize {
+    write.key.as_bytes().len() + write.added_bytes().unwrap_or(0)
+}
+
+/// The writes that a command for many keys has made.
+#[derive(Debug, Default)]
+pub(super) struct WriteProgress {
+    written: usize,
+    /// The deleted keys that existed.
+    pub(super) deleted: usize,
+}
+
+impl WriteProgress {
+    pub(super) fn record(&mut self, outcome: KeyOutcome) {
+        self.written += 1;
+        self.deleted += usize::from(outcome == KeyOutcome::Deleted);
+    }
+
+    /// Returns the command's error, after one of its steps has failed with `error`.
+    pub(super) fn explain(&self, error: CommandError) -> CommandError {
+        if self.written > 0 {
+            error.after_some_writes()
+        } else {
+            error
+        }
+    }
+}
+
+/// Returns a forced delete, which also ends the earlier writes that this replica has not received.
+pub(super) fn deletion(key: &Key) -> ClientWrite {
+    let mut write = ClientWrite::delete(key.clone());
+    write.options.force = true;
+    write
+}

@@ -1,0 +1,11 @@
+//! One function for each command. It runs in its keys' turn, and writes its reply to the context.
+
+pub(super) mod client;
+pub(super) mod collections;
+pub(super) mod expiry;
+pub(super) mod keys;
+mod lifetime;
+pub(super) mod scans;
+pub(super) mod server;
+pub(super) mod set;
+pub(super) mod strings;

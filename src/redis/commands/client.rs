@@ -1,0 +1,178 @@
+//! The commands that set up a connection, and those that carry causality between nodes.
+
+use super::server::REDIS_VERSION;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::metadata::Metadata;
+use crate::redis::call::{Call, Context};
+use crate::redis::error::{CommandError, CommandResult, SYNTAX, shown};
+use crate::redis::names::Database;
+use crate::redis::output::Aggregate;
+use crate::redis::request::{integer, is_word};
+use crate::time::{SystemClock, WallClock};
+
+const NAME_MAX_BYTES: usize = 1_024;
+
+/// Real metadata is far shorter, and all of the node's commands would carry a token's entries.
+const TOKEN_MAX_BYTES: usize = 32 << 10;
+
+pub(in crate::redis) fn hello(context: &mut Context, call: Call) -> CommandResult {
+    let mut arguments = call.request.arguments(1);
+    let is_resp3 = match arguments.next().map(integer) {
+        None => context.out.is_resp3,
+        Some(Some(version @ (2 | 3))) => version == 3,
+        Some(Some(_)) => return Err(CommandError::NoProtocol),
+        Some(None) => {
+            return Err(CommandError::invalid(
+                "Protocol version is not an integer or out of range",
+            ));
+        }
+    };
+    let mut password = None;
+    let mut name = None;
+    while let Some(option) = arguments.next() {
+        if is_word(option, "AUTH") && arguments.len() >= 2 {
+            password = arguments.nth(1);
+        } else if is_word(option, "SETNAME") && arguments.len() >= 1 {
+            name = arguments.next();
+        } else {
+            return Err(CommandError::invalid(format!(
+                "Syntax error in HELLO option '{}'",
+                shown(option)
+            )));
+        }
+    }
+    if let Some(password) = password {
+        context.client.log_in(password, context.port)?;
+    }
+    context.client.check_token(context.port)?;
+    if let Some(name) = name {
+        set_name(context, name)?;
+    }
+    context.out.is_resp3 = is_resp3;
+    describe_connection(context)
+}
+
+fn describe_connection(context: &mut Context) -> CommandResult {
+    let out = &mut context.out;
+    out.begin(Aggregate::Map, 7);
+    for text in ["server", "causet", "version", REDIS_VERSION, "proto"] {
+        out.bulk(text)?;
+    }
+    out.integer(if out.is_resp3 { 3 } else { 2 });
+    out.bulk("id")?;
+    out.integer(context.client.id);
+    for text in ["mode", "standalone", "role", "master", "modules"] {
+        out.bulk(text)?;
+    }
+    out.begin(Aggregate::Array, 0);
+    Ok(())
+}
+
+pub(in crate::redis) fn auth(context: &mut Context, call: Call) -> CommandResult {
+    let count = call.request.count();
+    if count > 3 {
+        return Err(SYNTAX);
+    }
+    context
+        .client
+        .log_in(call.argument(count - 1), context.port)?;
+    context.out.ok();
+    Ok(())
+}
+
+pub(in crate::redis) fn select(context: &mut Context, call: Call) -> CommandResult {
+    let database = Database::new(call.integer(1)?);
+    context.client.database = database.ok_or(CommandError::invalid("DB index is out of range"))?;
+    context.out.ok();
+    Ok(())
+}
+
+pub(in crate::redis) fn client(context: &mut Context, call: Call) -> CommandResult {
+    let subcommand = shown(call.argument(1)).to_string().to_ascii_uppercase();
+    match (subcommand.as_str(), call.request.count()) {
+        ("ID", 2) => context.out.integer(context.client.id),
+        ("GETNAME", 2) => context
+            .out
+            .bulk_or_null(Some(&context.client.name).filter(|it| !it.is_empty()))?,
+        ("SETNAME", 3) => {
+            set_name(context, call.argument(2))?;
+            context.out.ok();
+        }
+        ("SETINFO", 4) => context.out.ok(),
+        // Clients probe for this as they connect. Redis 7 lacks it too, so no operator is warned.
+        ("MAINT_NOTIFICATIONS", _) => {
+            return Err(CommandError::invalid(
+                "unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.",
+            ));
+        }
+        ("ID" | "GETNAME" | "SETNAME" | "SETINFO", _) => {
+            return Err(CommandError::arity(&format!("client|{subcommand}")));
+        }
+        _ => {
+            return Err(CommandError::unsupported(
+                "CLIENT has only SETNAME, GETNAME, SETINFO and ID",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn set_name(context: &mut Context, name: &[u8]) -> CommandResult {
+    if name.len() > NAME_MAX_BYTES {
+        return Err(CommandError::unsupported(format!(
+            "the name exceeds {NAME_MAX_BYTES} bytes"
+        )));
+    }
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(CommandError::invalid(
+            "Client names cannot contain spaces, newlines or special characters.",
+        ));
+    }
+    context.client.name = name.to_vec();
+    Ok(())
+}
+
+pub(in crate::redis) fn echo(context: &mut Context, call: Call) -> CommandResult {
+    context.out.bulk(call.argument(1))
+}
+
+/// Fails like `GET /ready`, so that a load balancer's check can use it.
+pub(in crate::redis) async fn ping(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    context.store.check_ready().await?;
+    match call.request.count() {
+        1 => context.out.status("PONG"),
+        2 => echo(context, call)?,
+        _ => return Err(CommandError::arity(call.name)),
+    }
+    Ok(())
+}
+
+pub(in crate::redis) fn token(context: &mut Context, _: Call) -> CommandResult {
+    context.client.check_any_grant()?;
+    context.out.bulk(context.store.metadata().to_json())
+}
+
+pub(in crate::redis) async fn await_token(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+) -> CommandResult {
+    context.client.check_any_grant()?;
+    let text = Some(call.argument(1)).filter(|it| it.len() <= TOKEN_MAX_BYTES);
+    let token = text.and_then(|it| Metadata::from_json(str::from_utf8(it).ok()?).ok());
+    let token = token.ok_or(CommandError::invalid(
+        "expected a reply of CAUSET.TOKEN, or causal metadata",
+    ))?;
+    let wait_ms = u64::try_from(call.integer(2)?)
+        .map_err(|_| CommandError::invalid("timeout is negative"))?;
+    let wait_ms = if context.is_in_transaction {
+        0
+    } else {
+        wait_ms
+    };
+    let now = Timestamp::from_ms(SystemClock.now_ms());
+    if !context.store.adopt(token, wait_ms, now).await? {
+        return Err(CommandError::LostWrites);
+    }
+    context.out.ok();
+    Ok(())
+}

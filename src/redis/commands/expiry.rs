@@ -1,0 +1,83 @@
+//! The commands that read and move deadlines.
+
+use super::lifetime::Lifetime;
+pub(in crate::redis) use super::lifetime::TimeUnit;
+use crate::core::request::KeyOutcome;
+use crate::redis::call::{Call, Context};
+use crate::redis::error::{CommandError, CommandResult, shown};
+use crate::redis::request::is_word;
+
+const CONDITIONS: [&str; 4] = ["NX", "XX", "GT", "LT"];
+
+pub(in crate::redis) async fn expire(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    unit: TimeUnit,
+) -> CommandResult {
+    let [nx, xx, gt, lt] = conditions(call)?;
+    let new = unit.lifetime(call.integer(2)?, call)?;
+    if nx || xx || gt || lt {
+        let state = context.read(call.key()).await?;
+        let old = Lifetime::left(state.ttl_ms);
+        let has_deadline = old != Lifetime::Unlimited;
+        let fails = [
+            nx && has_deadline,
+            xx && !has_deadline,
+            gt && new <= old,
+            lt && new >= old,
+        ];
+        if state.value.is_none() || fails.contains(&true) {
+            context.out.flag(false);
+            return Ok(());
+        }
+    }
+    let outcome = context.try_write(new.write_for(call.key())).await?.outcome;
+    context.out.flag(!matches!(
+        outcome,
+        KeyOutcome::Absent | KeyOutcome::DeletedAbsent
+    ));
+    Ok(())
+}
+
+/// Returns for each of [`CONDITIONS`] whether the command has it.
+fn conditions(call: Call) -> CommandResult<[bool; 4]> {
+    let mut given = [false; 4];
+    for option in call.request.arguments(3) {
+        let index = CONDITIONS.iter().position(|name| is_word(option, name));
+        let unknown = || CommandError::invalid(format!("Unsupported option {}", shown(option)));
+        given[index.ok_or_else(unknown)?] = true;
+    }
+    let conflict = match given {
+        [true, xx, gt, lt] if xx || gt || lt => "NX and XX, GT or LT",
+        [_, _, true, true] => "GT and LT",
+        _ => return Ok(given),
+    };
+    Err(CommandError::invalid(format!(
+        "{conflict} options at the same time are not compatible"
+    )))
+}
+
+pub(in crate::redis) async fn persist(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let has_deadline = context.read(call.key()).await?.ttl_ms.is_some();
+    if has_deadline {
+        context
+            .write(Lifetime::Unlimited.write_for(call.key()))
+            .await?;
+    }
+    context.out.flag(has_deadline);
+    Ok(())
+}
+
+pub(in crate::redis) async fn ttl(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    unit_ms: u64,
+) -> CommandResult {
+    let state = context.read(call.key()).await?;
+    match (state.value, state.ttl_ms) {
+        (None, _) => context.out.integer(-2),
+        (_, None) => context.out.integer(-1),
+        (_, Some(ms)) => context.out.integer((ms + unit_ms / 2) / unit_ms),
+    }
+    Ok(())
+}

@@ -1,0 +1,226 @@
+//! The commands that go through a database page by page, and the scans of one key.
+//!
+//! A listing needs the grants for the literal start of its pattern. It is never filtered by grants.
+
+use super::collections::{self, Shown};
+use crate::core::batch::BATCH_MAX;
+use crate::core::id::Key;
+use crate::core::store::{ListQuery, PartEntry};
+use crate::redis::call::{Call, Context, WriteProgress, deletion};
+use crate::redis::error::{CommandResult, INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::glob::Pattern;
+use crate::redis::names::{Database, key_name};
+use crate::redis::output::Aggregate;
+use crate::redis::request::{integer, is_word};
+use crate::redis::signature::Usage;
+use crate::redis::stored::RedisType;
+
+const COUNT_DEFAULT: usize = 10;
+
+#[derive(Debug)]
+struct ScanOptions<'a> {
+    pattern: Pattern,
+    count: usize,
+    type_name: Option<&'a [u8]>,
+}
+
+impl<'a> ScanOptions<'a> {
+    /// Parses the arguments after the cursor. Only a scan of keys takes a type.
+    fn parse(call: Call<'a>) -> CommandResult<Self> {
+        let mut pattern = &b"*"[..];
+        let mut count = COUNT_DEFAULT;
+        let mut type_name = None;
+        let mut arguments = call.request.arguments(2 + call.keys.len());
+        while let Some(option) = arguments.next() {
+            let argument = arguments.next().ok_or(SYNTAX)?;
+            if is_word(option, "MATCH") {
+                pattern = argument;
+            } else if is_word(option, "COUNT") {
+                let number = usize::try_from(integer(argument).ok_or(NOT_AN_INTEGER)?);
+                count = number
+                    .ok()
+                    .filter(|it| *it > 0)
+                    .ok_or(SYNTAX)?
+                    .min(BATCH_MAX);
+            } else if is_word(option, "TYPE") && call.keys.is_empty() {
+                type_name = Some(argument);
+            } else {
+                return Err(SYNTAX);
+            }
+        }
+        Ok(Self {
+            pattern: Pattern::new(pattern)?,
+            count,
+            type_name,
+        })
+    }
+
+    fn has_type_of(&self, entry: &PartEntry) -> bool {
+        let pair = self.type_name.zip(entry.value.as_ref());
+        pair.is_none_or(|(name, value)| is_word(name, RedisType::of(value).name()))
+    }
+}
+
+fn parse_cursor(argument: &[u8]) -> CommandResult<u64> {
+    str::from_utf8(argument)
+        .ok()
+        .and_then(|it| it.parse().ok())
+        .ok_or(INVALID_CURSOR)
+}
+
+/// Returns the query for the first page of the keys with `prefix`, if the token grants them.
+fn first_page(context: &Context, prefix: String, usage: Usage) -> CommandResult<ListQuery> {
+    context.client.check_grants(usage, &prefix)?;
+    Ok(ListQuery {
+        prefix,
+        after: String::new(),
+        limit: BATCH_MAX,
+        values: false,
+    })
+}
+
+/// Moves `query` to the page that follows `after`. Returns false if there is none.
+fn turn_page(query: &mut ListQuery, after: Option<Key>) -> bool {
+    after
+        .map(|key| key.as_str().clone_into(&mut query.after))
+        .is_some()
+}
+
+/// Writes the names that match, and returns their number.
+async fn write_names(
+    context: &mut Context<'_>,
+    entries: &[PartEntry],
+    pattern: &Pattern,
+) -> CommandResult<usize> {
+    let weight =
+        |it: &PartEntry| size_of::<PartEntry>() + it.key.as_bytes().len() + it.value_bytes();
+    context.hold(entries.iter().map(weight).sum()).await?;
+    let mut count = 0;
+    for entry in entries {
+        let name = key_name(&entry.key);
+        let comparison = pattern.compare(&name)?;
+        if comparison.is_match {
+            count += 1;
+            context.out.bulk(&name)?;
+        }
+        context.pace.spend(comparison.steps).await;
+    }
+    Ok(count)
+}
+
+pub(in crate::redis) async fn scan(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let cursor = parse_cursor(call.argument(1))?;
+    let options = ScanOptions::parse(call)?;
+    let prefix = context
+        .client
+        .database
+        .prefix(&options.pattern.literal_start());
+    let mut query = first_page(context, prefix, Usage::Read)?;
+    query.limit = options.count;
+    query.values = options.type_name.is_some();
+    let position = context.port.cursors().position(cursor);
+    let position = position.filter(|key| key.as_str().starts_with(&query.prefix));
+    if cursor != 0 && !turn_page(&mut query, position) {
+        return Err(INVALID_CURSOR);
+    }
+    let mut page = context.store.list(&query).await?;
+    page.entries.retain(|entry| options.has_type_of(entry));
+    let next = context.port.cursors().advance(cursor, page.after);
+    context.out.begin(Aggregate::Array, 2);
+    context.out.bulk(next.to_string())?;
+    let start = context.out.mark();
+    let count = write_names(context, &page.entries, &options.pattern).await?;
+    context.out.enclose(start, Aggregate::Array, count);
+    Ok(())
+}
+
+/// HSCAN and SSCAN return all parts at once, because each page would read the whole key.
+pub(in crate::redis) async fn scan_parts(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    kind: RedisType,
+) -> CommandResult {
+    if parse_cursor(call.argument(2))? != 0 {
+        return Err(INVALID_CURSOR);
+    }
+    let value = collections::read(context, call.key(), kind).await?;
+    let pattern = match value {
+        Some(_) => ScanOptions::parse(call)?.pattern,
+        None => Pattern::any(),
+    };
+    let (shown, width) = match kind {
+        RedisType::Hash => (Shown::Both, 2),
+        _ => (Shown::Names, 1),
+    };
+    context.out.begin(Aggregate::Array, 2);
+    context.out.bulk("0")?;
+    let start = context.out.mark();
+    let count = collections::write_parts(context, value.as_ref(), &pattern, shown).await?;
+    context.out.enclose(start, Aggregate::Array, width * count);
+    Ok(())
+}
+
+pub(in crate::redis) async fn keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let pattern = Pattern::new(call.argument(1))?;
+    let prefix = context.client.database.prefix(&pattern.literal_start());
+    let mut query = first_page(context, prefix, Usage::Read)?;
+    let start = context.out.mark();
+    let mut count = 0;
+    loop {
+        let page = context.store.list(&query).await?;
+        count += write_names(context, &page.entries, &pattern).await?;
+        if !turn_page(&mut query, page.after) {
+            context.out.enclose(start, Aggregate::Array, count);
+            return Ok(());
+        }
+    }
+}
+
+pub(in crate::redis) async fn dbsize(context: &mut Context<'_>, _: Call<'_>) -> CommandResult {
+    let mut query = first_page(context, context.client.database.prefix(b""), Usage::Read)?;
+    let mut count = 0;
+    loop {
+        let part = context.store.count(&query).await?;
+        count += part.count;
+        if !turn_page(&mut query, part.after) {
+            context.out.integer(count);
+            return Ok(());
+        }
+    }
+}
+
+pub(in crate::redis) async fn flushdb(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    flush(context, call, vec![context.client.database]).await
+}
+
+pub(in crate::redis) async fn flushall(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    flush(context, call, Database::all().collect()).await
+}
+
+async fn flush(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    databases: Vec<Database>,
+) -> CommandResult {
+    let mut modes = call.request.arguments(1);
+    if modes.len() > 1 || !modes.all(|it| is_word(it, "SYNC") || is_word(it, "ASYNC")) {
+        return Err(SYNTAX);
+    }
+    let queries = databases
+        .iter()
+        .map(|it| first_page(context, it.prefix(b""), Usage::Update));
+    let mut progress = WriteProgress::default();
+    for mut query in queries.collect::<CommandResult<Vec<_>>>()? {
+        loop {
+            let page = context.store.list(&query).await;
+            let page = page.map_err(|error| progress.explain(error.into()))?;
+            let deletions = page.entries.iter().map(|entry| deletion(&entry.key));
+            context.write_all(deletions, &mut progress).await?;
+            if !turn_page(&mut query, page.after) {
+                break;
+            }
+        }
+    }
+    context.out.ok();
+    Ok(())
+}

@@ -1,0 +1,179 @@
+//! The commands with which clients learn about their server. None tells anything about keys.
+
+use std::fmt::Write;
+
+use crate::redis::call::{Call, Context};
+use crate::redis::error::{CommandError, CommandResult};
+use crate::redis::glob::Pattern;
+use crate::redis::names::Database;
+use crate::redis::output::{Aggregate, Output};
+use crate::redis::request::is_word;
+use crate::redis::signature::{KeyPlaces, Signature, Usage};
+use crate::time::{SystemClock, WallClock};
+
+/// Libraries choose their commands by this version.
+pub(super) const REDIS_VERSION: &str = "7.0.0";
+
+pub(in crate::redis) fn time(context: &mut Context, _: Call) -> CommandResult {
+    let now_ms = SystemClock.now_ms();
+    context.out.begin(Aggregate::Array, 2);
+    context.out.bulk((now_ms / 1_000).to_string())?;
+    context.out.bulk((now_ms % 1_000 * 1_000).to_string())
+}
+
+/// Returns Redis' name for the eviction in the selected database.
+fn eviction_policy(context: &Context) -> &'static str {
+    let database = context.client.database.prefix(b"");
+    let overlaps = |prefix: &str| database.starts_with(prefix) || prefix.starts_with(&database);
+    if context.port.evictable.iter().any(overlaps) {
+        "allkeys-lru"
+    } else {
+        "noeviction"
+    }
+}
+
+pub(in crate::redis) fn info(context: &mut Context, call: Call) -> CommandResult {
+    let uptime_s = (context.port.uptime.now() / 1_000).to_string();
+    let limit = context.port.limits.store_max_bytes.to_string();
+    let server = [
+        ("redis_version", REDIS_VERSION),
+        ("redis_mode", "standalone"),
+        ("server_name", "causet"),
+        ("causet_version", env!("CARGO_PKG_VERSION")),
+        ("uptime_in_seconds", &uptime_s),
+    ];
+    let sections: [(&str, &[(&str, &str)]); 5] = [
+        ("Server", &server),
+        (
+            "Memory",
+            &[
+                ("maxmemory", &limit),
+                ("maxmemory_policy", eviction_policy(context)),
+            ],
+        ),
+        ("Persistence", &[("loading", "0")]),
+        (
+            "Replication",
+            &[("role", "master"), ("connected_slaves", "0")],
+        ),
+        ("Cluster", &[("cluster_enabled", "0")]),
+    ];
+    let is_named = |name| call.request.arguments(1).any(|it| is_word(it, name));
+    let wants_all =
+        call.request.count() == 1 || ["all", "default", "everything"].into_iter().any(is_named);
+    let mut texts = Vec::new();
+    for (title, lines) in sections
+        .iter()
+        .filter(|(title, _)| wants_all || is_named(title))
+    {
+        let mut text = format!("# {title}\r\n");
+        for (name, value) in *lines {
+            // Writing to a string cannot fail.
+            let _ = write!(text, "{name}:{value}\r\n");
+        }
+        texts.push(text);
+    }
+    context.out.verbatim(&texts.join("\r\n"))
+}
+
+pub(in crate::redis) async fn config(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    if !is_word(call.argument(1), "GET") {
+        return Err(CommandError::unsupported(
+            "CONFIG has only GET; a node's settings are its flags",
+        ));
+    }
+    if call.request.count() < 3 {
+        return Err(CommandError::arity("config|get"));
+    }
+    let port = context.port;
+    let settings = [
+        ("appendonly", if port.has_directory { "yes" } else { "no" }),
+        ("databases", &Database::COUNT.to_string()),
+        ("maxmemory", &port.limits.store_max_bytes.to_string()),
+        ("maxmemory-policy", eviction_policy(context)),
+        ("notify-keyspace-events", ""),
+        ("save", ""),
+        ("timeout", "0"),
+    ];
+    let start = context.out.mark();
+    let mut count = 0;
+    for (name, value) in settings {
+        for pattern in call.request.arguments(2) {
+            context.pace.spend(pattern.len()).await;
+            if Pattern::new(&pattern.to_ascii_lowercase())?
+                .compare(name.as_bytes())?
+                .is_match
+            {
+                count += 1;
+                context.out.bulk(name)?;
+                context.out.bulk(value)?;
+                break;
+            }
+        }
+    }
+    context.out.enclose(start, Aggregate::Map, count);
+    Ok(())
+}
+
+pub(in crate::redis) async fn command(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let all = context.signatures;
+    let out = &mut context.out;
+    let mut arguments = call.request.arguments(1);
+    let subcommand = arguments.next().unwrap_or(b"INFO").to_ascii_uppercase();
+    match (&subcommand[..], arguments.len()) {
+        (b"COUNT", 0) => out.integer(all.len()),
+        (b"DOCS", _) => out.begin(Aggregate::Map, 0),
+        (b"LIST", 0) => {
+            out.begin(Aggregate::Array, all.len());
+            all.iter()
+                .try_for_each(|it| out.bulk(it.name.to_ascii_lowercase()))?;
+        }
+        (b"INFO", 0) => {
+            out.begin(Aggregate::Array, all.len());
+            all.iter().try_for_each(|it| describe(out, it))?;
+        }
+        (b"INFO", count) => {
+            out.begin(Aggregate::Array, count);
+            for name in arguments {
+                context.pace.spend(all.len()).await;
+                match all.iter().find(|it| is_word(name, it.name)) {
+                    Some(signature) => describe(out, signature)?,
+                    None => out.null(),
+                }
+            }
+        }
+        _ => {
+            return Err(CommandError::unsupported(
+                "COMMAND has only COUNT, DOCS, INFO and LIST, without filters",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn describe(out: &mut Output, signature: &Signature) -> CommandResult {
+    out.begin(Aggregate::Array, 10);
+    out.bulk(signature.name.to_ascii_lowercase())?;
+    out.integer(signature.arity);
+    out.begin(Aggregate::Set, 1);
+    out.status(match signature.usage {
+        Usage::Login => "no_auth",
+        Usage::Nothing => "fast",
+        Usage::Read => "readonly",
+        _ => "write",
+    });
+    let first_last_and_step = match signature.keys {
+        KeyPlaces::Keyless => [0, 0, 0],
+        KeyPlaces::First => [1, 1, 1],
+        KeyPlaces::Each => [1, (signature.arity - 1).max(-1), 1],
+        KeyPlaces::Pairs => [1, -1, 2],
+    };
+    for number in first_last_and_step {
+        out.integer(number);
+    }
+    // The categories, tips, key specifications and subcommands.
+    for _ in 0..4 {
+        out.begin(Aggregate::Set, 0);
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! The commands that read strings, and those for counters.
+
+use super::lifetime::{Lifetime, TimeOption};
+use crate::core::request::{ClientWrite, KeyOutcome};
+use crate::core::write::Value;
+use crate::core::write::patch::Patch;
+use crate::redis::call::{Call, Context, deletion};
+use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::output::{Aggregate, Output};
+use crate::redis::request::is_word;
+use crate::redis::stored::{self, RedisType};
+use crate::service::ServiceError;
+
+/// Writes GET's reply for a key with this value.
+pub(in crate::redis) fn reply_with(out: &mut Output, value: Option<&Value>) -> CommandResult {
+    out.bulk_or_null(value.map(stored::string).transpose()?)
+}
+
+pub(in crate::redis) async fn get(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let state = context.read(call.key()).await?;
+    reply_with(&mut context.out, state.value.as_ref())
+}
+
+pub(in crate::redis) async fn mget(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    context.out.begin(Aggregate::Array, call.keys.len());
+    context
+        .read_each(call.keys, |out, value| {
+            out.bulk_or_null(value.and_then(|it| stored::string(it).ok()))
+        })
+        .await
+}
+
+pub(in crate::redis) async fn strlen(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let state = context.read(call.key()).await?;
+    let bytes = state.value.as_ref().map(stored::string).transpose()?;
+    context.out.integer(bytes.map_or(0, |it| it.len()));
+    Ok(())
+}
+
+pub(in crate::redis) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let mut time = TimeOption::default();
+    let mut persists = false;
+    let mut options = call.request.arguments(2);
+    while let Some(option) = options.next() {
+        if is_word(option, "PERSIST") {
+            persists = true;
+        } else {
+            time.set(option, options.next())?;
+        }
+    }
+    if persists && time.is_given() {
+        return Err(SYNTAX);
+    }
+    let state = context.read(call.key()).await?;
+    reply_with(&mut context.out, state.value.as_ref())?;
+    let unlimited = (persists && state.ttl_ms.is_some()).then_some(Lifetime::Unlimited);
+    if state.value.is_some()
+        && let Some(lifetime) = time.parse(call)?.or(unlimited)
+    {
+        context.write(lifetime.write_for(call.key())).await?;
+    }
+    Ok(())
+}
+
+/// Deletes only the value that it returns. One that is still on its way stays for a later GETDEL.
+pub(in crate::redis) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let state = context.read(call.key()).await?;
+    reply_with(&mut context.out, state.value.as_ref())?;
+    if state.value.is_some() {
+        let mut write = deletion(call.key());
+        write.if_unchanged = Some(state.token);
+        context.write(write).await?;
+    }
+    Ok(())
+}
+
+pub(in crate::redis) async fn incrby(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    sign: i64,
+) -> CommandResult {
+    let amount = call.integer(2)?.checked_mul(sign);
+    incr(
+        context,
+        call,
+        amount.ok_or(CommandError::invalid("decrement would overflow"))?,
+    )
+    .await
+}
+
+pub(in crate::redis) async fn incr(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    amount: i64,
+) -> CommandResult {
+    let write = ClientWrite::patch(call.key().clone(), Patch::Increment { amount, id: None });
+    let response = match context.try_write(write).await {
+        Err(CommandError::WrongType) => {
+            let value = context.read(call.key()).await?.value;
+            return Err(match value.as_ref().map(RedisType::of) {
+                Some(RedisType::String) => NOT_AN_INTEGER,
+                Some(_) => CommandError::WrongType,
+                None => CommandError::Changed,
+            });
+        }
+        result => result?,
+    };
+    let sum = response.value.and_then(|it| it.value.json().parse().ok());
+    let count = reported_count(response.outcome, amount, sum);
+    context
+        .out
+        .integer(count.ok_or(ServiceError::ActorStopped)?);
+    Ok(())
+}
+
+/// Returns the reply to an increment after which the counter is `sum`.
+///
+/// The sum of a new counter may already include another replica's increment. Its creator gets its
+/// own amount all the same, because clients send EXPIRE only after that reply.
+fn reported_count(outcome: KeyOutcome, amount: i64, sum: Option<i128>) -> Option<i128> {
+    match outcome {
+        KeyOutcome::Patched { is_created: true } => Some(amount.into()),
+        _ => sum.map(|it| it.clamp(i64::MIN.into(), i64::MAX.into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_creator_of_a_counter_gets_its_own_amount_despite_a_concurrent_increment() {
+        let reply = |is_created| reported_count(KeyOutcome::Patched { is_created }, 1, Some(2));
+        assert_eq!(reply(true), Some(1));
+        assert_eq!(reply(false), Some(2));
+    }
+}

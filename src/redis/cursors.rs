@@ -1,0 +1,83 @@
+//! Maps the numbers that SCAN hands out to the keys after which their scans go on.
+//!
+//! A cursor stays valid after its use, because a client may repeat a request. When the table is
+//! full, used cursors go first, so that one long scan does not end the others.
+
+use std::collections::BTreeMap;
+
+use crate::core::id::Key;
+
+const BYTES_MAX: usize = 2 << 20;
+
+/// The memory of a cursor, apart from its key.
+const CURSOR_BYTES: usize = 96;
+
+#[derive(Debug)]
+pub(super) struct Cursors {
+    unused: BTreeMap<u64, Key>,
+    used: BTreeMap<u64, Key>,
+    latest: u64,
+    bytes: usize,
+}
+
+impl Cursors {
+    /// `random` keeps the cursors of other nodes and runs invalid. All are exact as doubles.
+    pub(super) fn new(random: u64) -> Self {
+        Self {
+            unused: BTreeMap::new(),
+            used: BTreeMap::new(),
+            latest: random >> 12,
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn position(&self, cursor: u64) -> Option<Key> {
+        self.unused
+            .get(&cursor)
+            .or_else(|| self.used.get(&cursor))
+            .cloned()
+    }
+
+    /// Records that a scan has gone from `cursor` to `position`, and returns its next cursor. Both
+    /// ends of a scan have the cursor 0.
+    pub(super) fn advance(&mut self, cursor: u64, position: Option<Key>) -> u64 {
+        self.used.extend(self.unused.remove_entry(&cursor));
+        let Some(position) = position else {
+            return 0;
+        };
+        self.bytes += weight(&position);
+        while self.bytes > BYTES_MAX
+            && let Some((_, key)) = self.used.pop_first().or_else(|| self.unused.pop_first())
+        {
+            self.bytes -= weight(&key);
+        }
+        self.latest += 1;
+        self.unused.insert(self.latest, position);
+        self.latest
+    }
+}
+
+fn weight(key: &Key) -> usize {
+    CURSOR_BYTES + key.as_bytes().len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_scan_displaces_no_other_and_abandoned_cursors_are_bounded() {
+        let mut cursors = Cursors::new(u64::MAX);
+        let paused = cursors.advance(0, Key::new("paused"));
+        let last = (0..50_000).fold(0, |cursor, _| cursors.advance(cursor, Key::new("k")));
+        assert!(last < 1 << 53);
+        assert_eq!(cursors.position(paused), Key::new("paused"));
+        assert_eq!(cursors.position(last - 1), Key::new("k"));
+
+        for _ in 0..50_000 {
+            cursors.advance(0, Key::new("k"));
+        }
+        assert_eq!(cursors.position(paused), None);
+        assert!((cursors.used.len() + cursors.unused.len()) * CURSOR_BYTES <= BYTES_MAX);
+    }
+}

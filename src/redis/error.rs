@@ -1,0 +1,154 @@
+//! The error replies. Where Redis has the same error, the text is the one that clients expect.
+
+use std::borrow::Cow;
+
+use crate::core::request::ClientRefusal;
+use crate::core::write::patch::{KEY_BYTES_MAX, PatchError};
+use crate::service::ServiceError;
+
+/// The reply to a connection for which the node has no slot.
+pub(crate) const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+
+/// The reply to a plain connection at a node that requires TLS.
+pub(crate) const TLS_REQUIRED: &[u8] =
+    b"-NOPERM this node requires TLS; use rediss:// or redis-cli --tls\r\n";
+
+/// The reason why a command has failed. Nothing was written, unless its code is `INDOUBT`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum CommandError {
+    #[error("{0}")]
+    Invalid(Cow<'static, str>),
+    #[error("Operation against a key holding the wrong kind of value")]
+    WrongType,
+    /// Redis would have executed the command. Some clients turn `ERR` into an ordinary result.
+    #[error("{0}")]
+    Unsupported(Cow<'static, str>),
+    #[error("Authentication required.")]
+    NoAuth,
+    #[error("the password is not a token in this node's tokens file")]
+    WrongPassword,
+    /// Completes "the token lacks".
+    #[error("the token lacks {0}")]
+    NotGranted(String),
+    #[error("unsupported protocol version")]
+    NoProtocol,
+    #[error("Transaction discarded because of previous errors.")]
+    Aborted,
+    #[error("not executed, because an earlier command of the transaction has failed")]
+    Skipped,
+    #[error("the token names writes that no replica has any more")]
+    LostWrites,
+    /// The key has changed between the command's read and its write. The executor starts again.
+    #[error("the key changes too quickly")]
+    Changed,
+    /// A budget is used up. The executor starts again after a pause.
+    #[error("the node holds too many requests or unread replies")]
+    NoRoom,
+    #[error("earlier commands for the key take too long")]
+    NoTurn,
+    #[error("{}", describe(.0))]
+    Service(#[from] ServiceError),
+    /// A command with several writes has made some of them.
+    #[error("the command was applied in part: {0}")]
+    Partial(Box<CommandError>),
+}
+
+pub(super) type CommandResult<T = ()> = Result<T, CommandError>;
+
+pub(super) const SYNTAX: CommandError = CommandError::Invalid(Cow::Borrowed("syntax error"));
+pub(super) const NOT_AN_INTEGER: CommandError =
+    CommandError::Invalid(Cow::Borrowed("value is not an integer or out of range"));
+pub(super) const INVALID_CURSOR: CommandError =
+    CommandError::Invalid(Cow::Borrowed("invalid cursor"));
+
+impl CommandError {
+    /// Every result of [`CommandError::code`].
+    pub(super) const CODES: [&str; 12] = [
+        "ERR",
+        "WRONGTYPE",
+        "UNSUPPORTED",
+        "NOAUTH",
+        "WRONGPASS",
+        "NOPERM",
+        "NOPROTO",
+        "EXECABORT",
+        "LOST",
+        "OOM",
+        "INDOUBT",
+        "TRYAGAIN",
+    ];
+
+    pub(super) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
+        Self::Invalid(text.into())
+    }
+
+    pub(super) fn unsupported(reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::Unsupported(reason.into())
+    }
+
+    pub(super) fn arity(command: &str) -> Self {
+        let command = command.to_ascii_lowercase();
+        Self::invalid(format!("wrong number of arguments for '{command}' command"))
+    }
+
+    pub(super) fn too_large(limit: usize) -> Self {
+        Self::unsupported(format!(
+            "the stored form exceeds {limit} bytes (--body-max-bytes)"
+        ))
+    }
+
+    pub(super) fn after_some_writes(self) -> Self {
+        Self::Partial(Box::new(self))
+    }
+
+    /// Returns the first word of the reply.
+    pub(super) fn code(&self) -> &'static str {
+        match self {
+            Self::Invalid(_) => "ERR",
+            Self::WrongType => "WRONGTYPE",
+            Self::Unsupported(_) => "UNSUPPORTED",
+            Self::NoAuth => "NOAUTH",
+            Self::WrongPassword => "WRONGPASS",
+            Self::NotGranted(_) => "NOPERM",
+            Self::NoProtocol => "NOPROTO",
+            Self::Aborted | Self::Skipped => "EXECABORT",
+            Self::LostWrites => "LOST",
+            Self::Service(ServiceError::Refused(ClientRefusal::StoreFull)) => "OOM",
+            Self::Service(error) if error.may_have_applied() => "INDOUBT",
+            Self::Partial(_) => "INDOUBT",
+            Self::Service(_) | Self::Changed | Self::NoRoom | Self::NoTurn => "TRYAGAIN",
+        }
+    }
+
+    /// True if Redis would have replied alike, and gone on with a transaction.
+    pub(super) fn is_ordinary(&self) -> bool {
+        matches!(self, Self::Invalid(_) | Self::WrongType | Self::NoProtocol)
+    }
+}
+
+impl From<PatchError> for CommandError {
+    fn from(error: PatchError) -> Self {
+        match error {
+            PatchError::WrongType => Self::WrongType,
+            PatchError::Overflow => Self::invalid("increment or decrement would overflow"),
+            PatchError::KeyFull => {
+                Self::unsupported(format!("the key would exceed {KEY_BYTES_MAX} bytes"))
+            }
+        }
+    }
+}
+
+fn describe(error: &ServiceError) -> String {
+    match error {
+        ServiceError::Refused(ClientRefusal::LevelBlocked(_)) => {
+            format!("the Redis port needs level 3, for which {error}")
+        }
+        _ if error.may_have_applied() => format!("the command may have been applied: {error}"),
+        _ => error.to_string(),
+    }
+}
+
+/// Returns the start of a client's argument in a form that fits into an error's line.
+pub(super) fn shown(argument: &[u8]) -> impl std::fmt::Display {
+    argument[..argument.len().min(64)].escape_ascii()
+}

@@ -1,0 +1,253 @@
+//! The steps around every command: its checks, its turn, its repetition, and the report of its
+//! error.
+
+use std::time::Duration;
+
+use prometheus::IntCounter;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::call::{Call, Context};
+use super::error::{CommandError, CommandResult, shown};
+use super::names::Database;
+use super::port::Port;
+use super::request::Request;
+use super::signature::{Signature, Usage};
+use super::table::{COMMANDS, Handler};
+use super::turns::{KeyHash, Turn};
+use super::{refusals, table};
+use crate::core::id::Key;
+use crate::metrics::{Metrics, as_gauge};
+use crate::service::SharedClient;
+use crate::time::{SystemClock, WallClock};
+
+/// A command starts again for this long while its key changes, or while it finds no memory.
+const REPEAT_TIME: Duration = Duration::from_secs(3);
+
+/// The first pause of a command that finds no memory. Each further one is twice as long.
+const ROOM_PAUSE: Duration = Duration::from_millis(2);
+
+/// Creates the port's series, so that Prometheus sees their first increase.
+pub(crate) fn start_series(metrics: &Metrics, port: u16) {
+    metrics
+        .redis_port
+        .with_label_values::<&str>(&[])
+        .set(port.into());
+    metrics.redis_connections.with_label_values::<&str>(&[]);
+    command_counters(metrics);
+    for code in CommandError::CODES {
+        metrics.redis_errors.with_label_values(&[code]);
+    }
+    for cause in ["missing", "lost"] {
+        metrics.redis_skipped_writes.with_label_values(&[cause]);
+    }
+}
+
+fn command_counters(metrics: &Metrics) -> Vec<IntCounter> {
+    let names = COMMANDS.iter().map(|it| it.signature.name);
+    names
+        .map(|name| metrics.redis_commands.with_label_values(&[name]))
+        .collect()
+}
+
+/// A command that its client may run.
+#[derive(Debug)]
+pub(super) struct Checked {
+    /// The index in [`COMMANDS`].
+    index: usize,
+    pub(super) keys: Vec<Key>,
+    pub(super) is_exclusive: bool,
+}
+
+impl Checked {
+    pub(super) fn handler(&self) -> Handler {
+        COMMANDS[self.index].handler
+    }
+}
+
+/// The state with which one thread runs commands.
+#[derive(Debug)]
+pub(super) struct Executor {
+    pub(super) store: SharedClient,
+    pub(super) signatures: Vec<Signature>,
+    /// The queue of the connections that have long work.
+    pub(super) long_work: Mutex<()>,
+    /// In the order of [`COMMANDS`].
+    counters: Vec<IntCounter>,
+}
+
+impl Executor {
+    pub(super) fn new(store: SharedClient) -> Self {
+        Self {
+            signatures: COMMANDS.iter().map(|it| it.signature).collect(),
+            long_work: Mutex::new(()),
+            counters: command_counters(store.handle().metrics()),
+            store,
+        }
+    }
+
+    pub(super) fn count(&self, checked: &Checked) {
+        self.counters[checked.index].inc();
+    }
+
+    /// Runs a command whose turn has begun. After an error, it has left no reply.
+    pub(super) async fn run(
+        &self,
+        context: &mut Context<'_>,
+        request: &Request,
+        checked: &Checked,
+    ) -> CommandResult {
+        self.count(checked);
+        let call = Call {
+            name: COMMANDS[checked.index].signature.name,
+            request,
+            keys: &checked.keys,
+        };
+        let start = context.out.mark();
+        let mut deadline = None;
+        let mut pause = ROOM_PAUSE;
+        loop {
+            let result = match checked.handler() {
+                Handler::Awaited(function) => function(context, call).await,
+                Handler::Immediate(function) => function(context, call),
+                _ => {
+                    context.out.ok();
+                    Ok(())
+                }
+            };
+            let Err(error) = result else {
+                return Ok(());
+            };
+            context.out.rewind(start);
+            let now = Instant::now();
+            let has_time = now + pause < *deadline.get_or_insert(now + REPEAT_TIME);
+            match error {
+                CommandError::Changed if has_time => {}
+                CommandError::NoRoom if has_time => {
+                    // Commands that have displaced each other must not start again together.
+                    Box::pin(sleep(pause.mul_f64(rand::random_range(0.5..1.0)))).await;
+                    pause *= 2;
+                }
+                error => return Err(error),
+            }
+        }
+    }
+}
+
+/// Checks the token, the number of arguments, the keys in `database`, and their grants.
+pub(super) async fn check(
+    context: &mut Context<'_>,
+    request: &Request,
+    database: Database,
+) -> CommandResult<Checked> {
+    let port = context.port;
+    let name = request.argument(0);
+    let index = table::find(name);
+    if index.is_none_or(|it| COMMANDS[it].signature.usage != Usage::Login) {
+        context.client.check_token(port)?;
+    }
+    let index = index.ok_or_else(|| CommandError::unsupported(refusals::find(name).1))?;
+    let signature = &COMMANDS[index].signature;
+    if !signature.takes(request.count()) {
+        return Err(CommandError::arity(signature.name));
+    }
+    context.pace.spend(request.size()).await;
+    let usage = signature.usage_in(request);
+    let names = signature.key_names(request);
+    let mut keys = Vec::with_capacity(names.len());
+    for name in names {
+        context.pace.spend(name.len()).await;
+        keys.push(check_key(context, database, name, usage)?);
+    }
+    Ok(Checked {
+        index,
+        is_exclusive: usage.is_exclusive(keys.len()),
+        keys,
+    })
+}
+
+fn check_key(
+    context: &Context,
+    database: Database,
+    name: &[u8],
+    usage: Usage,
+) -> CommandResult<Key> {
+    let limit = context.port.limits.key_max_chars;
+    // No character has more than four bytes, so a name that is cut here is still too long.
+    let text = database.key_text(&name[..name.len().min(4 * limit)]);
+    context.client.check_grants(usage, &text)?;
+    let key = Key::within(&text, limit).ok_or_else(|| {
+        let prefix = database.prefix(b"");
+        CommandError::unsupported(format!(
+            "the key exceeds {limit} characters with its prefix {prefix} (--key-max-chars)"
+        ))
+    })?;
+    if usage.is_local() && !context.port.local.contains(&key) {
+        let prefix = database.prefix(b"");
+        return Err(CommandError::unsupported(format!(
+            "each replica would decide by its own copy, so two could grant one lock; for a cache or a \
+             counter, allow that with --redis-local {prefix}"
+        )));
+    }
+    Ok(key)
+}
+
+/// Waits for the turn at `keys`.
+pub(super) async fn take_turn(
+    port: &Port,
+    keys: Vec<KeyHash>,
+    is_exclusive: bool,
+) -> CommandResult<Turn<'_>> {
+    let turn = port.turns.join(keys, is_exclusive);
+    if let Some(start) = turn.start() {
+        Box::pin(timeout(port.client_timeout(), start))
+            .await
+            .map_err(|_| CommandError::NoTurn)?;
+    }
+    Ok(turn)
+}
+
+/// Replies with `error`, and tells the operator if it is a refusal. `request` is `None` if it could
+/// not be parsed.
+pub(super) fn report(context: &mut Context, request: Option<&Request>, mut error: CommandError) {
+    let metrics = context.store.handle().metrics();
+    metrics
+        .redis_errors
+        .with_label_values(&[error.code()])
+        .inc();
+    let sender = context.client.address.ip();
+    let name = request.map(|it| it.argument(0));
+    match &mut error {
+        CommandError::Unsupported(reason) => {
+            let label = name.map_or("oversized", label_of);
+            let latest = metrics.redis_refused.with_label_values(&[label]);
+            let now_s = as_gauge(SystemClock.now_ms() / 1_000);
+            if now_s / 60 != latest.get() / 60 {
+                log::warn!("refused a Redis command ({label}) from {sender}: {reason}");
+            }
+            latest.set(now_s);
+            if let Some(name) = name {
+                *reason = format!("{}: {reason}", shown(name)).into();
+            }
+        }
+        CommandError::NoAuth | CommandError::WrongPassword | CommandError::NotGranted(_)
+            if context.port.denial_log.allows(Some(sender)) =>
+        {
+            // The error's text is left out, because a key may be a session's secret.
+            let label = name.map_or(refusals::UNKNOWN, label_of);
+            log::warn!(
+                "refused a Redis command ({label}) from {sender}: {}",
+                error.code()
+            );
+        }
+        _ => {}
+    }
+    context.out.error(&error);
+}
+
+fn label_of(name: &[u8]) -> &'static str {
+    table::find(name).map_or_else(
+        || refusals::find(name).0,
+        |index| COMMANDS[index].signature.name,
+    )
+}

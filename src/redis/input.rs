@@ -1,0 +1,119 @@
+//! The bytes and requests that a connection has received, within the budget for bodies.
+//!
+//! One read and a few small requests are free, so small commands work while the budget is used up.
+
+use super::parser::{ParseError, Parser, RequestLimits};
+use super::request::Request;
+use crate::budget::{BodyBudget, Reservation};
+
+/// The most bytes that a connection reads at a time.
+pub(super) const READ_BYTES: usize = 16 << 10;
+
+/// The weight of requests that needs no reservation.
+pub(super) const FREE_WEIGHT: usize = 16 << 10;
+
+/// A connection keeps no larger buffer while it is idle.
+const KEPT_BYTES: usize = 2 << 10;
+
+pub(super) type Parsed = Result<Request, ParseError>;
+
+#[derive(Debug)]
+pub(super) struct Input<'a> {
+    received: Vec<u8>,
+    /// The length of the part of `received` that the parser has consumed.
+    consumed: usize,
+    received_room: Reservation<'a>,
+    parser: Parser,
+    /// The requests that have no reply yet, the next one last.
+    ready: Vec<Parsed>,
+    parsed_room: Reservation<'a>,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn new(budget: &'a BodyBudget) -> Self {
+        Self {
+            received: Vec::new(),
+            consumed: 0,
+            received_room: budget.reservation(),
+            parser: Parser::default(),
+            ready: Vec::new(),
+            parsed_room: budget.reservation(),
+        }
+    }
+
+    pub(super) fn receive(&mut self, bytes: &[u8]) {
+        self.received.extend_from_slice(bytes);
+    }
+
+    /// Reserves one more read, although earlier requests wait. Returns false beyond `limit` bytes.
+    pub(super) fn reserve_read(&self, limit: usize) -> bool {
+        self.received.len() < limit && self.received_room.resize(self.received.len()).is_ok()
+    }
+
+    pub(super) fn is_within_request(&self) -> bool {
+        self.parser.is_within_request()
+    }
+
+    /// Returns false if no complete request is left. Otherwise up to `count` are ready. Call it only
+    /// between commands, because it frees the memory of the earlier ones.
+    pub(super) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
+        if self.ready.is_empty() {
+            let weight = self.parse(limits, count);
+            self.reserve_parsed(weight);
+            self.ready.reverse();
+            self.drop_consumed();
+        }
+        !self.ready.is_empty()
+    }
+
+    /// Iterates over the ready requests, in order.
+    pub(super) fn ready(&self) -> impl Iterator<Item = &Parsed> {
+        self.ready.iter().rev()
+    }
+
+    pub(super) fn take(&mut self) -> Option<Parsed> {
+        self.ready.pop()
+    }
+
+    /// Returns the weight of the new requests. All but the last have half of the free weight.
+    fn parse(&mut self, limits: RequestLimits, count: usize) -> usize {
+        let mut rest = &self.received[self.consumed..];
+        let mut weight = 0;
+        while self.ready.len() < count
+            && weight < FREE_WEIGHT / 2
+            && let Some(parsed) = self.parser.parse(&mut rest, limits)
+        {
+            weight += parsed.as_ref().map_or(0, Request::weight);
+            self.ready.push(parsed);
+        }
+        self.consumed = self.received.len() - rest.len();
+        weight
+    }
+
+    /// Reserves the memory of the requests, or else refuses the last one.
+    fn reserve_parsed(&mut self, ready_weight: usize) {
+        let weight = (ready_weight + self.parser.weight()).saturating_sub(FREE_WEIGHT);
+        if self
+            .parsed_room
+            .resize(weight.min(self.parsed_room.limit()))
+            .is_ok()
+        {
+            return;
+        }
+        if self.parser.weight() > 0 {
+            self.ready.push(Err(self.parser.abandon()));
+        } else if let Some(last) = self.ready.last_mut() {
+            *last = Err(ParseError::NoRoom);
+        }
+        self.parsed_room.shrink(0);
+    }
+
+    fn drop_consumed(&mut self) {
+        if self.consumed > self.received.len() / 2 {
+            self.received.drain(..self.consumed);
+            self.consumed = 0;
+            self.received.shrink_to(KEPT_BYTES);
+            self.received_room.shrink(self.received.len());
+        }
+    }
+}

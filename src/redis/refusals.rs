@@ -1,0 +1,77 @@
+//! The reasons for which commands of Redis are refused.
+//!
+//! Metrics and the log use only the names from this list, because a client may send any text as a
+//! name, even its token.
+
+/// The name under which all other commands are reported.
+pub(super) const UNKNOWN: &str = "unknown";
+
+/// Each reason, with its commands.
+const REFUSED: &[(&str, &str)] = &[
+    (
+        "scripts cannot be atomic across replicas",
+        "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO",
+    ),
+    (
+        "a replica cannot see concurrent writes at others",
+        "WATCH MSETNX RENAMENX HSETNX SPOP SMOVE",
+    ),
+    (
+        "concurrent changes would be lost; count with INCRBY, in a key for each counter",
+        "HINCRBY HINCRBYFLOAT INCRBYFLOAT",
+    ),
+    (
+        "concurrent changes within a string would be lost",
+        "APPEND SETRANGE SETBIT BITFIELD BITOP PFADD PFMERGE",
+    ),
+    (
+        "causet has no lists or streams, because two replicas could hand out one item",
+        "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP BLPOP BRPOP LMPOP BLMPOP LMOVE BLMOVE RPOPLPUSH \
+         BRPOPLPUSH LLEN LRANGE LINDEX LINSERT LSET LREM LTRIM LPOS XADD XREAD XREADGROUP XRANGE \
+         XREVRANGE XLEN XACK XDEL XTRIM XGROUP XINFO XPENDING XCLAIM XAUTOCLAIM",
+    ),
+    (
+        "causet has no sorted sets",
+        "ZADD ZREM ZCARD ZCOUNT ZSCORE ZMSCORE ZINCRBY ZRANK ZREVRANK ZRANGE ZREVRANGE \
+         ZRANGEBYSCORE ZREVRANGEBYSCORE ZRANGEBYLEX ZREMRANGEBYSCORE ZREMRANGEBYRANK \
+         ZREMRANGEBYLEX ZPOPMIN ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP ZSCAN ZUNION ZINTER ZDIFF \
+         ZUNIONSTORE ZINTERSTORE GEOADD GEOSEARCH GEOPOS GEODIST GEORADIUS",
+    ),
+    (
+        "causet has no channels; follow keys with GET /watch over HTTP",
+        "PUBLISH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE SPUBLISH SSUBSCRIBE PUBSUB MONITOR",
+    ),
+    (
+        "every node takes every key; configure the client for a single server",
+        "CLUSTER SENTINEL READONLY READWRITE ASKING ROLE REPLICAOF SLAVEOF SYNC PSYNC REPLCONF FAILOVER",
+    ),
+    (
+        "start the node with --replicas to wait for other replicas",
+        "WAIT WAITAOF",
+    ),
+    (
+        "use the causet command to administer the cluster",
+        "SAVE BGSAVE BGREWRITEAOF LASTSAVE SHUTDOWN DEBUG ACL MODULE MEMORY OBJECT SLOWLOG LATENCY \
+         DUMP RESTORE MIGRATE SWAPDB",
+    ),
+    (
+        NOT_SERVED,
+        "COPY MOVE RANDOMKEY SORT EXPIRETIME PEXPIRETIME GETRANGE SUBSTR GETBIT BITCOUNT BITPOS \
+         PFCOUNT LCS HSTRLEN HRANDFIELD HEXPIRE HPEXPIRE HTTL HGETEX HSETEX HGETDEL SRANDMEMBER \
+         SUNION SINTER SDIFF SUNIONSTORE SINTERSTORE SDIFFSTORE SINTERCARD RESET",
+    ),
+];
+
+pub(super) const NOT_SERVED: &str =
+    "causet serves only the commands for sessions, caches and counters";
+
+/// Returns the name under which a refused command is reported, and the reason.
+pub(super) fn find(name: &[u8]) -> (&'static str, &'static str) {
+    let found = REFUSED.iter().find_map(|(reason, names)| {
+        let known = names
+            .split(' ')
+            .find(|it| it.as_bytes().eq_ignore_ascii_case(name))?;
+        Some((known, *reason))
+    });
+    found.unwrap_or((UNKNOWN, NOT_SERVED))
+}

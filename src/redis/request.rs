@@ -1,0 +1,79 @@
+//! A command's name and arguments, as the client has sent them.
+
+/// The memory that an argument takes on its way to the store, apart from its bytes: as a key with
+/// its turn, or as a part of a patch.
+const ARGUMENT_WEIGHT: usize = 96;
+
+/// One command. Its name is argument 0.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Request {
+    bytes: Vec<u8>,
+    /// The end of each complete argument in `bytes`.
+    ends: Vec<usize>,
+}
+
+impl Request {
+    /// Returns an empty request with room for a usual command.
+    pub(super) fn preallocated() -> Self {
+        Self {
+            bytes: Vec::with_capacity(128),
+            ends: Vec::with_capacity(6),
+        }
+    }
+
+    /// Appends bytes to the incomplete argument.
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    pub(super) fn end_argument(&mut self) {
+        self.ends.push(self.bytes.len());
+    }
+
+    /// Returns the number of arguments, including the name.
+    pub fn count(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// Returns the bytes of all arguments together.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Returns the request's share of the budget for bodies.
+    pub(super) fn weight(&self) -> usize {
+        self.size() + self.count() * ARGUMENT_WEIGHT
+    }
+
+    /// Returns an argument that must exist.
+    pub(super) fn argument(&self, index: usize) -> &[u8] {
+        let start = index
+            .checked_sub(1)
+            .map_or(0, |previous| self.ends[previous]);
+        &self.bytes[start..self.ends[index]]
+    }
+
+    /// Iterates over the arguments from index `first` on.
+    pub fn arguments(&self, first: usize) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+        (first..self.count()).map(|index| self.argument(index))
+    }
+}
+
+/// True if `argument` is the keyword `word`, in any case.
+pub(super) fn is_word(argument: &[u8], word: &str) -> bool {
+    argument.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// Parses an integer of 64 bits in its one canonical spelling, which `007`, `+7` and `-0` are not.
+pub(super) fn integer(text: &[u8]) -> Option<i64> {
+    let (sign, digits) = match text {
+        b"0" => return Some(0),
+        [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
+        [b'1'..=b'9', ..] => (1, text),
+        _ => return None,
+    };
+    digits.iter().try_fold(0_i64, |number, digit| {
+        let digit = digit.is_ascii_digit().then(|| i64::from(digit - b'0'))?;
+        number.checked_mul(10)?.checked_add(sign * digit)
+    })
+}

@@ -1,0 +1,235 @@
+//! Answers a connection's requests in order.
+//!
+//! Consecutive GETs share one snapshot read, and so one round trip to each shard. Other commands
+//! run one after another, and each depends on those before it.
+
+use std::net::SocketAddr;
+
+use super::call::Context;
+use super::commands::strings;
+use super::error::{CommandError, CommandResult};
+use super::executor::{self, Executor};
+use super::input::{Input, Parsed};
+use super::output::Output;
+use super::pace::Pace;
+use super::parser::{ParseError, RequestLimits};
+use super::port::{ITEMS_MAX, Port};
+use super::request::{Request, is_word};
+use super::table::Handler;
+use super::transaction::Transaction;
+use crate::service::Unconfirmed;
+
+/// A client without a token takes no memory from the budget.
+const LOGIN_LIMITS: RequestLimits = RequestLimits {
+    bytes: 4 << 10,
+    arguments: 10,
+};
+
+/// The most requests that are parsed ahead.
+const LOOKAHEAD: usize = 64;
+
+/// Fewer GETs cost less one by one.
+const SHARED_READ_MIN: usize = 3;
+
+#[derive(Debug)]
+pub(super) struct Session<'a> {
+    pub(super) context: Context<'a>,
+    /// True once the connection must end, after its replies are sent.
+    pub(super) is_closing: bool,
+    executor: &'a Executor,
+    transaction: Option<Transaction<'a>>,
+    /// The number of next requests whose shared read has failed.
+    unshared: usize,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(port: &'a Port, executor: &'a Executor, address: SocketAddr) -> Self {
+        let context = Context {
+            port,
+            store: &executor.store,
+            signatures: &executor.signatures,
+            client: port.new_client(address),
+            out: Output::new(&port.responses, port.limits.bodies_max_bytes),
+            pace: Pace::new(&executor.long_work),
+            unconfirmed: Unconfirmed::default(),
+            is_in_transaction: false,
+        };
+        Self {
+            context,
+            is_closing: false,
+            executor,
+            transaction: None,
+            unshared: 0,
+        }
+    }
+
+    pub(super) fn needs_login(&self) -> bool {
+        self.context.client.needs_login(self.context.port)
+    }
+
+    pub(super) fn holds_budget(&self) -> bool {
+        self.transaction
+            .as_ref()
+            .is_some_and(Transaction::holds_budget)
+    }
+
+    /// True if `input` has a complete request for this session.
+    pub(super) fn has_request(&self, input: &mut Input) -> bool {
+        if self.is_closing {
+            return false;
+        }
+        if self.needs_login() {
+            // The next request may be the AUTH that raises the limits.
+            return input.fill(LOGIN_LIMITS, 1);
+        }
+        let bytes = self.context.port.limits.body_max_bytes;
+        input.fill(
+            RequestLimits {
+                bytes,
+                arguments: ITEMS_MAX,
+            },
+            LOOKAHEAD,
+        )
+    }
+
+    /// Answers at least one of the ready requests.
+    pub(super) async fn answer(&mut self, input: &mut Input<'_>) {
+        let count = input.ready().map_while(as_get).count();
+        if count >= SHARED_READ_MIN && self.unshared == 0 && self.transaction.is_none() {
+            let start = self.context.out.mark();
+            if Box::pin(self.share_read(input.ready().map_while(as_get)))
+                .await
+                .is_some()
+            {
+                (0..count).for_each(|_| drop(input.take()));
+                return;
+            }
+            self.context.out.rewind(start);
+            self.unshared = count;
+        }
+        self.unshared = self.unshared.saturating_sub(1);
+        match input.take() {
+            Some(Ok(request)) => {
+                if let Err(error) = self.dispatch(&request).await {
+                    self.refuse(Some(&request), error);
+                }
+            }
+            Some(Err(error)) => self.refuse_unparsed(error),
+            None => {}
+        }
+    }
+
+    /// Returns `None` after any failure. The GETs then run one by one, and get their own errors.
+    async fn share_read(&mut self, requests: impl Iterator<Item = &Request>) -> Option<()> {
+        let context = &mut self.context;
+        let mut commands = Vec::with_capacity(LOOKAHEAD);
+        for request in requests {
+            commands.push(
+                executor::check(context, request, context.client.database)
+                    .await
+                    .ok()?,
+            );
+        }
+        let keys: Vec<_> = commands.iter_mut().filter_map(|it| it.keys.pop()).collect();
+        let _turn = executor::take_turn(context.port, context.port.turns.hashes(&keys), false)
+            .await
+            .ok()?;
+        let snapshot = context.snapshot(&keys).await.ok()??;
+        for key in &keys {
+            let value = snapshot.get(key).and_then(|it| it.value.as_ref());
+            strings::reply_with(&mut context.out, value).ok()?;
+        }
+        for checked in &commands {
+            self.executor.count(checked);
+        }
+        Some(())
+    }
+
+    async fn dispatch(&mut self, request: &Request) -> CommandResult {
+        let context = &mut self.context;
+        let port = context.port;
+        let database = self
+            .transaction
+            .as_ref()
+            .map_or(context.client.database, |it| it.database);
+        let checked = executor::check(context, request, database).await?;
+        match (checked.handler(), &mut self.transaction) {
+            (Handler::Quit, _) => self.is_closing = true,
+            (Handler::Multi, None) => self.transaction = Some(Transaction::new(port, database)),
+            (Handler::Multi, Some(_)) => {
+                // Unlike any other error, this one leaves the transaction valid.
+                executor::report(
+                    context,
+                    Some(request),
+                    CommandError::invalid("MULTI calls can not be nested"),
+                );
+                return Ok(());
+            }
+            (Handler::Discard, open) => drop(
+                open.take()
+                    .ok_or(CommandError::invalid("DISCARD without MULTI"))?,
+            ),
+            (Handler::Exec, open) => {
+                let transaction = open
+                    .take()
+                    .ok_or(CommandError::invalid("EXEC without MULTI"))?;
+                self.executor.count(&checked);
+                return Box::pin(transaction.execute(self.executor, context)).await;
+            }
+            (_, Some(transaction)) => {
+                transaction.push(request, &checked, port)?;
+                context.out.status("QUEUED");
+                return Ok(());
+            }
+            (_, None) => {}
+        }
+        let _turn =
+            executor::take_turn(port, port.turns.hashes(&checked.keys), checked.is_exclusive)
+                .await?;
+        self.executor.run(context, request, &checked).await
+    }
+
+    fn refuse(&mut self, request: Option<&Request>, error: CommandError) {
+        if request.is_some_and(|it| is_word(it.argument(0), "EXEC")) {
+            self.transaction = None;
+        }
+        if let Some(transaction) = &mut self.transaction {
+            transaction.abort();
+        }
+        executor::report(&mut self.context, request, error);
+    }
+
+    fn refuse_unparsed(&mut self, error: ParseError) {
+        let error = match error {
+            ParseError::TooLarge(_) if self.needs_login() => CommandError::NoAuth,
+            ParseError::TooLarge(RequestLimits { bytes, arguments }) => {
+                CommandError::unsupported(format!(
+                    "the command exceeds {bytes} bytes (--body-max-bytes) or {arguments} arguments"
+                ))
+            }
+            ParseError::NoRoom => CommandError::NoRoom,
+            ParseError::Malformed(defect) => {
+                self.is_closing = true;
+                CommandError::invalid(format!("Protocol error: {defect}"))
+            }
+            ParseError::Http => {
+                self.is_closing = true;
+                let sender = self.context.client.address.ip();
+                if self.context.port.denial_log.allows(Some(sender)) {
+                    log::warn!(
+                        "closed a connection from {sender}, which sent HTTP to the Redis port"
+                    );
+                }
+                return;
+            }
+        };
+        self.refuse(None, error);
+    }
+}
+
+fn as_get(parsed: &Parsed) -> Option<&Request> {
+    parsed
+        .as_ref()
+        .ok()
+        .filter(|it| is_word(it.argument(0), "GET"))
+}

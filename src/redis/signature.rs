@@ -1,0 +1,103 @@
+//! The facts about a command that are checked before it runs or is queued.
+
+use super::request::{Request, is_word};
+
+/// The places of a command's keys among its arguments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyPlaces {
+    Keyless,
+    First,
+    Each,
+    /// Each key is followed by its value.
+    Pairs,
+}
+
+/// A command's use of its keys, which decides its grants and its kind of turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// Uses no keys, and works before AUTH.
+    Login,
+    /// Uses no keys.
+    Nothing,
+    Read,
+    /// Writes in one step. The reply tells at most whether the key existed.
+    Write,
+    /// Like `Write`, after a read that the reply does not show.
+    Replace,
+    /// Writes in one step, and the reply shows the value.
+    Count,
+    /// Reads and then writes, and the reply depends on the value.
+    Update,
+    /// Like `Replace`, but several replicas may each decide for their own client.
+    LocalReplace,
+    /// Like `Update`, but several replicas may each decide for their own client.
+    LocalUpdate,
+}
+
+impl Usage {
+    pub(super) fn reads(self) -> bool {
+        matches!(
+            self,
+            Self::Read | Self::Count | Self::Update | Self::LocalUpdate
+        )
+    }
+
+    pub(super) fn writes(self) -> bool {
+        !matches!(self, Self::Login | Self::Nothing | Self::Read)
+    }
+
+    /// True if the keys must be under `redis-local`.
+    pub(super) fn is_local(self) -> bool {
+        matches!(self, Self::LocalReplace | Self::LocalUpdate)
+    }
+
+    /// True if no other command may use any of the `keys` meanwhile.
+    pub(super) fn is_exclusive(self, keys: usize) -> bool {
+        self.writes() && (keys > 1 || !matches!(self, Self::Write | Self::Count))
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Signature {
+    /// In capitals.
+    pub(super) name: &'static str,
+    /// The number of arguments with the name. A negative number -N means at least N.
+    pub(super) arity: i8,
+    pub(super) keys: KeyPlaces,
+    /// The usage without options.
+    pub(super) usage: Usage,
+}
+
+impl Signature {
+    pub(super) fn takes(&self, count: usize) -> bool {
+        let least = usize::from(self.arity.unsigned_abs());
+        count == least || self.arity < 0 && count > least
+    }
+
+    pub(super) fn key_names<'a>(
+        &self,
+        request: &'a Request,
+    ) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+        let (step, count) = match self.keys {
+            KeyPlaces::Keyless => (1, 0),
+            KeyPlaces::First => (1, 1),
+            KeyPlaces::Each => (1, usize::MAX),
+            KeyPlaces::Pairs => (2, usize::MAX),
+        };
+        request.arguments(1).step_by(step).take(count)
+    }
+
+    /// Returns the usage with the options of SET or of an expiry, which follow its two arguments.
+    pub(super) fn usage_in(&self, request: &Request) -> Usage {
+        if self.usage != Usage::Write || self.keys != KeyPlaces::First || request.count() <= 3 {
+            return self.usage;
+        }
+        let has = |option| request.arguments(3).any(|it| is_word(it, option));
+        match self.name {
+            "SET" if has("GET") => Usage::LocalUpdate,
+            "SET" if has("NX") => Usage::LocalReplace,
+            "SET" => Usage::Replace,
+            _ => Usage::Update,
+        }
+    }
+}

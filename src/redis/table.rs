@@ -1,0 +1,145 @@
+//! The list of all commands that the port serves.
+
+use futures::future::LocalBoxFuture;
+
+use self::Handler::{Acknowledge, Discard, Exec, Immediate, Multi, Quit};
+use super::call::{Call, Context};
+use super::commands::collections::Shown::{Both, Contents, Names};
+use super::commands::expiry::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
+use super::commands::{client, collections, expiry, keys, scans, server, set, strings};
+use super::error::CommandResult;
+use super::request::is_word;
+use super::signature::KeyPlaces::{self, Each, First, Keyless, Pairs};
+use super::signature::Signature;
+use super::signature::Usage::{
+    self, Count, LocalReplace, LocalUpdate, Login, Nothing, Read, Replace, Update, Write,
+};
+use super::stored::RedisType::{Hash, Set};
+
+/// The way in which a command is executed. The session itself acts on the last four.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Handler {
+    Awaited(for<'a> fn(&'a mut Context<'_>, Call<'a>) -> LocalBoxFuture<'a, CommandResult>),
+    Immediate(fn(&mut Context, Call) -> CommandResult),
+    /// Only replies with OK.
+    Acknowledge,
+    Multi,
+    Exec,
+    Discard,
+    Quit,
+}
+
+#[derive(Debug)]
+pub(super) struct Command {
+    pub(super) signature: Signature,
+    pub(super) handler: Handler,
+}
+
+const fn command(
+    name: &'static str,
+    arity: i8,
+    keys: KeyPlaces,
+    usage: Usage,
+    handler: Handler,
+) -> Command {
+    Command {
+        signature: Signature {
+            name,
+            arity,
+            keys,
+            usage,
+        },
+        handler,
+    }
+}
+
+macro_rules! awaited {
+    ($function:path $(, $argument:expr)*) => {
+        Handler::Awaited(|context, call| Box::pin($function(context, call $(, $argument)*)))
+    };
+}
+
+/// Returns the index of a command in [`COMMANDS`].
+pub(super) fn find(name: &[u8]) -> Option<usize> {
+    COMMANDS
+        .iter()
+        .position(|it| is_word(name, it.signature.name))
+}
+
+/// The most frequent commands come first. One that uses keys without naming them checks its grants
+/// itself.
+#[rustfmt::skip] // One command per line, so that it reads as a table.
+pub(super) static COMMANDS: &[Command] = &[
+    command("GET", 2, First, Read, awaited!(strings::get)),
+    command("SET", -3, First, Write, awaited!(set::set)),
+    command("SETEX", 4, First, Replace, awaited!(set::setex, Seconds)),
+    command("PSETEX", 4, First, Replace, awaited!(set::setex, Millis)),
+    command("MGET", -2, Each, Read, awaited!(strings::mget)),
+    command("MSET", -3, Pairs, Write, awaited!(set::mset)),
+    command("GETEX", -2, First, Update, awaited!(strings::getex)),
+    command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
+    command("INCR", 2, First, Count, awaited!(strings::incr, 1)),
+    command("DECR", 2, First, Count, awaited!(strings::incr, -1)),
+    command("INCRBY", 3, First, Count, awaited!(strings::incrby, 1)),
+    command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1)),
+    command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
+    command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)),
+    command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)),
+
+    command("DEL", -2, Each, Write, awaited!(keys::del)),
+    command("UNLINK", -2, Each, Write, awaited!(keys::del)),
+    command("EXISTS", -2, Each, Read, awaited!(keys::exists)),
+    command("TOUCH", -2, Each, Read, awaited!(keys::exists)),
+    command("TYPE", 2, First, Read, awaited!(keys::type_of)),
+    command("RENAME", 3, Each, Update, awaited!(keys::rename)),
+    command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds)),
+    command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis)),
+    command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds)),
+    command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis)),
+    command("PERSIST", 2, First, Update, awaited!(expiry::persist)),
+    command("TTL", 2, First, Read, awaited!(expiry::ttl, 1_000)),
+    command("PTTL", 2, First, Read, awaited!(expiry::ttl, 1)),
+    command("SCAN", -2, Keyless, Read, awaited!(scans::scan)),
+    command("KEYS", 2, Keyless, Read, awaited!(scans::keys)),
+    command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
+    command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)),
+    command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)),
+
+    command("HSET", -4, First, Update, awaited!(collections::hset)),
+    command("HMSET", -4, First, Replace, awaited!(collections::hmset)),
+    command("HGET", 3, First, Read, awaited!(collections::hget)),
+    command("HMGET", -3, First, Read, awaited!(collections::hmget)),
+    command("HGETALL", 2, First, Read, awaited!(collections::all, Hash, Both)),
+    command("HKEYS", 2, First, Read, awaited!(collections::all, Hash, Names)),
+    command("HVALS", 2, First, Read, awaited!(collections::all, Hash, Contents)),
+    command("HDEL", -3, First, Update, awaited!(collections::remove, Hash)),
+    command("HEXISTS", 3, First, Read, awaited!(collections::contains, Hash)),
+    command("HLEN", 2, First, Read, awaited!(collections::count, Hash)),
+    command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)),
+
+    command("SADD", -3, First, Update, awaited!(collections::sadd)),
+    command("SREM", -3, First, Update, awaited!(collections::remove, Set)),
+    command("SMEMBERS", 2, First, Read, awaited!(collections::all, Set, Names)),
+    command("SISMEMBER", 3, First, Read, awaited!(collections::contains, Set)),
+    command("SMISMEMBER", -3, First, Read, awaited!(collections::smismember)),
+    command("SCARD", 2, First, Read, awaited!(collections::count, Set)),
+    command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)),
+
+    command("HELLO", -1, Keyless, Login, Immediate(client::hello)),
+    command("AUTH", -2, Keyless, Login, Immediate(client::auth)),
+    command("QUIT", -1, Keyless, Login, Quit),
+    command("SELECT", 2, Keyless, Nothing, Immediate(client::select)),
+    command("PING", -1, Keyless, Nothing, awaited!(client::ping)),
+    command("ECHO", 2, Keyless, Nothing, Immediate(client::echo)),
+    command("CLIENT", -2, Keyless, Nothing, Immediate(client::client)),
+    command("TIME", 1, Keyless, Nothing, Immediate(server::time)),
+    command("INFO", -1, Keyless, Nothing, Immediate(server::info)),
+    command("COMMAND", -1, Keyless, Nothing, awaited!(server::command)),
+    command("CONFIG", -2, Keyless, Nothing, awaited!(server::config)),
+    command("MULTI", 1, Keyless, Nothing, Multi),
+    command("EXEC", 1, Keyless, Nothing, Exec),
+    command("DISCARD", 1, Keyless, Nothing, Discard),
+    command("UNWATCH", 1, Keyless, Nothing, Acknowledge),
+    command("CAUSET.TOKEN", 1, Keyless, Nothing, Immediate(client::token)),
+    command("CAUSET.AWAIT", 3, Keyless, Nothing, awaited!(client::await_token)),
+];

@@ -1,0 +1,118 @@
+//! The commands between MULTI and EXEC.
+//!
+//! They run in order, in one turn at all their keys. They are not atomic: after a failure that
+//! Redis would not have had, the earlier commands stay applied, and the later ones are skipped.
+
+use super::call::Context;
+use super::error::{CommandError, CommandResult};
+use super::executor::{self, Checked, Executor};
+use super::input::FREE_WEIGHT;
+use super::names::Database;
+use super::output::Aggregate;
+use super::port::{ITEMS_MAX, Port};
+use super::request::{Request, integer, is_word};
+use super::turns::KeyHash;
+use crate::budget::Reservation;
+
+/// The memory of a queued command beyond its own weight, including a short reply.
+const COMMAND_WEIGHT: usize = 128;
+
+#[derive(Debug)]
+pub(super) struct Transaction<'a> {
+    /// `None` once a command was refused. EXEC then runs nothing.
+    queue: Option<Queue<'a>>,
+    /// The database of the next command, which a queued SELECT changes.
+    pub(super) database: Database,
+}
+
+#[derive(Debug)]
+struct Queue<'a> {
+    requests: Vec<Request>,
+    keys: Vec<KeyHash>,
+    weight: usize,
+    room: Reservation<'a>,
+}
+
+impl<'a> Transaction<'a> {
+    pub(super) fn new(port: &'a Port, database: Database) -> Self {
+        let queue = Queue {
+            requests: Vec::new(),
+            keys: Vec::new(),
+            weight: 0,
+            room: port.bodies.reservation(),
+        };
+        Self {
+            queue: Some(queue),
+            database,
+        }
+    }
+
+    pub(super) fn abort(&mut self) {
+        self.queue = None;
+    }
+
+    /// True if the commands take memory from other clients.
+    pub(super) fn holds_budget(&self) -> bool {
+        self.queue
+            .as_ref()
+            .is_some_and(|it| it.weight > FREE_WEIGHT)
+    }
+
+    pub(super) fn push(
+        &mut self,
+        request: &Request,
+        checked: &Checked,
+        port: &Port,
+    ) -> CommandResult {
+        if is_word(request.argument(0), "SELECT") {
+            self.database = integer(request.argument(1))
+                .and_then(Database::new)
+                .unwrap_or(self.database);
+        }
+        let Some(queue) = &mut self.queue else {
+            return Ok(());
+        };
+        queue.keys.extend(port.turns.hashes(&checked.keys));
+        queue.weight += request.weight() + COMMAND_WEIGHT;
+        let limit = FREE_WEIGHT.max(port.limits.bodies_max_bytes / 2);
+        if queue.weight > limit || queue.keys.len().max(queue.requests.len() + 1) > ITEMS_MAX {
+            return Err(CommandError::unsupported(format!(
+                "the transaction exceeds {ITEMS_MAX} commands or keys, or {limit} bytes of memory; use a pipeline without MULTI"
+            )));
+        }
+        let reserved = queue.room.resize(queue.weight.saturating_sub(FREE_WEIGHT));
+        reserved.map_err(|_| CommandError::NoRoom)?;
+        // The copy has no spare capacity.
+        queue.requests.push(request.clone());
+        Ok(())
+    }
+
+    pub(super) async fn execute(
+        self,
+        executor: &Executor,
+        context: &mut Context<'_>,
+    ) -> CommandResult {
+        let queue = self.queue.ok_or(CommandError::Aborted)?;
+        let _turn = executor::take_turn(context.port, queue.keys, true).await?;
+        context.out.begin(Aggregate::Array, queue.requests.len());
+        context.is_in_transaction = true;
+        let mut has_stopped = false;
+        for request in queue.requests {
+            // The token may have changed since the command was queued.
+            let result = match executor::check(context, &request, context.client.database).await {
+                // The client relies on its connection's database, even after a failure.
+                Ok(_) if has_stopped && !is_word(request.argument(0), "SELECT") => {
+                    Err(CommandError::Skipped)
+                }
+                Ok(checked) => executor.run(context, &request, &checked).await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = result {
+                has_stopped |= !error.is_ordinary();
+                executor::report(context, Some(&request), error);
+            }
+        }
+        context.is_in_transaction = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! TLS, tokens and grants, for every command that the port lists.
+
+use crate::support::redis::{self, Client};
+use crate::support::{Credentials, Replica, TIMEOUT, until};
+
+/// The valid forms of each command for keys, after the grants that they need.
+const FOR_KEYS: &[(&str, &str)] = &[
+    (
+        "r",
+        "GET k; MGET own k; STRLEN k; EXISTS own k; TOUCH own k; TYPE k; TTL k; PTTL k; SCAN 0; \
+         SCAN 0 MATCH ow*; SCAN 0 MATCH own* MATCH *; KEYS *; KEYS [o]wn*; DBSIZE; HGET k f; HMGET k f; \
+         HGETALL k; HKEYS k; HVALS k; HEXISTS k f; HLEN k; HSCAN k 0; SMEMBERS k; SISMEMBER k m; \
+         SMISMEMBER k m; SCARD k; SSCAN k 0",
+    ),
+    (
+        "w",
+        "SET k v; SET k v XX EX 900; SETEX k 900 v; PSETEX k 900000 v; MSET own v k v; SETNX k v; \
+         DEL own k; UNLINK own k; EXPIRE k 900; PEXPIRE k 900000; EXPIREAT k 1; PEXPIREAT k 1; HMSET k f v",
+    ),
+    (
+        "rw",
+        "SET k v GET; GETEX k EX 900; GETSET k v; GETDEL k; INCR k; DECR k; INCRBY k 0; DECRBY k 0; \
+         RENAME k own; RENAME own k; EXPIRE k 900 GT; PERSIST k; HSET k f v; HDEL k f; SADD k m; \
+         SREM k m; FLUSHDB; FLUSHALL",
+    ),
+];
+
+const WITHOUT_KEYS: &str = "HELLO 2; SELECT 0; PING; ECHO x; CLIENT ID; TIME; INFO; COMMAND COUNT; \
+                            CONFIG GET *; MULTI; EXEC; DISCARD; UNWATCH; CAUSET.TOKEN; CAUSET.AWAIT null 0";
+
+fn secured(credentials: &Credentials) -> Replica {
+    redis::node(&credentials.settings())
+        .settings(&[("redis-local", "*")])
+        .start()
+}
+
+fn anonymous(node: &Replica) -> Client {
+    Client::open(&redis::endpoint(node).without_token(), TIMEOUT).unwrap()
+}
+
+#[test]
+fn no_listed_command_works_before_auth() {
+    let credentials = Credentials::new();
+    let node = secured(&credentials);
+    let lists = FOR_KEYS
+        .iter()
+        .map(|(_, commands)| *commands)
+        .chain([WITHOUT_KEYS]);
+    let commands = Vec::from_iter(lists.flat_map(|it| it.split("; ")));
+    for name in Client::of(&node).call("COMMAND LIST").items() {
+        let name = name.to_string().to_uppercase();
+        let is_tested = commands
+            .iter()
+            .any(|it| it.split(' ').next() == Some(&name));
+        assert!(is_tested || name == "AUTH" || name == "QUIT", "{name}");
+    }
+
+    let mut client = anonymous(&node);
+    client.expect("AUTH wrong", "-WRONGPASS");
+    client.expect("HELLO 3 AUTH default wrong", "-WRONGPASS");
+    for command in commands
+        .into_iter()
+        .chain(["EVAL x 0", credentials.token()])
+    {
+        client.expect(command, "-NOAUTH");
+    }
+    client.expect(&format!("SET k {}", "x".repeat(100_000)), "-NOAUTH");
+    assert_eq!(
+        client
+            .call(&format!("HELLO 3 AUTH anyone {}", credentials.token()))
+            .code(),
+        None
+    );
+    client.expect("DBSIZE", "0");
+    client.expect(credentials.token(), "-UNSUPPORTED");
+    assert!(!(node.log() + node.fetch("/metrics").text()).contains(&credentials.token()[7..30]));
+
+    let mut plain = Client::open(
+        &redis::endpoint(&node).without_tls().without_token(),
+        TIMEOUT,
+    )
+    .unwrap();
+    plain.expect("PING", "-NOPERM this node requires TLS");
+    assert!(plain.gets_closed());
+}
+
+#[test]
+fn no_command_reads_writes_counts_or_lists_a_key_without_its_grant() {
+    let credentials = Credentials::new();
+    let own = ["--read", "redis/0/own", "--write", "redis/0/own"];
+    let further: [(&str, &[&str]); 4] = [
+        (
+            "none",
+            &["--admin", "--read", "redis/1/", "--write", "redis/1/"],
+        ),
+        ("r", &["--read", "redis/"]),
+        ("w", &["--write", "redis/"]),
+        ("rw", &["--read", "redis/", "--write", "redis/"]),
+    ];
+    let tokens =
+        further.map(|(name, grants)| (name, credentials.add_token(name, &[&own, grants].concat())));
+    let node = secured(&credentials);
+    let mut admin = Client::of(&node);
+    for (granted, token) in tokens {
+        let mut client = anonymous(&node);
+        client.expect(&format!("AUTH {token}"), "OK");
+        for (needed, commands) in FOR_KEYS {
+            for command in commands.split("; ") {
+                admin.expect("MSET k 7 own 1", "OK");
+                if granted.contains(needed) {
+                    assert!(
+                        matches!(client.call(command).code(), None | Some("WRONGTYPE")),
+                        "{command}"
+                    );
+                    continue;
+                }
+                client.send(format!("{command}\n").repeat(3)).unwrap();
+                for _ in 0..3 {
+                    assert_eq!(
+                        client.receive().unwrap().code(),
+                        Some("NOPERM"),
+                        "{granted}: {command}"
+                    );
+                }
+                client.expect("MULTI", "OK");
+                assert!(
+                    format!("{} {}", client.call(command), client.call("EXEC")).contains("-NOPERM")
+                );
+                admin.expect("MGET k own", "[7 1]");
+                admin.expect("TTL k", "-1");
+            }
+        }
+        admin.expect("SET own 1", "OK");
+        client.expect("KEYS own*", "[own]");
+    }
+}
+
+#[test]
+fn a_removed_token_fails_on_its_open_connections_and_in_their_transactions() {
+    let credentials = Credentials::new();
+    let token = credentials.add_token("app", &["--read-all", "--write-all"]);
+    let node = secured(&credentials);
+    let open = || Client::open(&redis::endpoint(&node).with_token(&token), TIMEOUT).unwrap();
+    let mut reader = open();
+    let mut writer = open();
+    writer.expect("MULTI", "OK");
+    writer.expect("SET k v", "QUEUED");
+    credentials.remove_token("app");
+    until(TIMEOUT, "the token is refused", || {
+        reader.call("GET k").code() == Some("NOAUTH")
+    });
+    writer.expect("EXEC", "-NOAUTH");
+    Client::of(&node).expect("GET k", "nil");
+}

@@ -1,0 +1,203 @@
+//! Each node is one causal client, across shards, connections and outages.
+
+use std::sync::Mutex;
+use std::thread;
+use std::time::Duration;
+
+use causet::checker::{self, Absence, Action, History, Operation, Outcome};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+
+use crate::support::redis::{self, Client, DATABASES, Reply, TwoSites};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, requests, slots, timeouts, until};
+
+/// Returns a name in database 2 that belongs to `shard`.
+fn name_in(node: &Replica, shard: &str, stem: &str) -> String {
+    let mut names = (0..).map(|number| format!("{stem}{number}"));
+    let shard_of = |name: &str| {
+        node.get(&format!("redis%2F2%2F{name}"), &Metadata::none())
+            .json()["shard-id"]
+            .take()
+    };
+    names.find(|name| shard_of(name) == shard).unwrap()
+}
+
+/// Runs random commands on a pool of connections. Each depends on the one before.
+fn record(node: &Replica, seed: u64, history: &Mutex<History>) {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut pool = [Client::of(node), Client::of(node)];
+    let first = seed * 1_000;
+    for id in first..first + 300 {
+        let key = format!("k{}", rng.random_range(0..8));
+        let (command, action) = match rng.random_range(0..12) {
+            0..4 => (
+                format!("SET {key} v{id}"),
+                Action::Put {
+                    value: format!("v{id}"),
+                },
+            ),
+            4 => (format!("DEL {key}"), Action::Delete),
+            _ => (format!("GET {key}"), Action::Get),
+        };
+        let reply = pool[rng.random_range(0..2)].call(&command);
+        let outcome = match (&action, &reply) {
+            _ if reply.code().is_some() => panic!("{command}: {reply:?}"),
+            (Action::Get, Reply::Null(_)) => Outcome::Absent(Absence::Unnamed),
+            (Action::Get, _) => Outcome::Found {
+                value: reply.to_string(),
+            },
+            _ => Outcome::Acknowledged { identity: None },
+        };
+        let parent = (id > first).then(|| id - 1);
+        let operation = Operation::new(id, &key, action, outcome).after(parent.as_slice());
+        history.lock().unwrap().operations.push(operation);
+    }
+}
+
+#[test]
+fn histories_across_shards_pass_the_causal_checker() {
+    slots::HEAVY.take_slot();
+    let settings = [("shard-count", "2"), ("inline-connections", "1")];
+    let (cluster, proxy) = Cluster::behind_proxy((0..4).map(|_| redis::node(&settings)));
+    proxy.delay(Duration::from_millis(4));
+    let history = Mutex::default();
+    thread::scope(|scope| {
+        for (node, seed) in cluster.iter().cycle().zip(0..8) {
+            let history = &history;
+            scope.spawn(move || record(node, seed, history));
+        }
+    });
+    let report = checker::check(&history.into_inner().unwrap());
+    assert!(report.violations.is_empty(), "{:#?}", report.violations);
+    assert!(report.counts.puts > 500);
+}
+
+#[test]
+fn a_node_skips_a_cause_that_only_a_lost_site_has_and_shows_it_once_that_site_is_back() {
+    timeouts::detect_silence();
+    let nodes = (0..4)
+        .map(|_| redis::node(DATABASES).settings(&[("shard-count", "2"), ("settle-ms", "5000")]));
+    let (cluster, proxy) = Cluster::behind_proxy(nodes);
+    cluster.await_level(3);
+    let [cause, counter] = ["cause", "counter"].map(|stem| name_in(&cluster[0], "s0", stem));
+    let effect = name_in(&cluster[0], "s1", "effect");
+    proxy.cut_off(&[&cluster[2]]);
+    cluster.await_views(TIMEOUT, &[0, 1, 3], &[0, 1, 3]);
+    let written = cluster[2].create(&format!("redis%2F2%2F{cause}"), "1");
+    let put = requests::put(&format!("redis%2F2%2F{effect}"), "2", &written);
+    cluster[1]
+        .request(&put.header("Prefer", "replicas=2, wait=10"))
+        .expect_status(201);
+
+    let mut clients = [0, 1].map(|node| Client::of(&cluster[node]).select(2));
+    for client in &mut clients {
+        client.expect(&format!("GET {effect}"), "2");
+        client.expect(&format!("GET {cause}"), "nil");
+        client.expect(&format!("MGET {cause} {effect}"), "[nil 2]");
+        client.expect(&format!("SETNX {counter} 4"), "1");
+        client.expect(&format!("INCR {counter}"), "5");
+        client.expect(&format!("DEL {counter} other"), "1");
+        client.expect("DBSIZE", "1");
+    }
+    assert!(
+        cluster[0]
+            .metrics()
+            .sum(&["causet_redis_skipped_writes_total", "missing"])
+            > 0.0
+    );
+
+    // Until the repair, neither owner has both the cause and the writes of these clients.
+    proxy.heal();
+    cluster.await_ready();
+    for client in &mut clients {
+        until(TIMEOUT, "the cause is back", || {
+            assert_eq!(client.call(&format!("MGET {cause} {effect}")).code(), None);
+            let reply = client.call(&format!("GET {cause}"));
+            assert_eq!(reply.code(), None);
+            reply.to_string() == "1"
+        });
+    }
+}
+
+#[test]
+fn a_token_carries_a_users_writes_to_another_node_and_stalls_nobody() {
+    let sites = TwoSites::start();
+    let [mut east, mut west] = sites.clients(0);
+    sites.cut();
+    east.expect("SET cart full", "OK");
+    let token = east.call("CAUSET.TOKEN");
+    west.expect("SETEX session 20 ada", "OK");
+    let before = west.call("CAUSET.TOKEN").to_string();
+    west.expect(&format!("CAUSET.AWAIT {token} 10"), "-TRYAGAIN");
+    west.expect(
+        &format!("CAUSET.AWAIT {} 0", Metadata::unsatisfiable().text()),
+        "-TRYAGAIN",
+    );
+    west.expect("CAUSET.AWAIT {broken 0", "-ERR");
+    west.expect("CAUSET.TOKEN", &before);
+    // An adopted time would expire the session.
+    west.expect(
+        &format!("CAUSET.AWAIT {} 0", Metadata::ahead().text()),
+        "OK",
+    );
+    west.expect("GET session", "ada");
+
+    west.send(redis::encode(&[
+        "CAUSET.AWAIT",
+        &token.to_string(),
+        "20000",
+    ]))
+    .unwrap();
+    Client::of(&sites.cluster[1]).expect("GET cart", "nil");
+    sites.heal();
+    assert_eq!(west.receive().unwrap().to_string(), "OK");
+    west.expect("GET cart", "full");
+}
+
+#[test]
+fn the_metadata_forgets_writes_that_all_owners_have() {
+    let cluster = redis::sharded(&[]);
+    let mut client = Client::of(&cluster[0]);
+    client.expect("MSET a 1 b 2 c 3 d 4 e 5", "OK");
+    let token = client.call("CAUSET.TOKEN");
+    Client::of(&cluster[3]).expect(&format!("CAUSET.AWAIT {token} 10000"), "OK");
+    until(TIMEOUT, "the token names no write", || {
+        client.expect("GET a", "1");
+        client
+            .call("CAUSET.TOKEN")
+            .to_string()
+            .ends_with(r#""clocks":{}}"#)
+    });
+}
+
+#[test]
+fn the_clients_of_one_node_see_no_part_of_each_others_commands() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::sharded(&[("redis-local", "redis/"), ("inline-connections", "2")]);
+    let wins: i64 = thread::scope(|scope| {
+        let compete = || {
+            let mut client = Client::of(&cluster[0]);
+            let round = |number| {
+                client
+                    .send("MULTI\nINCR a\nINCR b\nINCR c\nEXEC\nMGET c b a\n")
+                    .unwrap();
+                let replies = Vec::from_iter((0..6).map(|_| client.receive().unwrap()));
+                for counts in replies[4..].iter().map(Reply::items) {
+                    assert!(counts.iter().all(|it| *it == counts[0]), "{counts:?}");
+                }
+                let commands = [format!("SETNX k{number} x"), format!("SADD set {number}")];
+                commands
+                    .iter()
+                    .map(|it| client.call(it).number().unwrap())
+                    .sum::<i64>()
+            };
+            (0..50).map(round).sum::<i64>()
+        };
+        [(); 4]
+            .map(|()| scope.spawn(compete))
+            .map(|it| it.join().unwrap())
+            .iter()
+            .sum()
+    });
+    assert_eq!(wins, 100);
+}

@@ -1,0 +1,265 @@
+//! A client for the Redis port, and nodes that have that port.
+
+use std::fmt;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use super::endpoint::Stream;
+use super::proxy::Proxy;
+use super::{Cluster, Endpoint, Replica, ReplicaBuilder, TIMEOUT, ports, timeouts};
+
+/// Database 1 is a cache, and database 2 takes the commands that each replica decides by itself.
+pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/"), ("redis-local", "redis/2/")];
+
+/// Prepares a node whose Redis port follows its HTTP port.
+pub(crate) fn node(settings: &[(&str, &str)]) -> ReplicaBuilder {
+    let first = ports::take_range(2).start;
+    let builder = ReplicaBuilder::fixed(ports::loopback(first));
+    builder
+        .settings(&[("redis-port", &(first + 1).to_string())])
+        .settings(settings)
+}
+
+/// Starts four nodes in two shards. The even ones own `s0`.
+pub(crate) fn sharded(settings: &[(&str, &str)]) -> Cluster {
+    let cluster = Cluster::spawn(
+        (0..4)
+            .map(|_| node(settings).settings(&[("shard-count", "2")]))
+            .collect(),
+    );
+    cluster.await_connected();
+    cluster.await_level(3);
+    cluster
+}
+
+/// Returns the Redis port of a [`node`].
+pub(crate) fn endpoint(node: &Replica) -> Endpoint {
+    let mut endpoint = node.endpoint();
+    endpoint.address.set_port(endpoint.address.port() + 1);
+    endpoint
+}
+
+/// Two nodes with [`DATABASES`], and a link that can be cut.
+#[derive(Debug)]
+pub(crate) struct TwoSites {
+    pub(crate) cluster: Cluster,
+    proxy: Proxy,
+}
+
+impl TwoSites {
+    pub(crate) fn start() -> Self {
+        timeouts::detect_silence();
+        let (cluster, proxy) = Cluster::behind_proxy(
+            (0..2).map(|_| node(DATABASES).settings(timeouts::QUICK_RECOVERY)),
+        );
+        cluster.await_level(3);
+        Self { cluster, proxy }
+    }
+
+    pub(crate) fn clients(&self, database: u8) -> [Client; 2] {
+        [0, 1].map(|site| Client::of(&self.cluster[site]).select(database))
+    }
+
+    /// Cuts the link, once both sites have the same data.
+    pub(crate) fn cut(&self) {
+        self.cluster.await_convergence(TIMEOUT);
+        self.proxy.partition();
+        self.cluster.await_separation();
+    }
+
+    pub(crate) fn heal(&self) {
+        self.proxy.heal();
+        self.cluster.await_connected();
+        self.cluster.await_convergence(TIMEOUT);
+    }
+}
+
+/// A reply of RESP 2 or 3. Each variant has the reply's first byte.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reply {
+    Null(u8),
+    /// A status, an error, an integer or a string.
+    Scalar(u8, Vec<u8>),
+    /// A map has two items for each pair.
+    Aggregate(u8, Vec<Reply>),
+}
+
+impl Reply {
+    #[track_caller]
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Scalar(kind, bytes) if *kind != b'-' => bytes,
+            _ => panic!("expected a scalar: {self:?}"),
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn items(&self) -> &[Self] {
+        match self {
+            Self::Aggregate(_, items) => items,
+            _ => panic!("expected an aggregate: {self:?}"),
+        }
+    }
+
+    pub(crate) fn number(&self) -> Option<i64> {
+        self.to_string().parse().ok()
+    }
+
+    /// Returns the first word of an error.
+    pub(crate) fn code(&self) -> Option<&str> {
+        match self {
+            Self::Scalar(b'-', text) => str::from_utf8(text).unwrap().split(' ').next(),
+            _ => None,
+        }
+    }
+}
+
+/// Prints `nil`, a scalar's text, or `[A B]`. An error keeps its `-`.
+impl fmt::Display for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Null(_) => f.write_str("nil"),
+            Self::Scalar(b'-', text) => write!(f, "-{}", String::from_utf8_lossy(text)),
+            Self::Scalar(_, bytes) => f.write_str(&String::from_utf8_lossy(bytes)),
+            Self::Aggregate(_, items) => write!(
+                f,
+                "[{}]",
+                Vec::from_iter(items.iter().map(Self::to_string)).join(" ")
+            ),
+        }
+    }
+}
+
+impl fmt::Debug for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Null(kind) => write!(f, "{}nil", char::from(*kind)),
+            Self::Scalar(kind, bytes) => write!(
+                f,
+                "{}{}",
+                char::from(*kind),
+                bytes[..bytes.len().min(300)].escape_ascii()
+            ),
+            Self::Aggregate(kind, items) => write!(f, "{}{items:?}", char::from(*kind)),
+        }
+    }
+}
+
+pub(crate) fn encode(arguments: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", arguments.len()).into_bytes();
+    for argument in arguments {
+        write!(bytes, "${}\r\n", argument.as_ref().len()).unwrap();
+        bytes.extend_from_slice(argument.as_ref());
+        bytes.extend_from_slice(b"\r\n");
+    }
+    bytes
+}
+
+#[derive(Debug)]
+pub(crate) struct Client(BufReader<Stream>);
+
+impl Client {
+    #[track_caller]
+    pub(crate) fn of(node: &Replica) -> Self {
+        Self::open(&endpoint(node), TIMEOUT).unwrap()
+    }
+
+    /// Connects within `timeout`, and sends the endpoint's token.
+    pub(crate) fn open(to: &Endpoint, timeout: Duration) -> io::Result<Self> {
+        let socket = TcpStream::connect_timeout(&to.address, timeout)?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(4 * TIMEOUT))?;
+        socket.set_write_timeout(Some(4 * TIMEOUT))?;
+        let mut client = Self(BufReader::new(Stream::over(socket, to.tls.clone())?));
+        if let Some(token) = &to.token
+            && let Some(code) = client.try_call(&["AUTH", token])?.code()
+        {
+            return Err(io::Error::other(code));
+        }
+        Ok(client)
+    }
+
+    #[track_caller]
+    pub(crate) fn select(mut self, database: u8) -> Self {
+        self.expect(&format!("SELECT {database}"), "OK");
+        self
+    }
+
+    pub(crate) fn send(&mut self, bytes: impl AsRef<[u8]>) -> io::Result<()> {
+        self.0.get_mut().write_all(bytes.as_ref())
+    }
+
+    pub(crate) fn try_call(&mut self, arguments: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
+        self.send(encode(arguments))?;
+        self.receive()
+    }
+
+    /// Runs a command whose arguments are separated by single blanks.
+    #[track_caller]
+    pub(crate) fn call(&mut self, command: &str) -> Reply {
+        self.try_call(&Vec::from_iter(command.split(' '))).unwrap()
+    }
+
+    /// Asserts the printed form of the reply. Of an error, `expected` is only the start.
+    #[track_caller]
+    pub(crate) fn expect(&mut self, command: &str, expected: &str) {
+        let reply = self.call(command);
+        let text = reply.to_string();
+        let matches = text == expected || reply.code().is_some() && text.starts_with(expected);
+        assert!(
+            matches,
+            "{command:.200}: expected {expected:.200}, got {reply:?}"
+        );
+    }
+
+    pub(crate) fn receive(&mut self) -> io::Result<Reply> {
+        let mut line = Vec::new();
+        self.0.read_until(b'\n', &mut line)?;
+        let [kind, ref text @ .., b'\r', b'\n'] = line[..] else {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        };
+        let length = || str::from_utf8(text).unwrap().parse::<usize>().unwrap();
+        Ok(match (kind, text) {
+            (b'+' | b'-' | b':', _) => Reply::Scalar(kind, text.to_vec()),
+            (b'_', b"") | (b'$' | b'*', b"-1") => Reply::Null(kind),
+            (b'$' | b'=', _) => {
+                let mut bytes = vec![0; length() + 2];
+                self.0.read_exact(&mut bytes)?;
+                assert_eq!(bytes.split_off(length()), b"\r\n");
+                Reply::Scalar(kind, bytes)
+            }
+            (b'*' | b'~' | b'%', _) => {
+                let count = length() * if kind == b'%' { 2 } else { 1 };
+                Reply::Aggregate(
+                    kind,
+                    (0..count)
+                        .map(|_| self.receive())
+                        .collect::<io::Result<_>>()?,
+                )
+            }
+            _ => panic!("not RESP: {}", line.escape_ascii()),
+        })
+    }
+
+    /// True if bytes or the end of the connection have arrived.
+    #[allow(
+        dead_code,
+        reason = "only the drill keeps connections to nodes that it kills"
+    )]
+    pub(crate) fn has_input(&mut self) -> bool {
+        self.0.get_ref().socket.set_nonblocking(true).unwrap();
+        let is_idle = self
+            .0
+            .fill_buf()
+            .is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock);
+        self.0.get_ref().socket.set_nonblocking(false).unwrap();
+        !is_idle
+    }
+
+    /// True if the connection ends before another reply.
+    pub(crate) fn gets_closed(&mut self) -> bool {
+        self.receive()
+            .is_err_and(|error| error.kind() != io::ErrorKind::WouldBlock)
+    }
+}
