@@ -8,11 +8,12 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
-use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::core::id::Key;
 
@@ -24,11 +25,21 @@ pub(super) type KeyHash = u64;
 
 type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct KeyTurns {
     /// Has an entry exactly for the keys that a command holds.
     queues: Mutex<Queues>,
-    hasher: RandomState,
+    /// Keeps clients from choosing keys that collide.
+    seed: u64,
+}
+
+impl Default for KeyTurns {
+    fn default() -> Self {
+        Self {
+            queues: Mutex::default(),
+            seed: rand::random(),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +69,7 @@ pub(super) struct Turn<'a> {
 impl KeyTurns {
     pub(super) fn hashes(&self, keys: &[Key]) -> Vec<KeyHash> {
         keys.iter()
-            .map(|key| self.hasher.hash_one(key.as_bytes()))
+            .map(|key| xxh3_64_with_seed(key.as_bytes(), self.seed))
             .collect()
     }
 

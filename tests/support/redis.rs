@@ -125,7 +125,11 @@ impl fmt::Display for Reply {
             Self::Aggregate(_, items) => write!(
                 f,
                 "[{}]",
-                Vec::from_iter(items.iter().map(Self::to_string)).join(" ")
+                items
+                    .iter()
+                    .map(Self::to_string)
+                    .collect::<Vec<_>>()
+                    .join(" ")
             ),
         }
     }
@@ -198,7 +202,8 @@ impl Client {
     /// Runs a command whose arguments are separated by single blanks.
     #[track_caller]
     pub(crate) fn call(&mut self, command: &str) -> Reply {
-        self.try_call(&Vec::from_iter(command.split(' '))).unwrap()
+        self.try_call(&command.split(' ').collect::<Vec<_>>())
+            .unwrap()
     }
 
     /// Asserts the printed form of the reply. Of an error, `expected` is only the start.

@@ -43,7 +43,8 @@ impl Key {
     /// Like [`Key::new`], but also returns `None` if `text` is longer than `max_chars`.
     pub fn within(text: &str, max_chars: usize) -> Option<Self> {
         let max_chars = max_chars.min(Self::MAX_CHARS);
-        let fits = !text.is_empty() && text.chars().nth(max_chars).is_none();
+        let fits =
+            !text.is_empty() && (text.len() <= max_chars || text.chars().nth(max_chars).is_none());
         fits.then(|| Self(text.into()))
     }
 

@@ -71,18 +71,16 @@ impl<'a> Assignment<'a> {
         self.must_exist.is_some() || self.replies_with_old || self.lifetime.is_none()
     }
 
-    /// True if an existing box stays. In a cache, the latest SET must win, so it is always a PUT.
-    fn keeps_box(self, lifetime: Lifetime, port: &Port) -> bool {
-        matches!(lifetime, Lifetime::Millis(_))
-            && integer(self.bytes).is_none()
-            && !port.evictable.contains(self.key)
+    /// True if an existing key may stay. In a cache, the latest SET must win, so it is always a PUT.
+    fn keeps_key(self, lifetime: Lifetime, port: &Port) -> bool {
+        matches!(lifetime, Lifetime::Millis(_)) && !port.evictable.contains(self.key)
     }
 
     /// Returns false if NX or XX has prevented the write.
     async fn run(self, context: &mut Context<'_>) -> CommandResult<bool> {
         let port = context.port;
         let mut state = KeyState::default();
-        if self.is_conditional() || self.lifetime.is_some_and(|it| self.keeps_box(it, port)) {
+        if self.is_conditional() || self.lifetime.is_some_and(|it| self.keeps_key(it, port)) {
             state = context.read(self.key).await?;
         }
         if self.replies_with_old {
@@ -115,8 +113,8 @@ impl<'a> Assignment<'a> {
         if let Some(old) = state
             .value
             .as_ref()
-            .filter(|_| self.keeps_box(lifetime, port))
-            && let Some(write) = self.write_into_box(old, lifetime, limit)
+            .filter(|_| self.keeps_key(lifetime, port))
+            && let Some(write) = self.write_into(old, lifetime, limit)
         {
             return Ok(write);
         }
@@ -138,9 +136,14 @@ impl<'a> Assignment<'a> {
         })
     }
 
-    /// Returns `None` if `old` is no box, or has no room for the bytes.
-    fn write_into_box(self, old: &Value, lifetime: Lifetime, limit: usize) -> Option<ClientWrite> {
-        let field = stored::box_field(old)?;
+    /// Returns `None` if only a PUT can turn `old` into these bytes.
+    fn write_into(self, old: &Value, lifetime: Lifetime, limit: usize) -> Option<ClientWrite> {
+        let Some(field) = stored::box_field(old) else {
+            return (stored::string(old).ok()? == self.bytes).then(|| lifetime.write_for(self.key));
+        };
+        if integer(self.bytes).is_some() {
+            return None;
+        }
         let part = stored::parts(old).next()?;
         if part.content() == self.bytes {
             return Some(lifetime.write_for(self.key));

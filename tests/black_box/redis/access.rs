@@ -46,7 +46,7 @@ fn no_listed_command_works_before_auth() {
         .iter()
         .map(|(_, commands)| *commands)
         .chain([WITHOUT_KEYS]);
-    let commands = Vec::from_iter(lists.flat_map(|it| it.split("; ")));
+    let commands = lists.flat_map(|it| it.split("; ")).collect::<Vec<_>>();
     for name in Client::of(&node).call("COMMAND LIST").items() {
         let name = name.to_string().to_uppercase();
         let is_tested = commands

@@ -117,7 +117,12 @@ fn a_client_may_send_a_long_pipeline_before_it_reads() {
     let mut client = Client::of(&node);
     let text = |number: usize| format!("{number:01000}");
     client
-        .send(Vec::from_iter((0..14_000).map(|it| encode(&["ECHO", &text(it)]))).concat())
+        .send(
+            (0..14_000)
+                .map(|it| encode(&["ECHO", &text(it)]))
+                .collect::<Vec<_>>()
+                .concat(),
+        )
         .unwrap();
     for number in 0..14_000 {
         assert_eq!(client.receive().unwrap().bytes(), text(number).as_bytes());
@@ -153,12 +158,11 @@ fn clients_that_hold_memory_without_progress_are_closed_and_an_idle_one_is_not()
 #[test]
 fn redis_clients_leave_connection_slots_to_http() {
     let node = redis::node(&[("connections-max", "32")]).start();
-    let mut clients = Vec::from_iter((0..40).map(|_| Client::of(&node)));
-    let replies = Vec::from_iter(
-        clients
-            .iter_mut()
-            .filter_map(|it| Some(it.try_call(&["PING"]).ok()?.to_string())),
-    );
+    let mut clients = (0..40).map(|_| Client::of(&node)).collect::<Vec<_>>();
+    let replies = clients
+        .iter_mut()
+        .filter_map(|it| Some(it.try_call(&["PING"]).ok()?.to_string()))
+        .collect::<Vec<_>>();
     assert!(
         (25..32).contains(&replies.iter().filter(|it| *it == "PONG").count()),
         "{replies:?}"

@@ -181,7 +181,9 @@ fn the_clients_of_one_node_see_no_part_of_each_others_commands() {
                 client
                     .send("MULTI\nINCR a\nINCR b\nINCR c\nEXEC\nMGET c b a\n")
                     .unwrap();
-                let replies = Vec::from_iter((0..6).map(|_| client.receive().unwrap()));
+                let replies = (0..6)
+                    .map(|_| client.receive().unwrap())
+                    .collect::<Vec<_>>();
                 for counts in replies[4..].iter().map(Reply::items) {
                     assert!(counts.iter().all(|it| *it == counts[0]), "{counts:?}");
                 }

@@ -32,7 +32,10 @@ impl Pair {
         let bytes: Vec<u8> = pipeline.iter().flat_map(|it| encode(it)).collect();
         let [own, reference] = [&mut self.causet, &mut self.redis].map(|client| {
             client.send(&bytes).unwrap();
-            Vec::from_iter(pipeline.iter().map(|_| client.receive().unwrap()))
+            pipeline
+                .iter()
+                .map(|_| client.receive().unwrap())
+                .collect::<Vec<_>>()
         });
         self.slack_ms = self
             .slack_ms
@@ -129,7 +132,7 @@ fn sorted(reply: &Reply, width: usize) -> Reply {
     let Reply::Aggregate(kind, items) = reply else {
         return reply.clone();
     };
-    let mut groups = Vec::from_iter(items.chunks(width));
+    let mut groups = items.chunks(width).collect::<Vec<_>>();
     groups.sort();
     Reply::Aggregate(*kind, groups.concat())
 }

@@ -100,7 +100,7 @@ fn a_local_cluster_has_consecutive_redis_ports() {
         "cluster --nodes 2 --base-port {first} --redis-port {} --redis-local redis/0/",
         first + 2
     );
-    let cluster = Process::spawn(causet(&Vec::from_iter(flags.split(' '))));
+    let cluster = Process::spawn(causet(&flags.split(' ').collect::<Vec<_>>()));
     cluster.await_stdout_line(&format!("redis-cli -p {} GET", first + 3));
     for port in [first + 2, first + 3] {
         let mut client = Client::open(&ports::loopback(port).into(), TIMEOUT).unwrap();
@@ -161,7 +161,11 @@ fn a_cache_evicts_and_a_full_store_refuses_writes_but_takes_logouts() {
     }
     let results = sessions.call("EXEC");
     assert_eq!(
-        Vec::from_iter(results.items().iter().filter_map(|it| it.code())),
+        results
+            .items()
+            .iter()
+            .filter_map(|it| it.code())
+            .collect::<Vec<_>>(),
         ["OOM", "EXECABORT"]
     );
     sessions.expect("DEL login", "1");

@@ -76,6 +76,17 @@ fn a_logout_holds_against_every_later_save() {
 }
 
 #[test]
+fn a_logout_holds_against_the_extension_of_a_string_without_a_box() {
+    let before = ["SETEX number 500 42", "SET text user", "EXPIRE text 500"];
+    let during = [
+        (EAST, "DEL number text"),
+        (WEST, "SETEX number 500 42"),
+        (WEST, "SETEX text 500 user"),
+    ];
+    check(0, &before, &during, &[("MGET number text", "[nil nil]")]);
+}
+
+#[test]
 fn a_logout_holds_if_the_session_id_is_used_again() {
     let during = [
         (EAST, "DEL s"),

@@ -83,21 +83,25 @@ impl Traffic {
 }
 
 fn words(command: &str) -> Vec<u8> {
-    encode(&Vec::from_iter(command.split(' ')))
+    encode(&command.split(' ').collect::<Vec<_>>())
 }
 
 fn numbered(start: &str, numbers: std::ops::Range<usize>) -> Vec<u8> {
     words(&format!(
         "{start} {}",
-        Vec::from_iter(numbers.map(|it| format!("n{it}"))).join(" ")
+        numbers
+            .map(|it| format!("n{it}"))
+            .collect::<Vec<_>>()
+            .join(" ")
     ))
 }
 
 fn all_traffic() -> Vec<Traffic> {
     let set =
         |key: &str, byte: u8, size| encode(&[b"SETEX", key.as_bytes(), b"900", &vec![byte; size]]);
-    let members =
-        Vec::from_iter((0..20).map(|it| numbered("SADD set", it * 10_000..(it + 1) * 10_000)));
+    let members = (0..20)
+        .map(|it| numbered("SADD set", it * 10_000..(it + 1) * 10_000))
+        .collect::<Vec<_>>();
     let transaction = [
         vec![words("MULTI")],
         vec![words("INCR n"); 40_000],

@@ -24,7 +24,10 @@ impl<D: Fn() -> Command> Application<D> {
     #[track_caller]
     fn run(&self, site: usize, steps: &[&str]) -> Vec<String> {
         let address = redis::endpoint(&self.sites.cluster[site]).address;
-        let lines = Vec::from_iter(steps.iter().map(|step| format!("{address} {step}\n")));
+        let lines = steps
+            .iter()
+            .map(|step| format!("{address} {step}\n"))
+            .collect::<Vec<_>>();
         let output = run_with_input((self.driver)(), &lines.concat()).expect_code(0);
         output.stdout.lines().map(str::to_owned).collect()
     }

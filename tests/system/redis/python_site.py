@@ -4,8 +4,9 @@ import sys
 
 import flask
 import flask_session
-import redis
 from django.core.cache.backends.redis import RedisCache
+
+import redis
 
 
 def page(address, cookie, view):

@@ -102,7 +102,7 @@ impl Generator {
 
     pub(super) fn pipeline(&mut self) -> Vec<Command> {
         let length = self.rng.random_range(1..12);
-        let mut commands = Vec::from_iter((0..length).map(|_| self.command()));
+        let mut commands = (0..length).map(|_| self.command()).collect::<Vec<_>>();
         match self.rng.random_range(0..40) {
             0..8 => {
                 commands.insert(0, self.fill("MULTI"));
@@ -118,8 +118,9 @@ impl Generator {
 
     fn command(&mut self) -> Command {
         let is_for_keys = self.rng.random_bool(0.92);
-        let templates =
-            Vec::from_iter(if is_for_keys { FOR_KEYS } else { OTHERS }.split([';', '\n']));
+        let templates = if is_for_keys { FOR_KEYS } else { OTHERS }
+            .split([';', '\n'])
+            .collect::<Vec<_>>();
         let template = templates.choose(&mut self.rng).unwrap();
         let mut command = self.fill(template.trim());
         match self.rng.random_range(0..60) {

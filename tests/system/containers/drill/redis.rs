@@ -95,7 +95,7 @@ impl Connections for Resp {
 }
 
 fn run(client: &mut Client, command: &str) -> Result<Reply, Failure> {
-    let reply = client.try_call(&Vec::from_iter(command.split(' ')));
+    let reply = client.try_call(&command.split(' ').collect::<Vec<_>>());
     let reply = reply.map_err(|error| Failure::Unknown(error.to_string()))?;
     match reply.code() {
         None => Ok(reply),
