@@ -1,17 +1,19 @@
 //! `causet export`: its arguments, signals and exit codes.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use tokio::time::timeout;
 
 use super::node_args::NodeArgs;
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::terminal::progress::KeyCounter;
-use crate::tools::export::{self, ExportError, Output};
+use crate::tools::export::{self, Archive, ExportError, ExportScope, ExportSummary, Output};
 
 /// After a signal, a paused reader has this long to take the last line.
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,6 +35,24 @@ pub(super) struct ExportArgs {
     /// Replace FILE once the export is complete, with its origin and checksum; - is standard output
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Write a file in DIR that is named by its time, and then delete older ones
+    #[arg(long, value_name = "DIR", conflicts_with = "output")]
+    directory: Option<PathBuf>,
+    /// The number of files that --directory keeps; the newest that is not partial always stays
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        default_value = "7",
+        requires = "directory",
+        conflicts_with = "output"
+    )]
+    keep: NonZeroUsize,
+    /// Write only the keys that start with this text; may be repeated
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Vec<String>,
+    /// Leave out the keys that start with this text, such as those of a cache; may be repeated
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    exclude: Vec<String>,
     /// Fail if the export may lack writes, as when a node is down [default: record a warning]
     #[arg(long)]
     require_all: bool,
@@ -48,13 +68,23 @@ A token needs the grant admin.
 Exit codes: 0 all keys were written, 1 some are missing, 2 bad arguments.";
 
 pub(super) fn run(args: &ExportArgs, variables: &Variables) -> ExitCode {
-    match Output::open(args.output.as_deref()) {
-        Ok(output) => block_on(run_with(&output, args, variables)),
+    let archive = match args.directory.as_deref().map(Archive::open).transpose() {
+        Ok(archive) => archive,
+        Err(error) => return fail(FAILED, &format_args!("cannot create --directory: {error}")),
+    };
+    let draft = archive.as_ref().map(Archive::draft);
+    match Output::open(draft.as_deref().or(args.output.as_deref())) {
+        Ok(output) => block_on(run_with(&output, archive.as_ref(), args, variables)),
         Err(error) => fail(FAILED, &error),
     }
 }
 
-async fn run_with(output: &Output, args: &ExportArgs, variables: &Variables) -> ExitCode {
+async fn run_with(
+    output: &Output,
+    archive: Option<&Archive>,
+    args: &ExportArgs,
+    variables: &Variables,
+) -> ExitCode {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
         Err(error) => return fail(FAILED, &format_args!("cannot handle signals: {error}")),
@@ -65,15 +95,39 @@ async fn run_with(output: &Output, args: &ExportArgs, variables: &Variables) -> 
         result = export(output, args, variables) => result,
     };
     let result = match result {
-        Ok(keys) => finish(output.commit(), &mut signals).await.map(|()| keys),
+        Ok(summary) => finish(output.commit(), &mut signals)
+            .await
+            .map(|()| summary),
         Err(error) => return report_failure(output, &error, &mut signals).await,
     };
-    match result {
-        Ok(_) if output.is_shared_with_stderr() => {}
-        Ok(keys) => KeyCounter::overwrite(&format!("{keys} keys written")),
+    let summary = match result {
+        Ok(summary) => summary,
         Err(error) => return fail(exit_code(&error), &error),
+    };
+    if !output.is_shared_with_stderr() {
+        print_summary(&summary);
     }
-    ExitCode::SUCCESS
+    match archive.map(|it| it.file(summary.is_partial, args.keep.get())) {
+        None => ExitCode::SUCCESS,
+        Some(Ok(path)) => succeed(&format!("{}\n", path.display())),
+        Some(Err(error)) => fail(
+            FAILED,
+            &format_args!("the export is complete, but older ones stay: {error}"),
+        ),
+    }
+}
+
+fn print_summary(summary: &ExportSummary) {
+    for prefix in &summary.unused_prefixes {
+        KeyCounter::overwrite(&format!(
+            "warning: no key starts with {prefix:?}; a prefix has no wildcards, and each needs its own flag"
+        ));
+    }
+    let keys = summary.keys;
+    KeyCounter::overwrite(&match summary.left_out {
+        0 => format!("{keys} keys written"),
+        left_out => format!("{keys} keys written, {left_out} left out"),
+    });
 }
 
 /// Waits for the output's last write. After a signal, waits only for `LAST_LINE_TIMEOUT`.
@@ -120,8 +174,12 @@ async fn export(
     output: &Output,
     args: &ExportArgs,
     variables: &Variables,
-) -> Result<u64, ExportError> {
+) -> Result<ExportSummary, ExportError> {
     let candidates = args.node.candidates(variables);
     let target = candidates.map_err(ExportError::Usage)?.choose().await;
-    export::export(&target, output, args.require_all).await
+    let scope = ExportScope {
+        prefixes: args.prefix.clone(),
+        excluded: args.exclude.clone(),
+    };
+    export::export(&target, output, args.require_all, &scope).await
 }

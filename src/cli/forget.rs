@@ -8,6 +8,7 @@ use super::node_args::NodeArgs;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::core::id::Address;
+use crate::status::links::LinkState;
 use crate::terminal::{confirm, eprint_line};
 use crate::tools::admin::{AdminError, ForgetOutcome, Target};
 
@@ -72,6 +73,16 @@ async fn describe(address: Address, target: &Target) -> Result<String, AdminErro
     let client = target.client();
     let node = &target.node;
     if client.view(node).await?.contains(&address) {
+        // A view also lists the members that a starting node still expects.
+        let links = client.gauges(node).await?.links;
+        if links
+            .iter()
+            .any(|it| it.peer == address && it.state == LinkState::Broken)
+        {
+            return Ok(format!(
+                "{address} is in the view of {node}, but does not respond to it. If it runs, it will stop serving clients."
+            ));
+        }
         return Ok(format!(
             "{address} is up, as {node} sees it. It will stop serving clients."
         ));

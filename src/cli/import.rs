@@ -25,6 +25,7 @@ use crate::tools::import::{self, Format, ImportOptions};
 /// import.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct ImportArgs {
     #[command(flatten)]
     node: NodeArgs,
@@ -40,9 +41,13 @@ pub(super) struct ImportArgs {
     /// Write only the keys that start with this text; may be repeated
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     prefix: Vec<String>,
-    /// Write only the keys that do not exist
+    /// Write only the keys that do not exist, and name those that lack parts
     #[arg(long)]
     missing: bool,
+    /// Like --missing, and add the lost fields, members and counts to the keys that patches have
+    /// created since the export; needs --shard, which must name only shards that lost their data
+    #[arg(long, requires = "shard")]
+    merge: bool,
     /// Count the keys that would be overwritten and list those that would be refused; write nothing
     #[arg(long)]
     dry_run: bool,
@@ -55,10 +60,11 @@ const AFTER_HELP: &str = "\
 Examples:
 
   causet import --node http://127.0.0.1:8082 backup.jsonl
-  causet import --shard s1 --missing backup.jsonl
+  causet import --shard s1 --merge backup.jsonl
   etcdctl get '' --prefix -w json | causet import --dry-run
 
 A token needs the grant write on the keys. Entries outside its prefixes are listed and left out.
+--missing and --merge need read to compare existing keys.
 With monitor, the command also compares the cluster with that of the export.
 
 Exit codes: 0 all lines were written, 1 some or all were not, 2 bad arguments.";
@@ -68,7 +74,8 @@ pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
         format: args.format,
         shards: args.shard.clone(),
         prefixes: args.prefix.clone(),
-        only_missing: args.missing,
+        only_missing: args.missing || args.merge,
+        merges: args.merge,
         dry_run: args.dry_run,
         allow_incomplete: args.allow_incomplete,
     };

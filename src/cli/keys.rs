@@ -63,7 +63,7 @@ struct CommonArgs {
     /// Start a new session, ignoring the contents of the session file
     #[arg(long)]
     fresh: bool,
-    /// Do without writes that only replicas which are down have, with a warning; conditional writes
+    /// Skip writes that only replicas which are down have, with a warning; conditional writes
     /// and watches still wait
     #[arg(long)]
     prefer_available: bool,

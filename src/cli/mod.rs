@@ -31,6 +31,7 @@ mod shards;
 mod signals;
 mod status;
 mod token;
+mod usage;
 mod variables;
 mod verify;
 mod view;
@@ -71,7 +72,7 @@ enum Command {
     #[command(next_line_help = true)]
     Replica(replica::ReplicaArgs),
     /// Run a trial cluster on this machine until Ctrl-C
-    Cluster(cluster::ClusterArgs),
+    Cluster(Box<cluster::ClusterArgs>),
     Demo(cluster::DemoArgs),
     /// Check whether the replica on this machine is alive; the exit code is the result
     Health(health::HealthArgs),
@@ -83,6 +84,7 @@ enum Command {
     #[command(display_order = 101)]
     Man(manual::ManArgs),
     Status(status::StatusArgs),
+    Usage(usage::UsageArgs),
     View(view::ViewArgs),
     Shards(shards::ShardsArgs),
     Reshard(reshard::ReshardArgs),
@@ -135,6 +137,7 @@ pub fn run() -> ExitCode {
         Command::Watch(args) => keys::watch::run(&args, &variables),
         Command::Demo(args) => cluster::run_demo(&args),
         Command::Status(args) => status::run(&args, &variables),
+        Command::Usage(args) => usage::run(&args, &variables),
         Command::View(args) => view::run(&args, &variables),
         Command::Shards(args) => shards::run(&args, &variables),
         Command::Reshard(args) => reshard::run(&args, &variables),

@@ -91,10 +91,13 @@ export function noteFailure(error) {
 /**
  * Returns the JSON of one of the node's routes, which must have the member `expected`.
  * @param {string} route @param {string} expected @param {AbortSignal} signal
+ * @param {string} [posted] The body of a POST.
  * @returns {Promise<any>}
  */
-export async function fetchRoute(route, expected, signal) {
+export async function fetchRoute(route, expected, signal, posted) {
   const response = await fetch(NODE_URL + route, {
+    method: posted ? "POST" : "GET",
+    body: posted,
     headers: access.token ? { Authorization: `Bearer ${access.token}` } : {},
     cache: "no-store",
     signal,

@@ -9,11 +9,14 @@ import { monitor, refreshStatus, runMonitor } from "./monitor.js";
 import { route } from "./route.js";
 import { signInView } from "./sign-in.js";
 import { onTabRank } from "./tabs.js";
+import { usageView } from "./usage-view.js";
+import { followUsage } from "./usage.js";
 import { badge, button, loading, notice, placeholder } from "./widgets.js";
 
 const VIEWS = [
   { id: "cluster", title: "Cluster", draw: () => withStatus(clusterView) },
   { id: "keys", title: "Keys", draw: keysView },
+  { id: "usage", title: "Usage", draw: usageView },
   { id: "causality", title: "Causality", draw: () => withStatus(causalityView) },
 ];
 
@@ -92,6 +95,7 @@ function page() {
 
 function update() {
   followRoute();
+  followUsage();
   redraw();
 }
 

@@ -4,7 +4,7 @@ import { isCopying, linkTone, replicaTone, ring, trafficChart } from "./charts.j
 import { h, redraw } from "./dom.js";
 import { age, bytes, count, duration, plural, sentence } from "./format.js";
 import { monitor, shardsOf } from "./monitor.js";
-import { badge, figure, nodeName } from "./widgets.js";
+import { badge, figure, nodeName, storeMeter } from "./widgets.js";
 
 /**
  * @typedef {import("./monitor.js").Status} Status
@@ -148,6 +148,7 @@ function nodeCard(replica, status) {
       figure("Store", bytes(replica["store-bytes"])),
       figure("Memory", bytes(replica["memory-bytes"])),
       figure("Req/s", count(monitor.rates.get(address) ?? null))),
+    storeMeter(replica),
     problem ? h("p.trouble", {}, problem) : null,
     links.length > 0 && linkTable(replica, status.replicas.length <= OPEN_LINKS_MAX));
 }

@@ -1,18 +1,18 @@
 // The state of the editor: one key, the user's changes, and the version that they are based on.
 //
 // A value stays JSON text from the response to the request, so no digit changes. Every write is
-// conditional, so none replaces a version that the user has not seen. A counter, set or object is
+// conditional, so none replaces a version that the user has not seen. A patched value is
 // changed by patches and a deadline by a touch, so that the changes at other replicas survive.
 
 import { access, fetchRoute, noteFailure } from "./access.js";
 import { ABSENT, KeyChanged, RawJson } from "./causet.js";
 import { focus, redraw } from "./dom.js";
-import { patchTypeOf, patchesBetween } from "./patches.js";
+import { patchesBetween } from "./patches.js";
 
 /**
  * @typedef {object} Stored
  * @property {string} text
- * @property {import("./patches.js").PatchType | null} type
+ * @property {import("./patches.js").PatchType | null} type Null unless the value is patched.
  * @property {string} version
  * @property {number | null} deadlineMs On the clock of `Date.now()`, which also runs while the
  *   computer sleeps.
@@ -25,7 +25,7 @@ import { patchTypeOf, patchesBetween } from "./patches.js";
 
 const PATCH_LEVEL = 2;
 const TOUCH_LEVEL = 3;
-const LEVEL_TIMEOUT_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 const NEEDS_TOUCH = "Below level 3, a new TTL would erase patches from other replicas. Run " +
   "“causet level 3”, or replace the value";
 
@@ -42,21 +42,35 @@ function deadlineOf(ttl) {
   return ttl === null ? null : Date.now() + ttl * 1000;
 }
 
-/** @param {import("./causet.js").Entry | null} entry @returns {Stored | null} */
-function stored(entry) {
-  return entry && storedAs(entry.text, entry.version, entry.ttl);
+function timeout() {
+  const controller = new AbortController();
+  setTimeout(() => controller.abort(), TIMEOUT_MS);
+  return controller.signal;
 }
 
-/** @param {string} text @param {string} version @param {number | null} ttl @returns {Stored} */
-function storedAs(text, version, ttl) {
-  return { text, type: patchTypeOf(text), version, deadlineMs: deadlineOf(ttl) };
+/**
+ * Asks the node whether the value is patched, which its text does not show.
+ * @param {string} key @param {import("./causet.js").Entry | null} entry
+ * @returns {Promise<Stored | null>}
+ */
+async function stored(key, entry) {
+  if (!entry) return null;
+  const { text, version, ttl } = entry;
+  const state = { text, type: null, version, deadlineMs: deadlineOf(ttl) };
+  if (!/^[-\d[{]/.test(text)) return state;
+  const body = `{"keys":[${JSON.stringify(key)}],"patched":true,"causal-metadata":${version}}`;
+  const { results } = await fetchRoute("batch/get", "results", timeout(), body);
+  return { ...state, type: results[0].patched?.type ?? null };
+}
+
+/** @param {string} key */
+async function read(key) {
+  return stored(key, await access.session.get(key));
 }
 
 /** A write that needs a higher level would raise it, which is the operator's decision. */
 async function readLevel() {
-  const timeout = new AbortController();
-  setTimeout(() => timeout.abort(), LEVEL_TIMEOUT_MS);
-  return Number((await fetchRoute("level", "level", timeout.signal)).level);
+  return Number((await fetchRoute("level", "level", timeout())).level);
 }
 
 /** @param {Stored | null} state @returns {number | null} */
@@ -124,7 +138,7 @@ export class Draft {
     this.phase = "loading";
     redraw();
     try {
-      this.adopt(stored(await access.session.get(this.key)));
+      this.adopt(await read(this.key));
       if (!this.base) this.message = { tone: "idle", text: "This key does not exist." };
     } catch (error) {
       this.phase = "failed";
@@ -183,7 +197,7 @@ export class Draft {
     if (this.replacesWhole || !this.base || !(isSame || target.type)) return null;
     const level = await readLevel();
     if (level < PATCH_LEVEL) return null;
-    const patches = isSame ? [] : patchesBetween(target.text, text);
+    const patches = isSame ? [] : patchesBetween(target.type, target.text, text);
     if (!patches || !this.isTtlEdited) return patches;
     if (level < TOUCH_LEVEL) {
       if (target.type) throw new RangeError(NEEDS_TOUCH);
@@ -201,14 +215,14 @@ export class Draft {
     for (const [at, patch] of patches.entries()) {
       await patch(access.session, this.key, at === 0 ? { ifUnchanged } : {});
     }
-    return stored(await access.session.get(this.key));
+    return read(this.key);
   }
 
   /** @param {string | null} ifUnchanged */
   async #put(ifUnchanged) {
     const [text, ttl] = [this.text.trim(), this.#ttlToWrite()];
     const { version } = await access.session.put(this.key, new RawJson(text), { ttl, ifUnchanged });
-    return storedAs(text, version, ttl);
+    return { text, type: null, version, deadlineMs: deadlineOf(ttl) };
   }
 
   /** @param {string | null} ifUnchanged */
@@ -228,16 +242,17 @@ export class Draft {
       await request();
       this.onSettled();
     } catch (error) {
-      this.#explain(action, error);
+      await this.#explain(action, error).catch((cause) => this.#explain(action, cause));
     }
     this.isBusy = false;
     redraw();
   }
 
   /** @param {Action} action @param {any} error */
-  #explain(action, error) {
+  async #explain(action, error) {
     if (error instanceof KeyChanged) {
-      this.conflict = { action, theirs: stored(error.entry), version: error.version };
+      const theirs = await stored(this.key, error.entry);
+      this.conflict = { action, theirs, version: error.version };
       focus("conflict");
       return;
     }

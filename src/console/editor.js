@@ -3,6 +3,7 @@
 import { focus, h, redraw } from "./dom.js";
 import { UNADDRESSABLE, isAddressable, secondsLeft } from "./draft.js";
 import { age, count } from "./format.js";
+import { redisText } from "./values.js";
 import { VERBATIM, button, literal, loading, notice, onEnter, typed } from "./widgets.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
@@ -12,7 +13,7 @@ const EDITABLE_CHARS_MAX = 128 * 1024;
 const EXCERPT_CHARS = 2000;
 const PATCH_HINTS = {
   counter: "A counter: saving adds the difference",
-  set: "A set: saving adds and removes members",
+  set: "A set, which stays sorted: saving adds and removes members",
   object: "An object: saving changes the edited fields",
 };
 
@@ -148,10 +149,12 @@ function body(draft, listed) {
   if (phase === "failed") {
     return h("div.stack", { key: "failed" }, said, button("Try again", () => draft.load()));
   }
+  const boxed = base && redisText(key, base.text, EXCERPT_CHARS + 1);
   const isOutdated = base && listed !== undefined && listed !== base.text && !draft.isBusy;
   return h("div.stack", { key: "form" },
     isNew && h("label.field", {}, "Key",
       h("input", { ...fieldAttributes(draft, "key", (text) => (draft.key = text)), value: key })),
+    boxed !== null && h("div.field", {}, "Redis string", excerpt(boxed, "The string as text")),
     valueField(draft),
     replaceChoice(draft),
     ttlField(draft),

@@ -6,9 +6,9 @@ import { Draft, isAddressable } from "./draft.js";
 import { editor } from "./editor.js";
 import { count, plural } from "./format.js";
 import { Listing, POLL_MS, WATCHED_KEYS_MAX } from "./listing.js";
-import { patchTypeOf } from "./patches.js";
 import { keysLink, replaceRoute, route } from "./route.js";
 import { tabRank } from "./tabs.js";
+import { kindOf, redisText } from "./values.js";
 import {
   VERBATIM, badge, button, literal, loading, notice, placeholder, typed,
 } from "./widgets.js";
@@ -119,8 +119,9 @@ function liveness() {
 function row({ key, text }, index) {
   const href = keysLink({ prefix: listing.prefix, key });
   const isOpen = opened === draftId(key, false);
-  const preview = text?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
-  const type = text && patchTypeOf(text);
+  const boxed = text ? redisText(key, text, PREVIEW_CHARS) : null;
+  const preview = (boxed ?? text)?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
+  const type = boxed === null ? text && kindOf(text) : "Redis";
   return h("li", { key },
     h("a", { id: `row-${index}`, href, "aria-current": isOpen && "true" },
       h("span.key", {}, literal(key)),

@@ -18,6 +18,7 @@ import { onTabRank, tabRank } from "./tabs.js";
  *   "store-bytes": number | null, "memory-bytes": number | null, "disk-bytes": number | null,
  *   "disk-free-bytes": number | null, requests: number | null, links: Link[],
  *   away: boolean, version: string | null, slots: number | null, "slots-copied": number | null,
+ *   "store-max-bytes": number | null, "store-used-percent": number | null,
  *   level: number | null, clock: Clock | null}} Replica
  * @typedef {{description: string, nodes: number, ready: number, copying: string[],
  *   pending: boolean}} Reshard

@@ -1,7 +1,6 @@
-// Tells the type of a value, and finds the patches that turn one value into another.
+// Finds the patches that turn a patched value into another.
 //
-// A PUT would erase the patches that this replica has not received. No replica knows whether there
-// are any, so every value that can be the result of patches counts as patched.
+// A PUT would erase the patches that this replica has not received.
 
 import { RawJson } from "./causet.js";
 
@@ -42,34 +41,14 @@ function membersOf(text) {
   return items?.every((/** @type {unknown} */ it) => typeof it === "string") ? items : null;
 }
 
-/**
- * Compares by UTF-8 bytes, which is the order of code points.
- * @param {string} a @param {string} b
- */
-function isBefore(a, b) {
-  let at = 0;
-  while (at < a.length && a[at] === b[at]) at++;
-  return (a.codePointAt(at) ?? -1) < (b.codePointAt(at) ?? -1);
-}
-
-/**
- * Returns the type of a stored value, or null if no patch can have made this text.
- * @param {string} text
- * @returns {PatchType | null}
- */
-export function patchTypeOf(text) {
-  if (INTEGER.test(text)) return "counter";
-  if (text.startsWith("{")) {
-    const isTight = (/** @type {string} */ it) => it === it.trim();
-    return !/^\{\s/.test(text) && [...fieldTexts(text).values()].every(isTight) ? "object" : null;
-  }
-  const members = membersOf(text);
-  return members?.every((it, at) => at === 0 || isBefore(members[at - 1], it)) ? "set" : null;
-}
-
 /** @param {string} before @param {string} after @returns {Patch[]} */
 function setPatches(before, after) {
   const [old, wanted] = [before, after].map((text) => new Set(membersOf(text)));
+  const kept = [...old].filter((it) => wanted.has(it));
+  const isInOrder = [...wanted].filter((it) => old.has(it)).every((it, at) => it === kept[at]);
+  if (!isInOrder || wanted.size !== membersOf(after)?.length) {
+    throw new RangeError("A set has no order and no repeats. To store a list, replace the value");
+  }
   const added = [...wanted].filter((it) => !old.has(it));
   const removed = [...old].filter((it) => !wanted.has(it));
   /** @type {Patch[]} Adding comes first, because a set can end with its last member. */
@@ -96,11 +75,11 @@ function objectPatches(before, after) {
 
 /**
  * Returns the patches from the stored value to another, or null if their types differ.
+ * @param {PatchType | null} type
  * @param {string} before @param {string} after Valid JSON, without white space around it.
  * @returns {Patch[] | null}
  */
-export function patchesBetween(before, after) {
-  const type = patchTypeOf(before);
+export function patchesBetween(type, before, after) {
   if (type === "counter" && INTEGER.test(after)) {
     const amount = BigInt(after) - BigInt(before);
     return amount ? [(session, key, options) => session.increment(key, amount, options)] : [];

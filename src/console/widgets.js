@@ -1,6 +1,7 @@
 // The small parts that several views share.
 
 import { h } from "./dom.js";
+import { bytes } from "./format.js";
 
 /**
  * @typedef {import("./dom.js").Child} Child
@@ -72,6 +73,23 @@ export function loading(text) {
  */
 export function figure(label, value) {
   return h("div", { key: label }, h("dt", {}, label), h("dd", {}, value));
+}
+
+/** @param {number} percent @param {string} label */
+export function bar(percent, label) {
+  return h("svg.share-bar", { role: "img", "aria-label": label },
+    h("rect", { width: `${Math.min(100, percent)}%`, height: "100%" }));
+}
+
+/**
+ * Shows a node's store against its limit.
+ * @param {import("./monitor.js").Replica} replica
+ */
+export function storeMeter(replica) {
+  const percent = replica["store-used-percent"];
+  return percent !== null && h("div.store-meter", { class: percent >= 90 && "nearly-full" },
+    bar(percent, "Store"),
+    h("span.hint", {}, `${percent} % of ${bytes(replica["store-max-bytes"])}`));
 }
 
 /**

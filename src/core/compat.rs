@@ -1,4 +1,4 @@
-//! Everything that this release does only for nodes of protocols 7 and 8.
+//! Everything that this release does only for nodes of protocols 7 to 9.
 //!
 //! Protocol 7 has no patches, batches or snapshots, and forwards every request as a call. Such a
 //! node lists a shard with a [`ListRequest`], and answers one with a [`ListPage`]. Those two shapes
@@ -23,6 +23,9 @@ use crate::core::wire::forward::{
 use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL};
 use crate::core::write::Dependencies;
 
+/// The first protocol version with [`ForwardedOperation::Examine`].
+const EXAMINE_VERSION: u8 = 10;
+
 /// True if a link in this protocol version carries forwarded requests.
 pub fn has_forward_frames(version: u8) -> bool {
     version >= PATCH_VERSION
@@ -35,7 +38,9 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         operation,
         ForwardedOperation::ReadPart(_) | ForwardedOperation::WriteRun(_)
     );
-    let needed = if writes().any(|write| write.options.needs_lives()) {
+    let needed = if matches!(operation, ForwardedOperation::Examine(_)) {
+        EXAMINE_VERSION
+    } else if writes().any(|write| write.options.needs_lives()) {
         LIVES_VERSION
     } else if is_batch || writes().any(|write| write.change.writes_cells()) {
         PATCH_VERSION

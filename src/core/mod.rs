@@ -41,6 +41,7 @@ pub mod snapshot;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod usage;
 pub mod watch;
 pub mod wire;
 pub mod write;

@@ -58,7 +58,7 @@ fn rule(route: Route) -> Rule {
         Route::Peer(_) => Rule::Peers,
         Route::ReadKey => Rule::Clients(Right::ReadKey),
         Route::WriteKey | Route::PatchKey => Rule::Clients(Right::WriteKey),
-        Route::ListKeys | Route::Watch => Rule::Clients(Right::List),
+        Route::ListKeys | Route::Watch | Route::Usage => Rule::Clients(Right::List),
         Route::BatchGet => Rule::Clients(Right::ReadSome),
         Route::BatchWrite => Rule::Clients(Right::WriteSome),
         Route::ReadLevel => Rule::Clients(Right::ReadLevel),

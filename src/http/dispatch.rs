@@ -15,7 +15,7 @@ use actix_web::web::ServiceConfig;
 use super::error::ApiError;
 use super::handler_wrapper::{BodyKind, HandlerWrapper, RouteService};
 use super::handlers::{
-    batch, console, keys, level, list, operator, peer, readiness, shard, view, watch,
+    batch, console, keys, level, list, operator, peer, readiness, shard, usage, view, watch,
 };
 use super::request::Request;
 use super::route::Route;
@@ -72,6 +72,7 @@ fn handler(route: Route) -> RouteService {
         Route::BatchGet => wrapper.around(batch::get),
         Route::BatchWrite => wrapper.around(batch::write),
         Route::Watch => wrapper.around(watch::watch),
+        Route::Usage => wrapper.around(usage::usage),
         Route::ReadView => wrapper.around(view::read),
         Route::AddToView => wrapper.around(view::add),
         Route::RemoveFromView => wrapper.around(view::remove),

@@ -34,6 +34,10 @@ pub(super) enum ApiError {
     },
     /// This body would push the total size of all request bodies in memory over the limit.
     BodyBudgetExceeded,
+    /// The parsed patches of a batch alone exceed the budget for bodies. Nothing was applied.
+    BatchTooLarge {
+        limit_bytes: usize,
+    },
     /// The request has a body but no `Content-Length`. Some clients send GET and DELETE that way.
     BodyWithoutLength,
     BodyTimeout,
@@ -180,6 +184,11 @@ impl ApiError {
                 header = Some((ACCEPT_ENCODING, HeaderValue::from_static("identity")));
             }
             Self::BodyTooLarge { limit_bytes } => body.limit_bytes = Some(limit_bytes as u64),
+            Self::BatchTooLarge { limit_bytes } => {
+                body.limit_bytes = Some(limit_bytes as u64);
+                body.detail =
+                    Some("the fields and members take too much memory; send fewer".to_owned());
+            }
             Self::BodyIncomplete(detail)
             | Self::MalformedQuery(detail)
             | Self::MalformedBatch(detail)
@@ -232,7 +241,9 @@ impl ApiError {
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "Content-Encoding is not supported",
             ),
-            Self::BodyTooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "Value is too large"),
+            Self::BodyTooLarge { .. } | Self::BatchTooLarge { .. } => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "Value is too large")
+            }
             Self::BodyBudgetExceeded => client_refusal_status_and_text(&ClientRefusal::Overloaded),
             Self::BodyWithoutLength => (BAD_REQUEST, "Request body has no Content-Length"),
             Self::BodyTimeout => (

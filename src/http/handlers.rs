@@ -11,5 +11,6 @@ mod patch;
 pub(super) mod peer;
 pub(super) mod readiness;
 pub(super) mod shard;
+pub(super) mod usage;
 pub(super) mod view;
 pub(super) mod watch;

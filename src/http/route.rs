@@ -26,6 +26,8 @@ pub enum Route {
     BatchWrite,
     /// Follows the changes of keys.
     Watch,
+    /// Returns keys and bytes by prefix.
+    Usage,
     /// Lists the nodes that are up.
     ReadView,
     /// Adds a node to the view.
@@ -74,7 +76,7 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -88,6 +90,7 @@ impl Route {
         Self::BatchGet,
         Self::BatchWrite,
         Self::Watch,
+        Self::Usage,
         Self::ReadView,
         Self::AddToView,
         Self::RemoveFromView,
@@ -121,6 +124,7 @@ impl Route {
             Self::BatchGet => "/batch/get",
             Self::BatchWrite => "/batch/write",
             Self::Watch => "/watch",
+            Self::Usage => "/usage",
             Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
             Self::ReadLevel | Self::RaiseLevel => "/level",
             Self::Health => "/health",
@@ -157,6 +161,7 @@ impl Route {
             Self::RemoveFromView => const { &[Method::DELETE] },
             Self::ReadKey
             | Self::ListKeys
+            | Self::Usage
             | Self::ReadView
             | Self::ReadLevel
             | Self::Health

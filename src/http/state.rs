@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 use super::shedding::{LoadDecision, Shedder};
 use crate::budget::{BodyBudget, ResponseBudget};
@@ -17,6 +17,9 @@ use crate::metrics::Metrics;
 use crate::security::Security;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
 use crate::time::Uptime;
+
+/// The number of requests for the usage that run at once.
+const USAGE_REQUESTS_MAX: usize = 2;
 
 /// The source of the metrics about a server's connections.
 pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
@@ -41,6 +44,7 @@ pub struct SharedState {
     /// `None` if requests arrive without a server.
     pub(super) connections: Option<Arc<dyn ConnectionGauges>>,
     pub(super) status_poll: SharedPoll,
+    pub(super) usage_turns: Arc<Semaphore>,
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
     pub(super) refusal_log: LogLimiter,
@@ -63,6 +67,7 @@ impl SharedState {
             events: ResponseBudget::with_limit(limits.bodies_max_bytes),
             connections: None,
             status_poll: SharedPoll::default(),
+            usage_turns: Arc::new(Semaphore::new(USAGE_REQUESTS_MAX)),
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
             refusal_log: LogLimiter::new(uptime),

@@ -12,13 +12,15 @@ use crate::core::Millis;
 use crate::core::gate::WriteCheck;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::ShardRange;
 use crate::core::replica::ReplicaCheckpoint;
 use crate::core::request::KeyOutcome;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::store::{
-    FragmentQuery, GarbageBounds, PageQuery, StagingStep, StoreSnapshot, WritePlan,
+    Examination, Examined, FragmentQuery, GarbageBounds, PageQuery, StagingStep, StoreSnapshot,
+    WritePlan,
 };
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
@@ -129,6 +131,19 @@ pub struct PollFeeds {
     pub poll: FeedPoll,
     /// Receives the updates. If it was dropped, `Store` drops the reader and its feeds.
     pub reply: Reply<PollResponse>,
+}
+
+/// Service → `Store`: asks how keys are stored. The answer takes one step's budget.
+#[derive(Debug)]
+pub struct Examine {
+    /// The question.
+    pub examination: Examination,
+    /// The keys of other shard ranges are left out.
+    pub range: ShardRange,
+    /// The time by which expiry is judged.
+    pub now: Timestamp,
+    /// Receives the answer.
+    pub reply: Reply<Examined>,
 }
 
 /// Tells the feeds of the replica's progress. `Causality` sends it before each [`CollectGarbage`].

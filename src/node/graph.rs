@@ -92,6 +92,7 @@ impl Graph {
             await_copies: self.to_causality(),
             read_repair: self.to_causality(),
             poll_feeds: self.to_store(),
+            examine: self.to_store(),
             read_large_write: self.to_broadcaster(),
             forward_on_link: self.to_broadcaster(),
             read_view: self.to_view(),

@@ -32,7 +32,7 @@ use crate::messages::causality::{
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::store::PollFeeds;
+use crate::messages::store::{Examine, PollFeeds};
 use crate::messages::view::{
     AddMember, ChangeMap, MapLearned, ReadView, RemoveMember, SharedTopology,
 };
@@ -66,6 +66,7 @@ pub(crate) struct HandleEdges {
     pub(crate) read_repair: Edge<ReadRepair>,
     // To `Store`.
     pub(crate) poll_feeds: Edge<PollFeeds>,
+    pub(crate) examine: Edge<Examine>,
     // To `Broadcaster`.
     pub(crate) read_large_write: Edge<ReadLargeWrite>,
     pub(crate) forward_on_link: Edge<ForwardOnLink>,

@@ -11,11 +11,16 @@ use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
 use crate::core::request::{ClientRefusal, KeyOutcome};
+use crate::core::store::{Examination, Examined};
+use crate::core::usage::UsageTally;
 use crate::core::wire::forward::{
-    FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest,
-    KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
+    ExamineRequest, FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation,
+    KvsRequest, KvsResponse, ListPage, ListRequest, Part, PartRequest, StoredValue,
 };
 use crate::core::write::Version;
+
+/// A tally responds after this many steps of the store, long before its caller would time out.
+const USAGE_STEPS_MAX: usize = 100;
 
 /// Executes a request for one key: [`submit`], then [`complete`].
 pub(super) async fn execute(
@@ -151,6 +156,32 @@ async fn read_part(handle: &NodeHandle, request: PartRequest) -> Result<Part, Se
     }
 }
 
+/// Answers a question about the store, once the gate has admitted it like a read.
+async fn examine(handle: &NodeHandle, request: ExamineRequest) -> Result<Examined, ServiceError> {
+    let range = request.shard_range;
+    let admission = PartRequest::without_keys(range, request.metadata, request.wait);
+    let now = read_part(handle, admission.clone()).await?.now;
+    let Examination::Usage(prefix, mut slots) = request.examination else {
+        return handle.examine(request.examination, range, now).await;
+    };
+    let mut tally = Box::<UsageTally>::default();
+    for _ in 0..USAGE_STEPS_MAX {
+        let step = Examination::Usage(prefix.clone(), slots.clone());
+        let Examined::Usage(part, next) = handle.examine(step, range, now).await? else {
+            return Err(UNEXPECTED_REPLY);
+        };
+        tally.merge(*part);
+        slots.start = next;
+        if slots.is_empty() {
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    // A reshard may have taken slots away meanwhile.
+    read_part(handle, admission).await?;
+    Ok(Examined::Usage(tally, slots.start))
+}
+
 /// Lists one page for a node without snapshots.
 async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
     let wait = request.wait;
@@ -208,6 +239,9 @@ pub(super) async fn respond(
             let response = Box::pin(write_run::execute(handle, run)).await?;
             Ok(ForwardResponse::Run(response))
         }
+        ForwardedOperation::Examine(request) => Box::pin(examine(handle, request))
+            .await
+            .map(ForwardResponse::Examined),
         ForwardedOperation::OpenFeed(request) => {
             open_feed(handle, request).await.map(ForwardResponse::Feed)
         }

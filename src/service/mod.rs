@@ -29,6 +29,7 @@
 //! | `router` | [`Router`]: local or remote execution |
 //! | [`availability`] | requests that do without the writes of members that are down |
 //! | `unconfirmed`, `shared_client` | one causal client for callers that carry no metadata |
+//! | [`examination`] | the usage of all shards, and the forms of patched keys |
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
@@ -38,6 +39,7 @@ mod batch;
 mod capacity;
 pub mod catch_up;
 mod error;
+pub mod examination;
 pub mod export;
 mod feed_reader;
 mod forward;
@@ -250,6 +252,7 @@ mod tests {
             read_waiver: stub(actors, |_, _| {}),
             read_digest: stub(actors, |_, _| {}),
             export_snapshot: stub(actors, |_, _| {}),
+            examine: stub(actors, |_, _| {}),
             read_member_progress: stub(actors, |_, _| {}),
             read_repair: stub(actors, |_, _| {}),
             poll_feeds: stub(actors, |actors, poll| actors.polls.push_back(poll)),

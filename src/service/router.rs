@@ -11,7 +11,7 @@ use super::snapshot::{KeyCount, Reader, RequestContext};
 use super::status::{PeerSource, SharedPoll};
 use super::waiver::Served;
 use super::watch::{FeedSource, Watch, WatchRequest};
-use super::{admin, capacity, export, local, probe};
+use super::{admin, capacity, export, local, probe, scatter};
 use crate::core::compat;
 use crate::core::id::{Key, ShardId};
 use crate::core::replica::survey::Survey;
@@ -203,6 +203,19 @@ impl Router {
             self.forwarder.to_first_owner(&operation, wait).await
         } else {
             self.forwarder.to_any_owner(&operation, deadline).await
+        };
+        // A client that waits for its dependencies also waits for an owner, as it does in a batch.
+        let result = match (result, deadline.remaining()) {
+            (Err(ServiceError::NoOwnerAvailable), Wait::Stated(1..)) => {
+                Box::pin(scatter::at_one_owner(
+                    &self.handle,
+                    &self.forwarder,
+                    &operation,
+                    deadline,
+                ))
+                .await
+            }
+            (result, _) => result,
         };
         let response = result.map_err(|error| match error {
             ServiceError::NoOwnerAvailable if !outdated().is_empty() => {

@@ -33,10 +33,10 @@ use crate::core::metadata::overdue::OverdueWriters;
 use crate::core::metadata::waiver::Waiver;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{KeyOrder, ListQuery, Selection};
+use crate::core::store::{KeyOrder, ListQuery};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Part,
-    PartQuery, PartRequest, Wait,
+    PartRequest, Wait,
 };
 use crate::core::write::Dependencies;
 
@@ -285,24 +285,16 @@ impl SharedClient {
         Ok(is_whole)
     }
 
-    /// Reads no keys, but has one owner check `token` for all its slots. No other owner stands in
-    /// for this node, or the token would send all callers there.
+    /// No other owner stands in for this node, or the token would send all callers there.
     async fn await_at_shard(
         &self,
         shard_range: ShardRange,
         token: &Metadata,
         deadline: Deadline,
     ) -> Result<Box<Part>, ServiceError> {
-        let operation = ForwardedOperation::ReadPart(PartRequest {
-            query: PartQuery {
-                shard_range,
-                selection: Selection::of_keys(&[], 0),
-                is_repeated: false,
-                resume: None,
-            },
-            metadata: token.clone(),
-            wait: Some(deadline.remaining()),
-        });
+        let request =
+            PartRequest::without_keys(shard_range, token.clone(), Some(deadline.remaining()));
+        let operation = ForwardedOperation::ReadPart(request);
         let response = if self.handle().topology().owns(shard_range.shard()) {
             local::respond(self.handle(), operation).await?
         } else {

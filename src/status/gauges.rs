@@ -53,7 +53,7 @@ pub(crate) struct Gauges {
     pub(super) has_dropped_deletes: bool,
     pub(super) has_dropped_expired: bool,
     /// The time since the latest loss of data, by shard.
-    pub(super) data_loss_ages_s: BTreeMap<String, u64>,
+    pub(crate) data_loss_ages_s: BTreeMap<String, u64>,
 
     pub(super) directory: Option<String>,
     pub(super) disk_bytes: Option<u64>,

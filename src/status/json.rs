@@ -14,10 +14,14 @@ use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 type Figure = fn(&Gauges) -> Option<u64>;
 
 /// The figures shown for each replica, each with its table column and its JSON field.
-pub(crate) const FIGURES: [(&str, &str, Figure); 7] = [
+pub(crate) const FIGURES: [(&str, &str, Figure); 9] = [
     ("KEYS", "keys", |it| it.keys),
     ("DELETES", "deletes", |it| it.tombstones),
     ("STORE", "store-bytes", |it| it.store_bytes),
+    ("LIMIT", "store-max-bytes", |it| it.store_limit),
+    ("USED", "store-used-percent", |it| {
+        (100 * it.owned_bytes?).checked_div(it.store_limit?)
+    }),
     ("EVICTABLE", "evictable-bytes", |it| it.evictable_bytes),
     ("MEMORY", "memory-bytes", |it| it.memory_bytes),
     ("DISK", "disk-bytes", |it| it.disk_bytes),

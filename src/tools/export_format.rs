@@ -17,8 +17,10 @@
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use x509_cert::der::DateTime;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::prose::and_list;
 use crate::tools::admin::ClusterLayout;
 
 /// The format number that this version writes, and the highest that it reads.
@@ -33,6 +35,45 @@ pub(super) struct Origin {
     pub(super) time: String,
     #[serde(flatten)]
     pub(super) layout: ClusterLayout,
+    #[serde(flatten)]
+    pub(super) scope: ExportScope,
+}
+
+impl Origin {
+    /// Returns the start of the export as a Unix time.
+    pub(super) fn time_ms(&self) -> Option<u64> {
+        let time: DateTime = self.time.parse().ok()?;
+        Some(time.unix_duration().as_secs() * 1_000)
+    }
+}
+
+/// The keys that an export is meant to hold. The default is all keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExportScope {
+    /// Empty for all keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) prefixes: Vec<String>,
+    /// These take precedence over `prefixes`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) excluded: Vec<String>,
+}
+
+impl ExportScope {
+    /// Returns a sentence about the keys that are left out, unless there are none.
+    pub(super) fn description(&self) -> Option<String> {
+        let phrases = [("only the", &self.prefixes), ("no", &self.excluded)].into_iter();
+        let phrases =
+            phrases
+                .filter(|(_, prefixes)| !prefixes.is_empty())
+                .map(|(which, prefixes)| {
+                    format!(
+                        "{which} keys under {}",
+                        and_list(prefixes.iter().map(|it| format!("{it:?}")))
+                    )
+                });
+        let text = phrases.collect::<Vec<_>>().join(", and ");
+        (!text.is_empty()).then(|| format!("the export has {text}"))
+    }
 }
 
 /// A line that describes the export instead of a key.
@@ -50,6 +91,9 @@ pub(super) enum Marker {
         keys: u64,
         /// Their [`Checksum`], as 32 lower-case hex digits.
         xxh3: String,
+        /// The Unix time after the last key was read. Releases before 0.4.0 record none.
+        #[serde(rename = "time-ms", default, skip_serializing_if = "Option::is_none")]
+        time_ms: Option<u64>,
         /// The reasons why the export may lack writes.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         warnings: Vec<String>,
@@ -114,10 +158,11 @@ impl Checksum {
     }
 
     /// Returns the `End` marker for the lines added so far.
-    pub(super) fn end_marker(&self, warnings: Vec<String>) -> Marker {
+    pub(super) fn end_marker(&self, time_ms: Option<u64>, warnings: Vec<String>) -> Marker {
         Marker::End {
             keys: self.keys,
             xxh3: self.hash(),
+            time_ms,
             warnings,
         }
     }
@@ -132,7 +177,7 @@ mod tests {
         for line in lines {
             checksum.add_line(line.as_bytes());
         }
-        checksum.end_marker(Vec::new())
+        checksum.end_marker(None, Vec::new())
     }
 
     #[test]
@@ -143,6 +188,7 @@ mod tests {
             origin,
         };
         let origin = Origin {
+            scope: ExportScope::default(),
             time: "T".to_owned(),
             layout: ClusterLayout {
                 shard_count: 2,

@@ -1,18 +1,20 @@
 //! Pins the bytes and the shapes of peer protocol 10.
 //!
-//! The protocol appends variants to frames and repairs, and changes the response with a large
-//! write. Its files hold the messages that use those.
+//! The protocol appends variants to frames, repairs and forwarded requests, and changes the
+//! response with a large write. Its files hold the messages that use those.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use causet::core::store::{Fragment, FragmentQuery, PageRest};
+use causet::core::store::{Examination, Examined, Fragment, FragmentQuery, PageRest, PatchedForm};
+use causet::core::usage::{KeySize, UsageFigures, UsageTally};
 use causet::core::wire::detached::{DetachedBatch, DetachedWrite};
+use causet::core::wire::forward::{ExamineRequest, ForwardResponse, ForwardedOperation, Wait};
 use causet::core::wire::link::{Frame, VersionRange};
 use causet::core::wire::{
-    Level, RepairQuery, RepairRequest, RepairResponse, RequestedRange, large_write,
+    ForwardRequest, Level, RepairQuery, RepairRequest, RepairResponse, RequestedRange, large_write,
 };
-use causet::core::write::cell::CellName;
+use causet::core::write::cell::{CellName, ValueType};
 use causet::core::write::life::Life;
 use causet::core::write::patch::Patch;
 use causet::core::write::plan::PatchPlan;
@@ -21,7 +23,7 @@ use serde::de::DeserializeOwned;
 
 use crate::fixture::Fixtures;
 use crate::protocol_9::write_with_lives;
-use crate::samples::{self, at, calls, key, link, value, write_id};
+use crate::samples::{self, at, calls, forwarding, key, link, value, write_id};
 use crate::shape::Shape;
 
 const FIXTURES: Fixtures = Fixtures { version: 10 };
@@ -109,7 +111,7 @@ fn the_requests_for_open_pages_keep_their_bytes() {
             query,
         });
     FIXTURES.assert_call("join-request", &requests.collect::<Vec<_>>());
-    assert_shape::<RepairRequest>("join-request");
+    assert_shape::<RepairRequest>("join-request", &[8, 10]);
 }
 
 #[test]
@@ -133,16 +135,75 @@ fn open_pages_and_fragments_keep_their_bytes() {
             RepairResponse::Fragment(None),
         ],
     );
-    assert_shape::<RepairResponse>("join-response");
+    assert_shape::<RepairResponse>("join-response", &[8, 10]);
 }
 
-/// Asserts that `M` has the shape in `NAME.shape`, and that the messages of protocols 8 and 10 use
+#[test]
+fn examinations_keep_their_bytes() {
+    let questions = [
+        Examination::Usage("app/".into(), 128..256),
+        Examination::Forms(vec![key()]),
+    ];
+    let requests = questions.map(|examination| {
+        forwarding::request(ForwardedOperation::Examine(ExamineRequest {
+            shard_range: samples::shard_range(),
+            examination,
+            metadata: samples::metadata(),
+            wait: Some(Wait::Stated(1_010)),
+        }))
+    });
+    FIXTURES.assert_call("forward-request", &requests);
+    assert_shape::<ForwardRequest>("forward-request", &[8, 9, 10]);
+}
+
+#[test]
+fn the_answers_to_examinations_keep_their_bytes() {
+    let figures = |keys| UsageFigures {
+        keys,
+        bytes: 900,
+        expiring_bytes: 800,
+        evictable_bytes: 700,
+        tombstone_bytes: 600,
+    };
+    let tally = UsageTally {
+        total: figures(6),
+        prefixes: [("app/a:".to_owned(), figures(1))].into(),
+        direct: figures(2),
+        other: figures(3),
+        largest: vec![KeySize {
+            key: "app/b".to_owned(),
+            bytes: 500,
+        }],
+    };
+    let types = [
+        ValueType::Other,
+        ValueType::Set,
+        ValueType::Object,
+        ValueType::Counter,
+    ];
+    let forms = types.map(|value_type| PatchedForm {
+        value_type,
+        created: Some(at(143)),
+        is_touched: true,
+        initial: -10,
+        restored: Some(40),
+    });
+    let answers = [
+        Examined::Usage(Box::new(tally), 200),
+        Examined::Forms(forms.map(|it| (key(), it)).into()),
+    ];
+    FIXTURES.assert_call("forward-response", &answers.map(ForwardResponse::Examined));
+    assert_shape::<ForwardResponse>("forward-response", &[8, 9, 10]);
+}
+
+/// Asserts that `M` has the shape in `NAME.shape`, and that the messages of these protocols use
 /// every part of it.
 #[track_caller]
-fn assert_shape<M: DeserializeOwned>(name: &str) {
-    let messages = [Fixtures { version: 8 }, FIXTURES]
-        .map(|it| it.messages(name))
-        .concat();
+fn assert_shape<M: DeserializeOwned>(name: &str, versions: &[u8]) {
+    let messages = versions
+        .iter()
+        .flat_map(|&version| Fixtures { version }.messages(name))
+        .collect::<Vec<_>>();
     let shape = Shape::of::<M>(messages.iter().map(|it| &it[1..]));
     assert!(shape.gaps.is_empty(), "{name}.hex: {:#?}", shape.gaps);
     let changes = shape.changes_since(&FIXTURES.read(&format!("{name}.shape")));

@@ -27,6 +27,9 @@ use crate::shape::Shape;
 const FIXTURES: Fixtures = Fixtures { version: 9 };
 const PREVIOUS: Fixtures = Fixtures { version: 8 };
 
+/// The variants that later protocols have appended.
+const APPENDED: &[&str] = &["ForwardedOperation::Examine", "ForwardResponse::Examined"];
+
 fn writes_with_options() -> Vec<ClientWrite> {
     let with = |write, options| ClientWrite { options, ..write };
     let increment = Patch::Increment {
@@ -212,7 +215,7 @@ fn a_response_to_a_node_of_protocol_8_has_none_of_the_new_variants() {
 #[track_caller]
 fn assert_shape<M: DeserializeOwned>(name: &str) {
     let messages = [PREVIOUS, FIXTURES].map(|it| it.messages(name)).concat();
-    let shape = Shape::of::<M>(messages.iter().map(|it| &it[1..]));
+    let shape = Shape::without::<M>(messages.iter().map(|it| &it[1..]), APPENDED);
     assert!(shape.gaps.is_empty(), "{name}.hex: {:#?}", shape.gaps);
     let changes = shape.changes_since(&FIXTURES.read(&format!("{name}.shape")));
     assert!(changes.is_empty(), "{name}.shape: {changes:#?}");

@@ -14,7 +14,7 @@ use crate::messages::causality::{DigestComputed, DigestReport, EvictKeys};
 use crate::messages::lifecycle::MemoryMeasured;
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
 use crate::messages::peers::ShareReads;
-use crate::messages::store::{CollectGarbage, ComputeDigest, ReadSummary, ReadsShared};
+use crate::messages::store::{CollectGarbage, ComputeDigest, Examine, ReadSummary, ReadsShared};
 use crate::messages::turn;
 use crate::messages::write_tap::TapEvent;
 use crate::metrics::as_gauge;
@@ -214,6 +214,22 @@ impl Handler<Mail<ReadSummary>> for Store {
         if !self.counts.is_empty() {
             self.jobs.add(Job::CountKeys);
         }
+        self.end_message(ctx);
+    }
+}
+
+impl Handler<Mail<Examine>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<Examine>, ctx: &mut Context<Self>) {
+        let Examine {
+            examination,
+            range,
+            now,
+            reply,
+        } = mail.open();
+        self.begin_step();
+        let _ = reply.send(examination.answer(&self.versions, range, now));
         self.end_message(ctx);
     }
 }

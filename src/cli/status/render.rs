@@ -106,6 +106,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             let figure = figure(&replica.gauges);
             let text = if name.ends_with("bytes") {
                 figure.map(format_bytes)
+            } else if name.ends_with("percent") {
+                figure.map(|figure| format!("{figure}%"))
             } else {
                 figure.map(|figure| figure.to_string())
             };

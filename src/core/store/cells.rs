@@ -13,6 +13,7 @@
 mod base;
 mod causes;
 mod codec;
+mod form;
 mod garbage;
 mod groups;
 mod list;
@@ -27,6 +28,7 @@ mod stored;
 use std::sync::Arc;
 
 use self::causes::Causes;
+pub use self::form::PatchedForm;
 pub(super) use self::garbage::Garbage;
 use self::lives::Lives;
 pub(super) use self::packed::PackedCells;

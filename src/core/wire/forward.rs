@@ -27,7 +27,7 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::{MapId, ShardMap};
-use crate::core::store::ListQuery;
+use crate::core::store::{Examination, Examined, ListQuery};
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::write::{Dependencies, Value};
 
@@ -57,6 +57,8 @@ pub enum ForwardedOperation {
     ReadPart(PartRequest),
     /// Executes writes of a batch.
     WriteRun(WriteRun),
+    /// Asks how keys are stored.
+    Examine(ExamineRequest),
 }
 
 impl ForwardedOperation {
@@ -65,7 +67,11 @@ impl ForwardedOperation {
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Kvs(request) => !request.operation.is_write(),
-            Self::KeyCount(_) | Self::List(_) | Self::OpenFeed(_) | Self::ReadPart(_) => true,
+            Self::KeyCount(_)
+            | Self::List(_)
+            | Self::OpenFeed(_)
+            | Self::ReadPart(_)
+            | Self::Examine(_) => true,
             Self::WriteRun(_) => false,
         }
     }
@@ -115,6 +121,7 @@ impl ForwardedOperation {
         match self {
             Self::List(ListRequest { shard_range, .. })
             | Self::OpenFeed(FeedRequest { shard_range, .. })
+            | Self::Examine(ExamineRequest { shard_range, .. })
             | Self::WriteRun(WriteRun { shard_range, .. }) => Some(*shard_range),
             Self::ReadPart(request) => Some(request.query.shard_range),
             Self::Kvs(_) | Self::KeyCount(_) => None,
@@ -128,6 +135,7 @@ impl ForwardedOperation {
             | Self::List(ListRequest { wait, .. })
             | Self::ReadPart(PartRequest { wait, .. })
             | Self::WriteRun(WriteRun { wait, .. })
+            | Self::Examine(ExamineRequest { wait, .. })
             | Self::OpenFeed(FeedRequest { wait, .. }) => wait.map_or(0, Wait::limit_ms),
             Self::KeyCount(_) => 0,
         }
@@ -142,6 +150,7 @@ impl ForwardedOperation {
             | Self::List(ListRequest { wait, .. })
             | Self::ReadPart(PartRequest { wait, .. })
             | Self::WriteRun(WriteRun { wait, .. })
+            | Self::Examine(ExamineRequest { wait, .. })
             | Self::OpenFeed(FeedRequest { wait, .. }) => {
                 *wait = Some(allowed);
             }
@@ -159,6 +168,20 @@ pub struct ListRequest {
     /// The prefix, start and size of the page to list.
     pub query: ListQuery,
     /// The client's causal metadata.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// The wait for missing dependencies. `None` selects the owner's default.
+    pub wait: Option<Wait>,
+}
+
+/// A question to the store of one shard.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExamineRequest {
+    /// The shard to ask. The request is refused if the owner's map has a different shard count.
+    pub shard_range: ShardRange,
+    /// The question.
+    pub examination: Examination,
+    /// The writes that the answer must reflect.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// The wait for missing dependencies. `None` selects the owner's default.
@@ -256,6 +279,8 @@ pub enum ForwardResponse {
     Part(Box<Part>),
     /// The result of [`ForwardedOperation::WriteRun`].
     Run(RunResponse),
+    /// The result of [`ForwardedOperation::Examine`].
+    Examined(Examined),
 }
 
 impl ForwardResponse {

@@ -20,6 +20,9 @@ pub const PARTS_MAX: usize = 10_000;
 /// The increment with this ID counts only while its key has no live version (ADR 41).
 pub const INITIAL_ID: &str = "$initial";
 
+/// The ID of the increment by which `causet import --merge` adds a backup's count, and only once.
+pub const RESTORED_ID: &str = "$restored";
+
 /// A change to a part of a key's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Patch {

@@ -6,27 +6,40 @@ mod body;
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
+use serde_json::json;
 
-use self::body::BatchParser;
+use self::body::{BatchParser, BatchRead};
 use super::keys::describe;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::request::KeyOutcome;
 use crate::core::snapshot::Snapshot;
-use crate::core::store::PartEntry;
+use crate::core::store::{PartEntry, PatchedForm};
 use crate::core::wire::forward::{VersionTag, WriteReceipt};
+use crate::core::write::cell::ValueType;
 use crate::http::error::{ApiError, ErrorBody};
 use crate::http::request::Request;
 use crate::http::response::{self, JsonParts, end_with_causality, push_array, push_string};
-use crate::service::ServiceError;
+use crate::service::{ServiceError, examination};
 
 /// Reads the keys in the body as one snapshot.
 pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let (keys, metadata) = BatchParser(request).keys()?;
+    let (BatchRead { keys, wants_forms }, metadata) = BatchParser(request).keys()?;
     let context = request.context(metadata).await?;
     let served = request.router().snapshot(&keys, &context).await?;
     let snapshot = &served.response;
     let mut body = JsonParts::from(r#"{"results":"#.to_owned());
-    push_array(&mut body, &keys, |body, key| push_read(body, key, snapshot));
+    let mut forms = None;
+    if wants_forms {
+        forms = Some(Box::pin(examination::forms(request.router(), snapshot, context)).await?);
+    }
+    push_array(&mut body, &keys, |body, key| {
+        push_read(body, key, snapshot);
+        if let Some(form) = forms.as_ref().and_then(|it| it.get(key)) {
+            push_form(&mut body.text, form);
+        }
+        body.text.push('}');
+    });
     let metadata = end_with_causality(
         &mut body.text,
         &snapshot.metadata,
@@ -56,6 +69,7 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
     Ok(request.echo_metadata(response::json_text(StatusCode::OK, body), &metadata))
 }
 
+/// Leaves the object open.
 fn push_read(parts: &mut JsonParts, key: &Key, snapshot: &Snapshot) {
     parts.text.push_str(r#"{"key":"#);
     push_string(&mut parts.text, key.as_str());
@@ -74,7 +88,22 @@ fn push_read(parts: &mut JsonParts, key: &Key, snapshot: &Snapshot) {
     let mut version = VersionTag::of(key, entry.and_then(|it| it.id));
     version.token = entry.map_or(version.token, PartEntry::read_token);
     push_version(body, version);
-    body.push('}');
+}
+
+fn push_form(body: &mut String, form: &PatchedForm) {
+    let value_type = match form.value_type {
+        ValueType::Counter => "counter",
+        ValueType::Object => "object",
+        ValueType::Set | ValueType::Other => "set",
+    };
+    let json = json!({
+        "type": value_type,
+        "created-ms": form.created.map(Timestamp::ms),
+        "touched": form.is_touched,
+        "initial": i64::try_from(form.initial).unwrap_or(0),
+        "restored": form.restored.and_then(|it| i64::try_from(it).ok()),
+    });
+    body.extend([r#","patched":"#, &json.to_string()]);
 }
 
 fn push_written(

@@ -53,6 +53,10 @@ const FILES: &[(&str, &str)] = console_files![
     "route.js",
     "sign-in.js",
     "tabs.js",
+    "usage-view.js",
+    "usage.css",
+    "usage.js",
+    "values.js",
     "widgets.js",
 ];
 

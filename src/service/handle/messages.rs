@@ -7,7 +7,8 @@ use tokio::sync::{oneshot, watch};
 
 use super::NodeHandle;
 use crate::core::gate::{ClientResponse, Operation};
-use crate::core::id::writer::WriteId;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, Key};
 use crate::core::link::outbox::AnnouncedWrite;
 use crate::core::metadata::Metadata;
@@ -15,7 +16,7 @@ use crate::core::metadata::waiver::Waiver;
 use crate::core::replica::{CatchUpStatus, MemberProgress};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::ShardMap;
-use crate::core::store::StoreSnapshot;
+use crate::core::store::{Examination, Examined, StoreSnapshot};
 use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::link::LinkRequest;
@@ -30,7 +31,7 @@ use crate::messages::causality::{
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
-use crate::messages::store::PollFeeds;
+use crate::messages::store::{Examine, PollFeeds};
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
     RemoveOutcome,
@@ -77,6 +78,22 @@ impl NodeHandle {
         };
         self.offer(&self.parts.edges.client_request, request)?;
         Ok((response, persisted))
+    }
+
+    /// Has the store answer `examination`, in one step.
+    pub(in crate::service) async fn examine(
+        &self,
+        examination: Examination,
+        range: ShardRange,
+        now: Timestamp,
+    ) -> Result<Examined, ServiceError> {
+        let message = |reply| Examine {
+            examination,
+            range,
+            now,
+            reply,
+        };
+        self.ask(&self.parts.edges.examine, message).await
     }
 
     /// Returns the addresses of the nodes that are believed to be up, sorted.

@@ -17,6 +17,7 @@ fn last_wait(node: &Fixture) -> Option<Wait> {
         ForwardedOperation::OpenFeed(request) => request.wait,
         ForwardedOperation::ReadPart(request) => request.wait,
         ForwardedOperation::WriteRun(run) => run.wait,
+        ForwardedOperation::Examine(request) => request.wait,
         ForwardedOperation::KeyCount(_) => None,
     }
 }

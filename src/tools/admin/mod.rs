@@ -22,6 +22,7 @@ mod level;
 mod node;
 mod response;
 mod target;
+mod usage;
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -4,8 +4,10 @@
 //! reads each shard from a [`source`] that has them all. The [`output`] says whether it is
 //! complete.
 
+mod archive;
 mod destination;
 mod error;
+mod filter;
 mod output;
 mod patience;
 mod source;
@@ -13,7 +15,9 @@ mod survey;
 
 use time::UtcDateTime;
 
+pub(crate) use self::archive::Archive;
 pub(crate) use self::error::ExportError;
+use self::filter::LineFilter;
 pub(crate) use self::output::Output;
 use self::patience::Patience;
 use self::source::Sources;
@@ -21,15 +25,30 @@ use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{Credentials, Target};
+pub(crate) use crate::tools::export_format::ExportScope;
 use crate::tools::export_format::Origin;
 
-/// Writes the keys of all shards, and returns the number of keys. With `requires_all`, any reason
-/// why the export may lack writes is a failure.
+/// The result of an export that has succeeded.
+#[derive(Debug)]
+pub(crate) struct ExportSummary {
+    pub(crate) keys: u64,
+    /// The number of keys outside the scope.
+    pub(crate) left_out: u64,
+    /// The prefixes of the scope that no key has.
+    pub(crate) unused_prefixes: Vec<String>,
+    /// True if an earlier export may be better: this one has warnings, lacks the keys of a whole
+    /// prefix, or follows a loss of data.
+    pub(crate) is_partial: bool,
+}
+
+/// Writes the keys of all shards that are in `scope`. With `requires_all`, any reason why the export
+/// may lack writes is a failure.
 pub(crate) async fn export(
     target: &Target,
     output: &Output,
     requires_all: bool,
-) -> Result<u64, ExportError> {
+    scope: &ExportScope,
+) -> Result<ExportSummary, ExportError> {
     let time = rfc_3339(UtcDateTime::now());
     let client = &target.client();
     let node = &target.node;
@@ -37,6 +56,9 @@ pub(crate) async fn export(
         output,
         requires_all,
         keys: 0,
+        filter: LineFilter::new(scope),
+        left_out: 0,
+        has_warnings: false,
         counter: KeyCounter::default(),
         inconsistent: Vec::new(),
     };
@@ -50,7 +72,13 @@ pub(crate) async fn export(
         // The keys are read under the map of `status`, even if it has just changed.
         layout.shard_count = status.shard_count;
         let time = time.clone();
-        output.begin(Origin { time, layout }).await?;
+        output
+            .begin(Origin {
+                time,
+                layout,
+                scope: scope.clone(),
+            })
+            .await?;
         let sources = Sources {
             client,
             node,
@@ -60,6 +88,7 @@ pub(crate) async fn export(
         match exporter.copy_shards(&sources).await {
             // A node that has missed a reshard learns the new map while the export waits for it.
             Err(error @ ExportError::Resharded) if exporter.keys == 0 => {
+                exporter.left_out = 0;
                 patience.wait(error).await?;
             }
             result => break result?,
@@ -71,7 +100,21 @@ pub(crate) async fn export(
         )
     });
     exporter.report(warnings.collect()).await?;
-    Ok(exporter.keys)
+    let follows_loss = client
+        .gauges(node)
+        .await
+        .is_ok_and(|it| !it.data_loss_ages_s.is_empty());
+    let lacks_keys = exporter.keys == 0
+        || scope
+            .prefixes
+            .iter()
+            .any(|it| exporter.filter.unused.contains(it));
+    Ok(ExportSummary {
+        keys: exporter.keys,
+        left_out: exporter.left_out,
+        unused_prefixes: exporter.filter.unused.into_iter().cloned().collect(),
+        is_partial: exporter.has_warnings || lacks_keys || follows_loss,
+    })
 }
 
 fn rfc_3339(time: UtcDateTime) -> String {
@@ -85,6 +128,9 @@ struct Exporter<'a> {
     requires_all: bool,
     /// The number of keys written so far.
     keys: u64,
+    filter: LineFilter<'a>,
+    left_out: u64,
+    has_warnings: bool,
     counter: KeyCounter,
     /// The shards that may show an effect without its cause.
     inconsistent: Vec<ShardId>,
@@ -96,11 +142,12 @@ impl Exporter<'_> {
     }
 
     /// Records the reasons why the export may lack writes, or fails because of them.
-    async fn report(&self, warnings: Vec<String>) -> Result<(), ExportError> {
+    async fn report(&mut self, warnings: Vec<String>) -> Result<(), ExportError> {
         if self.requires_all && !warnings.is_empty() {
             return Err(ExportError::NotAll(warnings.join("; ")));
         }
         for warning in warnings {
+            self.has_warnings = true;
             self.output.record_warning(warning).await?;
         }
         Ok(())
@@ -125,11 +172,15 @@ impl Exporter<'_> {
             self.inconsistent
                 .extend(stream.lacks_causes.then_some(range.shard()));
             let interrupted = |cause| ExportError::Interrupted(source.clone(), cause);
-            while let Some(batch) = stream.next_batch().await.map_err(interrupted)? {
-                self.output.write(batch.bytes).await?;
-                self.keys += batch.lines;
+            while let Some(mut batch) = stream.next_batch().await.map_err(interrupted)? {
+                let left_out = self.filter.apply(&mut batch.bytes);
+                if !batch.bytes.is_empty() {
+                    self.output.write(batch.bytes).await?;
+                }
+                self.keys += batch.lines - left_out;
+                self.left_out += left_out;
                 if !self.output.is_shared_with_stderr() {
-                    self.counter.update(self.keys);
+                    self.counter.update(self.keys + self.left_out);
                 }
             }
         }

@@ -17,6 +17,7 @@ use super::destination::Destination;
 use super::error::ExportError;
 use crate::terminal::escape;
 use crate::terminal::progress::KeyCounter;
+use crate::time::{SystemClock, WallClock};
 use crate::tools::export_format::{Checksum, FORMAT, Marker, Origin, WARNINGS_MEMBER};
 
 /// The closing brace and the line break.
@@ -134,6 +135,10 @@ impl LineWriter {
         if self.checksum.is_some() {
             let format = FORMAT;
             self.pending = Marker::Begin { format, origin }.to_line().into_bytes();
+        } else {
+            let scope = origin.and_then(|it| it.scope.description());
+            self.warnings
+                .extend(scope.filter(|it| !self.warnings.contains(it)));
         }
     }
 
@@ -174,7 +179,7 @@ impl LineWriter {
 
     fn commit(mut self) -> io::Result<()> {
         if let Some(checksum) = &self.checksum {
-            let end = checksum.end_marker(self.warnings);
+            let end = checksum.end_marker(Some(SystemClock.now_ms()), self.warnings);
             self.pending.extend(end.to_line().bytes());
         } else if !self.warnings.is_empty() && !self.pending.is_empty() {
             let warnings = escape::json(&serde_json::Value::from(self.warnings).to_string());

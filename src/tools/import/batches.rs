@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::entry::ImportEntry;
@@ -47,11 +48,19 @@ pub(super) struct Written {
     pub(super) outcomes: Vec<(Place, ImportOutcome)>,
     /// The entries that still need a PUT.
     pub(super) left: Vec<(Place, ImportEntry)>,
+    /// The entries whose keys exist, and which have no outcome yet.
+    pub(super) kept: Vec<(Place, ImportEntry)>,
+    /// The outcome of the only such entry, unless its examination finds that it has lost parts.
+    pub(super) doubt: Option<ImportOutcome>,
+    /// Covers the states of those keys, as JSON text.
+    pub(super) metadata: Option<Box<RawValue>>,
 }
 
 #[derive(Deserialize, Default)]
 struct Body {
     results: Vec<EntryResult>,
+    #[serde(rename = "causal-metadata")]
+    metadata: Option<Box<RawValue>>,
 }
 
 #[derive(Deserialize)]
@@ -83,6 +92,7 @@ pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Pl
     {
         Ok(response) => {
             let body: Body = serde_json::from_str(&response.body).unwrap_or_default();
+            written.metadata = body.metadata;
             (body.results, lacks_copies(&response))
         }
         Err(error) => match sent.first() {
@@ -104,7 +114,7 @@ pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Pl
                     },
                 ));
             }
-            Some(409) if to.only_missing => written.outcomes.push((place, ImportOutcome::Kept)),
+            Some(409) if to.only_missing => written.kept.push((place, entry)),
             _ => written.left.push((place, entry)),
         }
     }

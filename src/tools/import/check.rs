@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) is_blank: bool,
     /// One for each export in the input that records its origin.
     pub(super) origins: Vec<Origin>,
+    /// The Unix time at which the latest export ended, or else began. 0 if the input does not tell.
+    pub(super) exported_ms: u64,
 }
 
 /// Reads the whole input. Fails if no key of it should be written.
@@ -66,6 +68,12 @@ pub(super) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, 
         records: survey.records,
         superseded,
         is_blank,
+        exported_ms: survey
+            .origins
+            .iter()
+            .map(Origin::time_ms)
+            .fold(survey.exported_ms, Ord::max)
+            .unwrap_or(0),
         origins: survey.origins,
     })
 }
@@ -89,6 +97,7 @@ struct Survey {
     /// The starts of the first records that are not entries.
     samples: Vec<String>,
     origins: Vec<Origin>,
+    exported_ms: Option<u64>,
     /// The reasons that the export gives why it may lack writes.
     warnings: Vec<String>,
     unknown_members: BTreeSet<String>,
@@ -132,7 +141,12 @@ impl Survey {
                 self.add_defect(verdict.err());
                 match marker {
                     Marker::Begin { origin, .. } => self.origins.extend(origin),
-                    Marker::End { warnings, .. } => self.warnings.extend(warnings),
+                    Marker::End {
+                        warnings, time_ms, ..
+                    } => {
+                        self.warnings.extend(warnings);
+                        self.exported_ms = self.exported_ms.max(time_ms);
+                    }
                     Marker::Failed { .. } => {}
                 }
             }

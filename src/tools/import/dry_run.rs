@@ -5,12 +5,13 @@ use hyper::Method;
 use super::entry::{ImportEntry, ImportRefusal};
 use super::existence;
 use super::grants::WriteGrants;
+use super::kept::KeptKeys;
 use super::limit::{Limit, Quantity};
 use super::pending::{Pending, remaining_s};
 use super::probe::{ProbeError, Prober};
 use super::put::{Destination, NOT_GRANTED, key_too_long, value_too_large};
 use super::report::{ImportOutcome, Report};
-use super::restore::divide;
+use super::restore::{BATCH_BYTES, divide};
 use crate::config::Limits;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, KeyRequest, Target};
@@ -23,51 +24,60 @@ const KEYS_AT_ONCE: usize = 100;
 pub(super) async fn predict_all(
     target: &Target,
     absence: Option<AdminError>,
-    only_missing: bool,
+    kept: Option<KeptKeys>,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
     let destination = Destination {
         client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials),
         node: target.node.clone(),
-        only_missing,
+        only_missing: kept.is_some(),
     };
     let is_absent = absence.is_some();
     let mut predictor = Predictor::new(target, &destination, absence);
     while !pending.is_done() {
         let mut writable = Vec::new();
-        while !pending.is_done() && writable.len() < KEYS_AT_ONCE {
+        let mut bytes = 0;
+        while !pending.is_done() && writable.len() < KEYS_AT_ONCE && bytes < BATCH_BYTES {
             if let Some((place, entry)) = pending.read_record(report)? {
+                bytes += entry.value.len();
                 match predictor.obstacle(&entry).await? {
                     Some(outcome) => report.add(place, outcome),
-                    None => writable.push((place, entry.key)),
+                    None => writable.push((place, entry)),
                 }
             }
         }
-        let keys: Vec<&str> = writable.iter().map(|(_, key)| key.as_str()).collect();
+        let keys: Vec<&str> = writable.iter().map(|(_, it)| it.key.as_str()).collect();
         let found = if is_absent || keys.is_empty() {
             vec![None; keys.len()]
         } else {
             existence::of(&destination, &keys).await
         };
-        for ((place, _), exists) in writable.iter().zip(found) {
+        let mut existing = Vec::new();
+        for ((place, entry), exists) in writable.into_iter().zip(found) {
             if exists.is_none() {
                 report.note_unknown_existence();
             }
-            report.add(*place, outcome_of_write(exists == Some(true), only_missing));
+            let is_new = exists != Some(true);
+            if is_new || kept.is_none() {
+                report.add(
+                    place,
+                    ImportOutcome::Written {
+                        is_new,
+                        lacks_copies: false,
+                    },
+                );
+            } else {
+                existing.push((place, entry));
+            }
+        }
+        if let Some(kept) = kept {
+            for (place, outcome) in kept.examine(&destination, &existing, "null").await {
+                report.add(place, outcome);
+            }
         }
     }
     Ok(())
-}
-
-fn outcome_of_write(exists: bool, only_missing: bool) -> ImportOutcome {
-    if exists && only_missing {
-        return ImportOutcome::Kept;
-    }
-    ImportOutcome::Written {
-        is_new: !exists,
-        lacks_copies: false,
-    }
 }
 
 struct Predictor<'a> {

@@ -17,8 +17,10 @@ mod dry_run;
 mod entry;
 mod existence;
 mod foreign;
+mod gaps;
 mod grants;
 mod input;
+mod kept;
 mod limit;
 mod members;
 mod origin;
@@ -39,14 +41,17 @@ use std::fs::File;
 pub(crate) use self::entry::Format;
 use self::input::Input;
 pub(crate) use self::input::open;
+use self::kept::KeptKeys;
 use self::pending::Pending;
 use self::report::Report;
 use self::selection::Selection;
 use crate::core::id::ShardId;
+use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{AdminError, Target, with_hint};
 
 /// The user's choices for one import.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct ImportOptions {
     /// `None` if each entry's members tell its format.
     pub(crate) format: Option<Format>,
@@ -56,6 +61,8 @@ pub(crate) struct ImportOptions {
     pub(crate) prefixes: Vec<String>,
     /// True if no existing key is overwritten.
     pub(crate) only_missing: bool,
+    /// True if an existing key gets the parts that it has lost. Implies `only_missing`.
+    pub(crate) merges: bool,
     /// True if the import only reports what it would refuse.
     pub(crate) dry_run: bool,
     /// True if an export that failed, is cut off or was altered is imported anyway.
@@ -98,13 +105,50 @@ async fn run_passes(
     };
     origin::print_comparison(&plan.origins, layout.as_ref());
     let selection = Selection::new(options, layout.as_ref(), &plan.origins)?;
+    if options.merges && plan.exported_ms == 0 {
+        return Err("--merge needs the time of the export, which --output and --directory record since 0.3.0; use --missing".to_owned());
+    }
+    if options.only_missing && layout.is_some() {
+        check_owners(target, options).await?;
+    }
     let pending = Pending::new(input.records()?, &plan, options.format, selection);
+    let kept = KeptKeys {
+        exported_ms: plan.exported_ms,
+        merges: options.merges,
+        is_dry_run: options.dry_run,
+    };
+    let kept = options.only_missing.then_some(kept);
     if options.dry_run {
-        dry_run::predict_all(target, absence, options.only_missing, pending, report).await?;
+        dry_run::predict_all(target, absence, kept, pending, report).await?;
     } else {
-        write::write_all(target, options.only_missing, pending, report).await?;
+        write::write_all(target, kept, pending, report).await?;
     }
     input.check_unchanged()
+}
+
+/// An owner that is down may have keys that seem to be missing, and that the import would replace.
+async fn check_owners(target: &Target, options: &ImportOptions) -> Result<(), String> {
+    let status = target
+        .client()
+        .status(&target.node)
+        .await
+        .map_err(|error| with_hint(&error))?;
+    let is_selected = |shard: &String| {
+        options.shards.is_empty() || options.shards.iter().any(|it| it.to_string() == *shard)
+    };
+    let mut down = status.members.iter().filter(|it| !it.up);
+    let Some(owner) = down.find(|it| it.shard_id.as_ref().is_some_and(is_selected)) else {
+        return Ok(());
+    };
+    let risk = format!(
+        "{} is down, and the import would replace the keys that only it has",
+        owner.address
+    );
+    if options.merges {
+        return Err(format!("{risk}; start or forget it first"));
+    }
+    KeyCounter::overwrite(&format!("warning: {risk}"));
+    Ok(())
 }
 
 /// Checks that the node is a replica and knows the token, before a pipe has been consumed.

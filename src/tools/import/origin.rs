@@ -19,6 +19,7 @@ fn comparison(origin: &Origin, cluster: Option<&ClusterLayout>) -> Vec<String> {
     let source = name.map_or("a cluster".to_owned(), |it| format!("the cluster {it:?}"));
     let time = &origin.time;
     let mut lines = vec![format!("exported at {time} from {source} with {shards}")];
+    lines.extend(origin.scope.description());
     let Some(cluster) = cluster else {
         lines.push("the cluster is not compared with it, which needs the grant monitor".to_owned());
         return lines;

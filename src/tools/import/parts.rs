@@ -29,7 +29,7 @@ struct Part {
     cell_bytes: Option<usize>,
 }
 
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 

@@ -24,6 +24,12 @@ pub(super) enum ImportOutcome {
     Kept,
     /// Like `Kept`, but the key may be the remains of an interrupted import.
     KeptInDoubt(String),
+    /// Like `Kept`, but patches have created the key since the export, and it lacks these parts.
+    KeptIncomplete(String, String),
+    /// Like `Kept`, but the key could not be compared with the entry, for this reason.
+    KeptUnexamined(String),
+    /// The key exists, and `--merge` has added the parts that it had lost.
+    Merged,
     /// The key has already expired. Nothing was written.
     Expired,
     /// The record is invalid, or exceeds a limit of the replica. Nothing was written.
@@ -37,6 +43,11 @@ pub(super) struct Report {
     superseded: u64,
     not_selected: u64,
     kept: u64,
+    /// The number of kept keys that lack parts.
+    incomplete: u64,
+    /// The reason why some kept keys could not be compared.
+    unexamined: Option<String>,
+    merged: u64,
     /// True if a dry run could not find out for some key whether it exists.
     is_existence_unknown: bool,
     /// The number of written keys that have reached too few replicas.
@@ -71,10 +82,21 @@ impl Report {
                      earlier import was interrupted, delete the key and import again"
                 ));
             }
+            ImportOutcome::KeptIncomplete(key, parts) => {
+                self.kept += 1;
+                self.incomplete += 1;
+                KeyCounter::overwrite(&format!("{place}: key {key:?}: kept, but it lacks {parts}"));
+            }
+            ImportOutcome::KeptUnexamined(reason) => {
+                self.kept += 1;
+                self.unexamined = Some(reason);
+            }
+            ImportOutcome::Merged => self.merged += 1,
             ImportOutcome::Expired => self.expired += 1,
             ImportOutcome::Refused(refusal) => self.add_refusal(place, refusal),
         }
-        self.counter.update(self.created + self.replaced);
+        self.counter
+            .update(self.created + self.replaced + self.merged);
     }
 
     fn add_refusal(&mut self, place: Place, ImportRefusal { key, reason }: ImportRefusal) {
@@ -117,6 +139,7 @@ impl Report {
                 "warning: {keys} reached fewer replicas than --replicas requests"
             ));
         }
+        self.warn_of_kept_keys();
         let written = if is_dry_run {
             self.print_overwritten();
             format!("dry run: {} keys would be written", created + replaced)
@@ -125,6 +148,14 @@ impl Report {
         };
         let mut totals = vec![written, format!("{refused} lines refused")];
         let others = [
+            (
+                self.merged,
+                if is_dry_run {
+                    "would be merged"
+                } else {
+                    "merged"
+                },
+            ),
             (self.expired, "had expired"),
             (self.kept, "exist and are kept"),
             (self.not_selected, "not selected"),
@@ -132,6 +163,20 @@ impl Report {
         let others = others.into_iter().filter(|(count, _)| *count > 0);
         totals.extend(others.map(|(count, what)| format!("{count} {what}")));
         KeyCounter::overwrite(&totals.join(", "));
+    }
+
+    fn warn_of_kept_keys(&self) {
+        if self.incomplete > 0 {
+            let keys = pluralize(self.incomplete, "key");
+            KeyCounter::overwrite(&format!(
+                "warning: parts are missing from {keys}; if a shard was lost, --shard ID --merge restores them"
+            ));
+        }
+        if let Some(reason) = &self.unexamined {
+            KeyCounter::overwrite(&format!(
+                "warning: some kept keys were not checked for lost parts: {reason}"
+            ));
+        }
     }
 
     fn print_overwritten(&self) {

@@ -20,7 +20,7 @@ use crate::tools::admin::{KeyRequest, Response};
 /// The bytes of a PUT's body besides its value.
 const PUT_OVERHEAD_BYTES: usize = 64;
 /// A batch of patches ends at this size, or at a smaller one after a 413.
-const BATCH_BYTES: usize = 256 << 10;
+pub(super) const BATCH_BYTES: usize = 256 << 10;
 const PATCH_LEVEL: u64 = 2;
 
 /// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
@@ -89,7 +89,7 @@ async fn is_unfinished(to: &Destination, entry: &ImportEntry) -> bool {
 }
 
 /// `metadata` is that of the PUT, so that no replica applies a patch before it.
-async fn send_patches(
+pub(super) async fn send_patches(
     to: &Destination,
     entry: &ImportEntry,
     mut patches: &[String],

@@ -10,10 +10,11 @@ use tokio::task::coop::consume_budget;
 
 use super::batches::{self, Batch, Written};
 use super::entry::ImportEntry;
+use super::kept::KeptKeys;
 use super::pending::Pending;
 use super::put::Destination;
 use super::records::Place;
-use super::report::Report;
+use super::report::{ImportOutcome, Report};
 use super::restore;
 use crate::tools::admin::{AdminClient, DEFAULT_TIMEOUT, Target};
 
@@ -30,7 +31,7 @@ const BATCHED_VALUE_MAX_BYTES: usize = 32 << 10;
 /// Writes all pending entries. Fails if the cluster stops accepting them.
 pub(super) async fn write_all(
     target: &Target,
-    only_missing: bool,
+    kept: Option<KeptKeys>,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
@@ -38,8 +39,9 @@ pub(super) async fn write_all(
         destination: Destination {
             client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
             node: target.node.clone(),
-            only_missing,
+            only_missing: kept.is_some(),
         },
+        kept,
         tasks: JoinSet::new(),
         load: Load::default(),
     };
@@ -91,6 +93,8 @@ type Stop = (Place, String);
 /// The requests in flight.
 struct Writes {
     destination: Destination,
+    /// `None` if existing keys are overwritten.
+    kept: Option<KeptKeys>,
     tasks: JoinSet<(Load, Result<Written, Stop>)>,
     load: Load,
 }
@@ -105,10 +109,16 @@ impl Writes {
         let bytes = entry.value.len();
         self.start(Load { requests: 1, bytes }, async move {
             let outcome = restore::write(&destination, &entry).await;
-            Ok(Written {
-                outcomes: vec![(place, outcome.map_err(|reason| (place, reason))?)],
-                left: Vec::new(),
-            })
+            let mut written = Written::default();
+            match outcome.map_err(|reason| (place, reason))? {
+                ImportOutcome::Kept => written.kept.push((place, entry)),
+                doubt @ ImportOutcome::KeptInDoubt(_) => {
+                    written.kept.push((place, entry));
+                    written.doubt = Some(doubt);
+                }
+                outcome => written.outcomes.push((place, outcome)),
+            }
+            Ok(written)
         });
     }
 
@@ -131,7 +141,24 @@ impl Writes {
     ) {
         self.load.requests += load.requests;
         self.load.bytes += load.bytes;
-        self.tasks.spawn_local(async move { (load, request.await) });
+        let kept = self.kept;
+        let destination = self.destination.clone();
+        self.tasks.spawn_local(async move {
+            let mut result = request.await;
+            if let (Ok(written), Some(kept)) = (&mut result, kept) {
+                let metadata = written.metadata.as_ref().map_or("null", |it| it.get());
+                for (place, outcome) in kept.examine(&destination, &written.kept, metadata).await {
+                    let doubt = written.doubt.take_if(|_| {
+                        matches!(
+                            outcome,
+                            ImportOutcome::Kept | ImportOutcome::KeptUnexamined(_)
+                        )
+                    });
+                    written.outcomes.push((place, doubt.unwrap_or(outcome)));
+                }
+            }
+            (load, result)
+        });
     }
 
     /// Waits until one of the requests ends. Returns `None` if there is none.

@@ -1,9 +1,12 @@
 //! Background jobs, which take turns with the store's messages, and the reports on its room.
 
+use causet::core::id::writer::ShardRange;
+use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{JobPace, RepairPage};
+use causet::core::store::{Examination, Examined, JobPace, RepairPage};
+use causet::core::usage::UsageTally;
 use causet::core::wire::DigestScope;
-use causet::messages::store::{ApplyPage, CollectGarbage, ComputeDigest};
+use causet::messages::store::{ApplyPage, CollectGarbage, ComputeDigest, Examine};
 
 use super::Outcome::{Absent, Found};
 use super::{Fixture, Setup, collect_upto, put_bytes};
@@ -134,5 +137,35 @@ fn reservations_are_released_rarely_far_from_the_limit_and_at_once_near_it() {
             (released, last.room.free_bytes.lasting, last.entries),
             (200 * put_bytes(), 0, 100)
         );
+    });
+}
+
+#[test]
+fn the_usage_is_counted_in_steps_that_add_up_to_the_account() {
+    in_virtual_time(async {
+        let store = with_backlog(0).await;
+        let mut tally = UsageTally::default();
+        let mut slots = 0..SLOTS;
+        while !slots.is_empty() {
+            let examination = Examination::Usage("".into(), slots.clone());
+            let answer = store.actor.ask(|reply| Examine {
+                examination,
+                range: ShardRange::ALL,
+                now: at(5),
+                reply,
+            });
+            let Examined::Usage(part, next) = answer.await else {
+                panic!("expected a tally");
+            };
+            assert!(part.total.keys <= 16, "{part:?}");
+            tally.merge(*part);
+            slots.start = next;
+        }
+        assert_eq!(tally.total.keys, KEYS.unsigned_abs() + 1);
+        assert_eq!(
+            tally.total.bytes,
+            store.metrics.store_bytes.get().unsigned_abs()
+        );
+        assert_eq!(tally.total.bytes - tally.total.expiring_bytes, put_bytes());
     });
 }

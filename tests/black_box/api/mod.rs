@@ -23,6 +23,7 @@ mod parked_requests;
 pub(crate) mod patches;
 mod reformatted_metadata;
 mod results;
+mod retries;
 mod setup;
 mod shards;
 mod snapshots;

@@ -3,6 +3,7 @@
 mod completeness;
 mod failures;
 mod files;
+mod regular;
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -3,7 +3,7 @@
 use crate::support::http::status;
 use crate::support::listener::Listener;
 use crate::support::ports::{self, loopback};
-use crate::support::{Cluster, Finished, TIMEOUT, causet, run, until};
+use crate::support::{Cluster, Finished, Replica, TIMEOUT, causet, run, until};
 
 /// Starts two replicas, and returns them with their ports.
 fn pair() -> (Cluster, [u16; 2]) {
@@ -49,6 +49,18 @@ fn forgetting_a_running_replica_warns_that_it_is_up() {
     until(TIMEOUT, "the forgotten replica refuses clients", || {
         status(loopback(other), "/ready") == Some(503)
     });
+}
+
+#[test]
+fn a_member_that_never_started_is_not_called_up() {
+    let absent = ports::take();
+    let builder = Replica::builder().view(loopback(absent).to_string());
+    let node = builder.settings(&[("startup-grace-ms", "3600000")]).start();
+    let output = forget(absent, node.address().port()).expect_code(0);
+    assert!(
+        output.stderr.contains("does not respond") && !output.stderr.contains("is up"),
+        "{output:?}"
+    );
 }
 
 #[test]

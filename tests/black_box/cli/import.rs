@@ -4,6 +4,7 @@ mod completeness;
 mod drill;
 mod entries;
 mod formats;
+mod merges;
 mod other_stores;
 mod restores;
 mod stalls;

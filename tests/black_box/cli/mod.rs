@@ -24,6 +24,7 @@ mod scripted_node;
 mod settings;
 mod status;
 mod status_at_distance;
+mod usage;
 mod verify;
 mod view_and_shards;
 mod watch;

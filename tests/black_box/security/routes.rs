@@ -68,6 +68,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         // The cursor is malformed, so that a permitted request ends.
         Route::Watch => ("GET", "/watch?prefix=app&cursor=-", READ),
         Route::ReadKey => (GET, "/kvs/app1", READ),
+        Route::Usage => (GET, "/usage?prefix=app", READ),
         Route::ListKeys => (GET, "/kvs?prefix=app", READ),
         Route::WriteKey => ("PUT DELETE", "/kvs/app1", Allowed::Callers(&["writer"])),
         Route::PatchKey => ("PATCH", "/kvs/app1", Allowed::Callers(&["writer"])),

@@ -28,6 +28,8 @@ const APPENDED: &[&str] = &[
     "ChangeShape::ContinueTagged",
     "FrozenOperation::WithOptions",
     "FrozenPatch::WithOptions",
+    "ForwardedOperation::Examine",
+    "ForwardResponse::Examined",
     "FrozenOutcome::DeletedAbsent",
     "FrozenOutcome::PatchedExpiring",
     "FrozenReceipt::DeletedAbsent",

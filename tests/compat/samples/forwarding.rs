@@ -102,7 +102,7 @@ pub(crate) fn requests() -> Vec<ForwardRequest> {
         ForwardedOperation::List(list),
         ForwardedOperation::OpenFeed(feed),
     ]);
-    let operations = every_variant_before(operations, &["ReadPart", "WriteRun"]);
+    let operations = every_variant_before(operations, &["ReadPart", "WriteRun", "Examine"]);
     operations.map(request).collect()
 }
 
@@ -200,5 +200,5 @@ pub(crate) fn responses() -> Vec<ForwardResponse> {
     responses.extend(every_variant(openings).map(ForwardResponse::Feed));
     responses.extend(kvs_responses().map(ForwardResponse::Kvs));
     responses.extend(owner_errors().map(ForwardResponse::Failed));
-    every_variant_before(responses, &["Part", "Run"]).collect()
+    every_variant_before(responses, &["Part", "Run", "Examined"]).collect()
 }

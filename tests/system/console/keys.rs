@@ -35,6 +35,8 @@ fn keys_are_shown_live_and_edited_safely() {
     unusual_keys_are_editable(&browser, replica);
     dots_get_an_explanation(&browser, replica);
     saving_keeps_the_text_and_the_deadline(&browser, replica);
+    a_list_is_stored_as_typed_and_a_set_refuses_an_order(&browser, replica);
+    a_redis_string_is_shown_as_text(&browser, replica);
     a_large_value_is_not_loaded_into_the_page(&browser, replica);
     a_long_list_has_pages(&browser, replica);
     browser.expect_no_errors(&[]);
@@ -102,6 +104,34 @@ fn await_stored(replica: &Replica, key: &str, expected: Option<&str>) {
         let value = replica.get(&encode(key), &Metadata::none()).member("value");
         (value.as_deref() == expected).then_some(()).ok_or(value)
     });
+}
+
+fn a_list_is_stored_as_typed_and_a_set_refuses_an_order(browser: &Browser, replica: &Replica) {
+    for (key, before, after) in [
+        ("languages", r#"["de","en"]"#, r#"["en","de"]"#),
+        ("arguments", r#"["run"]"#, r#"["run","-v","-v"]"#),
+        ("ordered", r#"{"a":1}"#, r#"{"z":null,"a":1}"#),
+    ] {
+        replica.create(key, before);
+        open_key(browser, key, key);
+        save(browser, after);
+        await_stored(replica, key, Some(after));
+    }
+    replica
+        .patch("tags", r#""add":["de","en"]"#, &Metadata::none())
+        .expect_status(201);
+    open_key(browser, "tags", "tags");
+    browser.fill("#edit-value", r#"["en","de"]"#);
+    browser.click("#save");
+    browser.await_text("#edit-message", "A set has no order");
+    save(browser, r#"["en"]"#);
+    await_stored(replica, "tags", Some(r#"["en"]"#));
+}
+
+fn a_redis_string_is_shown_as_text(browser: &Browser, replica: &Replica) {
+    replica.create(&encode("redis/0/k"), r#"{"$12345678":{"base64":"gGE="}}"#);
+    open_key(browser, "redis/", "redis/0/k");
+    browser.await_texts("#keys .preview", &[r"\x80a"]);
 }
 
 fn markup_stays_text(browser: &Browser, replica: &Replica) {

@@ -66,7 +66,10 @@ fn a_minority_says_so_and_its_edits_erase_nothing_on_the_other_side() {
         r#"{"a": [1, "}"], "d": 4}"#,
     );
     edit(&browser, "tags", "#edit-value", r#"["b", "d"]"#);
-    browser.await_texts("#keys .type", &["counter", "object", "set", "counter"]);
+    browser.await_texts(
+        "#keys .type",
+        &["number", "object", "array", "text", "number"],
+    );
     browser.await_text("#value-hint", "A set");
 
     browser.evaluate("location.hash = '#/cluster'");

@@ -35,6 +35,7 @@ fn an_api_server_accepts_the_manifests_and_their_pods_as_restricted() {
     }
 
     let manifests = Manifests::render(Variant::Base).unwrap();
+    server.admit(&[manifests.backup_pod()]).unwrap();
     let mut privileged = manifests.pod();
     privileged["spec"]["containers"][0]["securityContext"] = json!({"privileged": true});
     let refusal = server.admit(&[privileged]).unwrap_err();
@@ -119,6 +120,8 @@ fn a_rolling_restart_of_the_base_fails_no_call() {
     restart_under_load(&mut set);
     let status = set.run("kubectl exec causet-0 -- causet status");
     assert!(status.starts_with("well: 3 of 3"), "{status}");
+    set.delete_pod(0);
+    assert!(set.back_up().ends_with("Z-partial.jsonl"));
 }
 
 #[test]
@@ -131,6 +134,7 @@ fn a_rolling_restart_of_the_secure_overlay_fails_no_call() {
     assert!(status.starts_with("well: 3 of 3"), "{status}");
     let encrypted = status.lines().filter(|line| line.contains(" 2/2 "));
     assert_eq!(encrypted.count(), 3, "{status}");
+    assert!(set.back_up().ends_with("Z.jsonl"));
     let anonymous = set.endpoint(0).without_token();
     anonymous.fetch("/kvs").expect_status(401);
     anonymous.without_tls().fetch("/kvs").expect_status(403);

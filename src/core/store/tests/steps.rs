@@ -2,7 +2,9 @@
 //! The largest step, in the work that the store's meter counts, must not grow.
 
 use super::*;
+use crate::core::id::writer::ShardRange;
 use crate::core::request::{ClientWrite, KeyResult};
+use crate::core::sharding::placement::SLOTS;
 use crate::core::testing::{increment, members, patch_write, writer};
 use crate::core::watch::{Cursor, FeedLimits, FeedProgress, Feeds, WatchQuery};
 use crate::core::write::patch::Patch;
@@ -126,6 +128,26 @@ fn the_collection_of_deletes_with_and_without_a_member_that_is_away() {
                 largest
             });
         }
+    }
+}
+
+#[test]
+fn a_tally_of_the_usage() {
+    for shape in [session, rate_limit, deleted, removed_members] {
+        assert_bounded(|size| {
+            let mut store = filled(shape, size);
+            let mut slots = 0..SLOTS;
+            let mut bytes = 0;
+            let largest = largest_step(&mut store, |it| {
+                let question = Examination::Usage("".into(), slots.clone());
+                if let Examined::Usage(tally, next) = question.answer(it, ShardRange::ALL, end()) {
+                    bytes += tally.total.bytes;
+                    slots.start = next;
+                }
+            });
+            assert_eq!(bytes, store.summary().bytes);
+            largest
+        });
     }
 }
 

@@ -43,6 +43,23 @@ pub struct PartRequest {
     pub wait: Option<Wait>,
 }
 
+impl PartRequest {
+    /// Returns a request that reads nothing. It only has an owner check `metadata` for all its slots.
+    pub fn without_keys(shard_range: ShardRange, metadata: Metadata, wait: Option<Wait>) -> Self {
+        let query = PartQuery {
+            shard_range,
+            selection: Selection::of_keys(&[], 0),
+            is_repeated: false,
+            resume: None,
+        };
+        Self {
+            query,
+            metadata,
+            wait,
+        }
+    }
+}
+
 /// The relation of a part's entries to the state of their shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartKind {

@@ -37,11 +37,19 @@ const WRITE_MEMBERS: [&str; 13] = [
 /// The parser lets the thread's other tasks run after this many bytes.
 const PARSED_AT_ONCE_BYTES: usize = 256 << 10;
 
+pub(super) struct BatchRead {
+    pub(super) keys: Vec<Key>,
+    /// True if each result must tell whether its value is patched.
+    pub(super) wants_forms: bool,
+}
+
 pub(super) struct BatchParser<'a>(pub(super) &'a Request<'a>);
 
 impl BatchParser<'_> {
-    pub(super) fn keys(&self) -> Result<(Vec<Key>, Metadata), ApiError> {
-        let ([keys, _], metadata) = self.members(["keys", METADATA_MEMBER])?;
+    pub(super) fn keys(&self) -> Result<(BatchRead, Metadata), ApiError> {
+        let ([keys, patched, _], metadata) = self.members(["keys", "patched", METADATA_MEMBER])?;
+        let wants_forms =
+            boolean("patched", patched).map_err(ApiError::MalformedBatch)? == Some(true);
         let parse = |(index, json)| {
             self.key(json)
                 .map_err(|it| malformed_entry("keys", index, &it))
@@ -49,7 +57,7 @@ impl BatchParser<'_> {
         let entries = entries("keys", keys, BATCH_MAX)?.into_iter();
         let keys: Vec<Key> = entries.enumerate().map(parse).collect::<Result<_, _>>()?;
         self.check_grants("keys", "read", keys.iter(), Grants::may_read)?;
-        Ok((keys, metadata))
+        Ok((BatchRead { keys, wants_forms }, metadata))
     }
 
     /// The metadata includes that of the conditions.
@@ -95,11 +103,22 @@ impl BatchParser<'_> {
             let write = self.write(json, metadata);
             let write = write.map_err(|defect| malformed_entry("writes", index, &defect))?;
             if let Some(patch) = write.change.as_patch() {
-                self.0.reservation.grow(patch::parsed_bytes(patch))?;
+                self.reserve(patch::parsed_bytes(patch))?;
             }
             writes.push(write);
         }
         Ok(writes)
+    }
+
+    /// A batch that would not fit even alone is too large, and a retry would not help.
+    fn reserve(&self, bytes: usize) -> Result<(), ApiError> {
+        let reservation = &self.0.reservation;
+        if bytes > reservation.growth_max() {
+            return Err(ApiError::BatchTooLarge {
+                limit_bytes: reservation.limit(),
+            });
+        }
+        Ok(reservation.grow(bytes)?)
     }
 
     /// Splits the body. The last of `names` is that of the metadata.

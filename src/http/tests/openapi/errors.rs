@@ -89,6 +89,7 @@ fn public_errors() -> Vec<ApiError> {
         Refused(AccessRefusal::TlsRequired), NoSuchRoute,
         MethodNotAllowed { allow: HeaderValue::from_static("GET") },
         UnsupportedEncoding(String::new()), BodyTooLarge { limit_bytes: 1 }, BodyBudgetExceeded,
+        BatchTooLarge { limit_bytes: 1 },
         BodyWithoutLength, BodyTimeout, BodyIncomplete(String::new()),
         PreconditionFailed(""), UnsupportedPrecondition,
         MalformedBatch(String::new()), EntryNotGranted(String::new()),

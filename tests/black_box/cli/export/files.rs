@@ -24,15 +24,17 @@ fn with_one_key() -> (Replica, String) {
     let line = "{\"key\":\"k\",\"value\":1}\n";
     let hash = xxh3_128(line.as_bytes());
     let begin = r#"{"causet-export":"begin","format":1,"time":"","shard-count":1}"#;
-    let end = format!(r#"{{"causet-export":"end","keys":1,"xxh3":"{hash:032x}"}}"#);
+    let end = format!(r#"{{"causet-export":"end","keys":1,"xxh3":"{hash:032x}","time-ms":}}"#);
     (replica, format!("{begin}\n{line}{end}\n"))
 }
 
-/// Removes the time from the begin marker.
+/// Removes the times from the markers.
 fn timeless(export: &str) -> String {
     let (start, rest) = export.split_once(r#""time":""#).unwrap();
     let rest = &rest["2000-01-01T00:00:00Z".len()..];
-    format!(r#"{start}"time":"{rest}"#)
+    let (middle, end) = rest.split_once(r#""time-ms":"#).unwrap();
+    let end = end.trim_start_matches(|it: char| it.is_ascii_digit());
+    format!(r#"{start}"time":"{middle}"time-ms":{end}"#)
 }
 
 #[test]

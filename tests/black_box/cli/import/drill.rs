@@ -133,6 +133,16 @@ fn a_lost_shard_and_then_the_whole_cluster_are_restored_by_the_guide() {
         cluster[0].put(rewritten, "3", &Metadata::none()).status < 300
     });
     expected.get_mut(rewritten).unwrap().1 = json!(3);
+    for (key, (_, value, _)) in expected.iter_mut().filter(|(_, it)| it.0 == "s1") {
+        let (members, merged) = match key.split('-').next().unwrap() {
+            "views" => (r#""increment":1"#, json!(8)),
+            "tags" => (r#""add":["3"]"#, json!(["1", "3"])),
+            "profile" => (r#""fields":{"3":0}"#, json!({"1": [1], "3": 0})),
+            _ => continue,
+        };
+        patch(&cluster[0], key, members);
+        *value = merged;
+    }
     await_well(&cluster[0]);
     follow("Restoring a lost shard", &cluster[0], &backups);
     assert_restored(&cluster[0], &expected);

@@ -1,6 +1,6 @@
 //! A write counts against the node's limits while it is parsed, and until it is stored.
 
-use super::{MIB, OVERLOADED, batch, peak_growth_of, start};
+use super::{MIB, batch, peak_growth_of, start};
 use crate::support::outages::stored;
 use crate::support::requests::{self, joined, members};
 use crate::support::{Connection, Metadata, Replica, Request};
@@ -77,7 +77,7 @@ fn a_batch_that_outgrows_the_budget_for_bodies_when_it_is_parsed_is_refused() {
     // The text has 1.2 MB, and the parsed members take about 8 MB.
     replica
         .request(&batch_of_sets(150))
-        .expect_error(503, OVERLOADED);
+        .expect_error(413, "Value is too large");
     assert_eq!(stored(&replica, "keys"), 0);
     let response = replica.connect().request_with_retries(&batch_of_sets(5));
     response.expect_status(200);

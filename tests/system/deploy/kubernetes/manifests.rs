@@ -14,6 +14,7 @@ use crate::support::{run, tools};
 /// The ways to install that the guide describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Variant {
+    /// With backups, like `Secure`.
     Base,
     Secure,
     /// The base, with a list of the pods' zones.
@@ -48,10 +49,14 @@ impl Manifests {
     pub(super) fn render(variant: Variant) -> Option<Self> {
         tools::require_program("kubectl", &["version", "--client"])?;
         let base = guide::code("Installing", "yaml");
+        let backups = guide::code("Backups", "yaml");
         let kustomization = match variant {
-            Variant::Base => base,
+            Variant::Base => base + &backups,
             Variant::Redis => base + &guide::code("The Redis port", "yaml"),
-            Variant::Secure => base.replace("kubernetes/base", "kubernetes/secure"),
+            Variant::Secure => {
+                base.replace("kubernetes/base", "kubernetes/secure")
+                    + &backups.replace("/backup", "/secure-backup")
+            }
             Variant::Zoned => base + &guide::code("Zones", "yaml"),
         };
         let dir = temp_dir();
@@ -82,6 +87,13 @@ impl Manifests {
 
     pub(super) fn stateful_set(&self) -> &Value {
         self.find("StatefulSet", "causet")
+    }
+
+    /// Returns a pod of the `CronJob`.
+    pub(super) fn backup_pod(&self) -> Value {
+        let job = self.find("CronJob", "causet-backup");
+        let spec = &job["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": job["metadata"], "spec": spec})
     }
 
     /// Returns the first pod.

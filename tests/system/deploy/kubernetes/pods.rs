@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::manifests::{items, text};
 use crate::containers::docker;
 use crate::support::waiting::now;
-use crate::support::{Request, eventually, http};
+use crate::support::{Request, eventually, http, run};
 
 /// The fields that this module applies, or that have no meaning for a single container. Any other
 /// field fails the test, so that no setting of the manifests goes untested unnoticed.
@@ -138,6 +138,31 @@ impl Drop for Pod {
         }
         docker::remove(&self.container);
     }
+}
+
+/// Runs the pod of a job to its successful end, and returns its output. Its volumes must exist.
+pub(super) fn run_job(pod: &Value, network: &str, image: &str) -> String {
+    let mut command = docker::command(&[
+        "run",
+        "--rm",
+        "--dns=127.0.0.1",
+        "--network",
+        network,
+        "--label",
+        &docker::label(),
+    ]);
+    command
+        .args(security_flags(pod))
+        .args(mount_flags(pod, network));
+    command.args(
+        variables(pod)
+            .iter()
+            .map(|(name, it)| format!("--env={name}={it}")),
+    );
+    command
+        .arg(image)
+        .args(items(&pod["spec"]["containers"][0]["args"]).map(text));
+    run(command).expect_code(0).stdout
 }
 
 fn check_fields(pod: &Value) {

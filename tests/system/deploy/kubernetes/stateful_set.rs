@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::guide;
 use super::load::Service;
 use super::manifests::{Manifests, Variant, items, text};
-use super::pods::{Placement, Pod, source_of};
+use super::pods::{Placement, Pod, run_job, source_of};
 use crate::containers::{docker, image};
 use crate::support::files::temp_dir;
 use crate::support::process::run_with_input;
@@ -98,6 +98,15 @@ impl StatefulSet {
             image: self.image,
         };
         self.pods.insert(ordinal, Pod::start(manifest, &placement));
+    }
+
+    /// Runs the `CronJob` once, and returns the path of its export.
+    pub(super) fn back_up(&mut self) -> String {
+        let pod = self.manifests.backup_pod();
+        for volume in items(&pod["spec"]["volumes"]) {
+            self.provide(volume, &pod["spec"]["securityContext"]["fsGroup"]);
+        }
+        run_job(&pod, &self.network, self.image).trim().to_owned()
     }
 
     /// Ends a pod gracefully. The other pods must stay ready.

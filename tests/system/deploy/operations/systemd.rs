@@ -5,12 +5,16 @@ use std::process::Command;
 
 use super::substitute;
 use crate::support::files::{path_in, temp_dir};
+use crate::support::timeouts::detect_silence;
 use crate::support::{
-    Credentials, Endpoint, Metadata, Process, Signal, causet, http, ports, requests, run, tools,
+    Cluster, Credentials, Endpoint, Metadata, Process, Signal, TIMEOUT, causet, http, ports,
+    requests, run, tools,
 };
 
 const UNIT: &str = include_str!("../../../../deploy/systemd/causet.service");
 const ENVIRONMENT: &str = include_str!("../../../../deploy/systemd/causet.env");
+const BACKUP: &str = include_str!("../../../../deploy/systemd/causet-backup.service");
+const TIMER: &str = include_str!("../../../../deploy/systemd/causet-backup.timer");
 const PROGRAM: &str = "/usr/local/bin/causet";
 
 fn directive(name: &str) -> &'static str {
@@ -48,13 +52,19 @@ fn systemd_accepts_every_line_of_the_unit() {
         return;
     };
     let dir = temp_dir();
-    let unit = path_in(&dir, "causet.service");
-    let text = substitute(UNIT, PROGRAM, env!("CARGO_BIN_EXE_causet"));
-    fs::write(&unit, text).unwrap();
-    analyze.args(["verify", &unit]);
+    analyze.arg("verify");
+    for (name, text) in [
+        ("causet.service", UNIT),
+        ("causet-backup.service", BACKUP),
+        ("causet-backup.timer", TIMER),
+    ] {
+        let unit = path_in(&dir, name);
+        fs::write(&unit, text.replace(PROGRAM, env!("CARGO_BIN_EXE_causet"))).unwrap();
+        analyze.arg(unit);
+    }
     // An unknown directive or value is only a warning.
     let warnings = run(analyze).expect_code(0).stderr;
-    assert!(!warnings.contains("causet.service"), "{warnings}");
+    assert!(!warnings.contains("causet"), "{warnings}");
 }
 
 #[test]
@@ -82,4 +92,20 @@ fn an_invalid_setting_ends_the_node_with_the_code_that_prevents_a_restart() {
     let state = temp_dir();
     let command = exec_start("SOCKET_ADDRESS=no-port", &path_in(&state, ""));
     run(command).expect_code(directive("RestartPreventExitStatus").parse().unwrap());
+}
+
+#[test]
+fn the_command_of_the_backup_unit_works_in_a_cut() {
+    detect_silence();
+    let (cluster, proxy) = Cluster::with_proxy(2);
+    proxy.partition();
+    cluster.await_views(TIMEOUT, &[0], &[0]);
+    cluster[0].create("login", "1");
+    let state = temp_dir();
+    let value = |name| BACKUP.lines().find_map(|it| it.strip_prefix(name)).unwrap();
+    let writable = format!("/var/lib/{}", value("StateDirectory="));
+    let command = substitute(value("ExecStart="), &writable, &path_in(&state, ""));
+    let output = cluster[0].cli(&command.split(' ').skip(1).collect::<Vec<_>>());
+    let backup = fs::read_to_string(output.expect_code(0).stdout.trim()).unwrap();
+    assert!(backup.contains(r#""key":"login""#), "{backup}");
 }

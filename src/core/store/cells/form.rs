@@ -1,0 +1,60 @@
+//! Describes how patches have formed a key's value, for editors and restores.
+
+use serde::{Deserialize, Serialize};
+
+use super::KeyCells;
+use super::stored::{NameRef, StoredCell};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::cell::ValueType;
+use crate::core::write::patch::{INITIAL_ID, RESTORED_ID};
+
+/// The facts about a value that depends on patches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PatchedForm {
+    /// A counter, an object or a set.
+    pub value_type: ValueType,
+    /// The time of the patch that created the key. `None` if the value builds on a PUT.
+    pub created: Option<Timestamp>,
+    /// True if a touch has set the deadline.
+    pub is_touched: bool,
+    /// The amount of the increment [`INITIAL_ID`], or 0.
+    pub initial: i128,
+    /// The amount of the increment [`RESTORED_ID`].
+    pub restored: Option<i128>,
+}
+
+impl KeyCells {
+    /// Returns `None` if the key is absent at `now`, or reads exactly as its PUT has written it.
+    pub(in crate::core::store) fn form(&self, now: Timestamp) -> Option<PatchedForm> {
+        let parts = self.parts.as_deref()?;
+        let lead = self.lead(now)?;
+        let value_type = lead.value_type(parts);
+        let groups = parts.groups().iter();
+        let live = groups.filter(|it| it.key.value_type == value_type && now < it.live_until());
+        let began = live.map(|it| it.key.life.began()).min();
+        if began.is_none() && parts.hidden().count == 0 {
+            return None;
+        }
+        let is_live = parts.is_live_at(now, &self.lives);
+        let created = match began.filter(|_| lead.cell_type.is_some()) {
+            // Below level 3 a life has no beginning, and the oldest cell comes closest.
+            Some(Timestamp::ZERO) => parts
+                .effective_cells()
+                .filter(|it| is_live(it))
+                .map(|it| it.first_id().timestamp)
+                .min(),
+            began => began,
+        };
+        let amount = |id: &str| {
+            let cell = parts.cells().get(NameRef::Increment(id.as_bytes()));
+            cell.filter(|it| is_live(it)).map(StoredCell::amount)
+        };
+        Some(PatchedForm {
+            value_type,
+            created,
+            is_touched: self.lives.lease(lead.life).is_some(),
+            initial: amount(INITIAL_ID).unwrap_or(0),
+            restored: amount(RESTORED_ID),
+        })
+    }
+}

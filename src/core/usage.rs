@@ -1,0 +1,248 @@
+//! The keys and bytes under a prefix, by the next level of their names (ADR 43).
+//!
+//! Tallies of disjoint slots add up. A tally keeps a bounded number of prefixes, and folds the
+//! smallest into `other`. Slots are random samples of the keys, so a large prefix rarely loses a
+//! part in that way.
+//!
+//! Invariant: `total` is the sum of `prefixes`, `direct` and `other`.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::id::Key;
+
+const SEPARATORS: [char; 2] = ['/', ':'];
+
+/// With more prefixes than this, or more bytes in their names, a tally folds the smaller half.
+const PREFIXES_MAX: usize = 2_000;
+const NAMES_MAX_BYTES: usize = 256 << 10;
+
+const LARGEST_KEYS: usize = 10;
+
+/// The size of some keys, as one replica counts it against its limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct UsageFigures {
+    /// The number of keys that exist.
+    pub keys: u64,
+    /// All bytes. The following figures are parts of these, and may overlap.
+    pub bytes: u64,
+    /// The bytes of existing keys with a deadline.
+    pub expiring_bytes: u64,
+    /// The bytes of evictable keys.
+    pub evictable_bytes: u64,
+    /// The bytes of deleted or expired keys and parts that are not collected yet.
+    pub tombstone_bytes: u64,
+}
+
+impl UsageFigures {
+    /// Adds the size of other keys.
+    pub fn add(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+        self.expiring_bytes += other.expiring_bytes;
+        self.evictable_bytes += other.evictable_bytes;
+        self.tombstone_bytes += other.tombstone_bytes;
+    }
+}
+
+/// One key and its size.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeySize {
+    /// The key.
+    pub key: String,
+    /// The bytes that it counts against the limit.
+    pub bytes: u64,
+}
+
+/// The usage under one prefix, in some slots.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageTally {
+    /// All keys.
+    pub total: UsageFigures,
+    /// The keys by their start, up to and including the next separator.
+    pub prefixes: BTreeMap<String, UsageFigures>,
+    /// The keys without a further separator.
+    pub direct: UsageFigures,
+    /// The keys of the prefixes that were folded.
+    pub other: UsageFigures,
+    /// The largest keys that exist, the largest first.
+    pub largest: Vec<KeySize>,
+}
+
+impl UsageTally {
+    /// Adds a key that starts with `prefix`.
+    pub fn add_key(&mut self, prefix: &str, key: &Key, figures: UsageFigures) {
+        let key = key.as_str();
+        self.total.add(figures);
+        match next_level(prefix, key) {
+            None => self.direct.add(figures),
+            Some(level) => match self.prefixes.get_mut(level) {
+                Some(known) => known.add(figures),
+                None => drop(self.prefixes.insert(level.to_owned(), figures)),
+            },
+        }
+        if figures.keys > 0 {
+            self.rank(key, figures.bytes);
+        }
+    }
+
+    /// Adds the tally of other slots.
+    pub fn merge(&mut self, other: Self) {
+        self.total.add(other.total);
+        self.direct.add(other.direct);
+        self.other.add(other.other);
+        for (prefix, figures) in other.prefixes {
+            self.prefixes.entry(prefix).or_default().add(figures);
+        }
+        for size in other.largest {
+            self.rank(&size.key, size.bytes);
+        }
+        while self.prefixes.len() > PREFIXES_MAX
+            || self.prefixes.keys().map(String::len).sum::<usize>() > NAMES_MAX_BYTES
+        {
+            self.keep_largest(self.prefixes.len() / 2);
+        }
+    }
+
+    /// Folds all but `count` prefixes into `other`.
+    pub fn keep_largest(&mut self, count: usize) {
+        let mut ranked = by_size(std::mem::take(&mut self.prefixes));
+        for (_, figures) in ranked.drain(count.min(ranked.len())..) {
+            self.other.add(figures);
+        }
+        self.prefixes = ranked.into_iter().collect();
+    }
+
+    fn rank(&mut self, key: &str, bytes: u64) {
+        let place = self
+            .largest
+            .partition_point(|it| (Reverse(it.bytes), it.key.as_str()) < (Reverse(bytes), key));
+        if place < LARGEST_KEYS {
+            self.largest.insert(
+                place,
+                KeySize {
+                    key: key.to_owned(),
+                    bytes,
+                },
+            );
+            self.largest.truncate(LARGEST_KEYS);
+        }
+    }
+}
+
+fn by_size(prefixes: BTreeMap<String, UsageFigures>) -> Vec<(String, UsageFigures)> {
+    let mut ranked = Vec::from_iter(prefixes);
+    ranked.sort_by_key(|(_, figures)| Reverse(figures.bytes));
+    ranked
+}
+
+/// Separators right after `prefix` end no level, so `app` and `app/` lead to the same ones.
+fn next_level<'a>(prefix: &str, key: &'a str) -> Option<&'a str> {
+    let rest = key.strip_prefix(prefix)?.trim_start_matches(SEPARATORS);
+    Some(&key[..=key.len() - rest.len() + rest.find(SEPARATORS)?])
+}
+
+/// The JSON form of a [`UsageTally`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct UsageReport {
+    pub(crate) total: UsageFigures,
+    /// The largest first.
+    pub(crate) prefixes: Vec<PrefixUsage>,
+    pub(crate) direct: UsageFigures,
+    pub(crate) other: UsageFigures,
+    pub(crate) largest_keys: Vec<KeySize>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PrefixUsage {
+    pub(crate) prefix: String,
+    #[serde(flatten)]
+    pub(crate) figures: UsageFigures,
+}
+
+impl UsageReport {
+    /// The number of equal parts in which a client can request the usage, to show progress.
+    pub(crate) const PARTS: u16 = 32;
+}
+
+impl From<UsageTally> for UsageReport {
+    fn from(tally: UsageTally) -> Self {
+        let ranked = by_size(tally.prefixes).into_iter();
+        Self {
+            total: tally.total,
+            prefixes: ranked
+                .map(|(prefix, figures)| PrefixUsage { prefix, figures })
+                .collect(),
+            direct: tally.direct,
+            other: tally.other,
+            largest_keys: tally.largest,
+        }
+    }
+}
+
+impl From<UsageReport> for UsageTally {
+    fn from(report: UsageReport) -> Self {
+        Self {
+            total: report.total,
+            prefixes: report
+                .prefixes
+                .into_iter()
+                .map(|it| (it.prefix, it.figures))
+                .collect(),
+            direct: report.direct,
+            other: report.other,
+            largest: report.largest_keys,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_level_ends_at_the_next_separator_after_a_name() {
+        for (prefix, key, level) in [
+            ("", "a/b:c", Some("a/")),
+            ("a", "a/é:c", Some("a/é:")),
+            ("a/", "a/:1:c", Some("a/:1:")),
+            ("a", "ab/", Some("ab/")),
+            ("a/", "a/b", None),
+            ("a", "a", None),
+        ] {
+            assert_eq!(next_level(prefix, key), level);
+        }
+    }
+
+    #[test]
+    fn endless_prefixes_are_folded_without_losing_bytes_or_the_large_ones() {
+        let mut all = UsageTally::default();
+        for slot in 0..50 {
+            let mut part = UsageTally::default();
+            for number in 0..200 {
+                let key = if number < 5 {
+                    format!("big/{slot}-{number}")
+                } else {
+                    format!("{slot}-{number}:name")
+                };
+                let figures = UsageFigures {
+                    keys: 1,
+                    bytes: 10,
+                    ..UsageFigures::default()
+                };
+                part.add_key("", &Key::new(&key).unwrap(), figures);
+            }
+            all.merge(part);
+        }
+        assert!(all.prefixes.len() <= PREFIXES_MAX && all.largest.len() == LARGEST_KEYS);
+        all.keep_largest(1);
+        assert_eq!(
+            [all.prefixes["big/"].bytes, all.other.bytes, all.total.bytes],
+            [2_500, 97_500, 100_000]
+        );
+    }
+}

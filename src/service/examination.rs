@@ -1,0 +1,103 @@
+//! Asks one owner of each shard how keys are stored (ADR 43).
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::error::ServiceError;
+use super::forward::{Deadline, into_error};
+use super::router::Router;
+use super::scatter;
+use super::snapshot::RequestContext;
+use super::waiver::waiver;
+use crate::core::id::Key;
+use crate::core::id::writer::ShardRange;
+use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::snapshot::Snapshot;
+use crate::core::store::{Examination, Examined, PatchedForm};
+use crate::core::usage::UsageTally;
+use crate::core::wire::forward::{ExamineRequest, ForwardResponse, ForwardedOperation, Wait};
+
+/// Tallies the keys with `prefix` in these slots. The result is no snapshot.
+///
+/// # Errors
+/// The error of the first shard that fails.
+pub async fn usage(
+    router: &Router,
+    prefix: &str,
+    slots: Range<Slot>,
+) -> Result<UsageTally, ServiceError> {
+    let of_shard = async |range: ShardRange| {
+        let mut tally = UsageTally::default();
+        let mut left = slots.clone();
+        while left.clone().any(|slot| range.contains(slot)) {
+            let question = Examination::Usage(prefix.into(), left.clone());
+            match ask(router, range, question, &RequestContext::default()).await? {
+                Examined::Usage(part, next) if next > left.start => {
+                    tally.merge(*part);
+                    left.start = next;
+                }
+                _ => return Err(ServiceError::NoOwnerAvailable),
+            }
+        }
+        Ok(tally)
+    };
+    let mut all = UsageTally::default();
+    for tally in scatter::for_all_shards(router.handle(), of_shard).await? {
+        all.merge(tally);
+    }
+    Ok(all)
+}
+
+/// Returns the forms of the patched keys of `snapshot`, in that state or a newer one. `context` is
+/// that of the snapshot's request.
+///
+/// # Errors
+/// The error of the first shard that fails.
+pub async fn forms(
+    router: &Router,
+    snapshot: &Snapshot,
+    mut context: RequestContext,
+) -> Result<BTreeMap<Key, PatchedForm>, ServiceError> {
+    context.metadata = snapshot.metadata.clone();
+    if context.waiver.is_some() {
+        waiver(router.handle(), &context.metadata)
+            .await?
+            .lower(&mut context.metadata);
+    }
+    let of_shard = async |range: ShardRange| {
+        let with_cells = snapshot.entries.iter().filter(|it| it.merged.is_some());
+        let keys: Vec<Key> = with_cells
+            .map(|it| it.key.clone())
+            .filter(|key| range.contains(slot_of(key)))
+            .collect();
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        match ask(router, range, Examination::Forms(keys), &context).await? {
+            Examined::Forms(forms) => Ok(forms),
+            Examined::Usage(..) => Err(ServiceError::NoOwnerAvailable),
+        }
+    };
+    let shards = scatter::for_all_shards(router.handle(), of_shard).await?;
+    Ok(shards.into_iter().flatten().collect())
+}
+
+async fn ask(
+    router: &Router,
+    shard_range: ShardRange,
+    examination: Examination,
+    context: &RequestContext,
+) -> Result<Examined, ServiceError> {
+    let metadata = context.metadata.clone();
+    let operation = ForwardedOperation::Examine(ExamineRequest {
+        shard_range,
+        examination,
+        metadata,
+        wait: None,
+    });
+    let deadline = Deadline::granted(context.wait_ms.map(Wait::Stated), router.handle());
+    match scatter::at_one_owner(router.handle(), &router.forwarder, &operation, deadline).await? {
+        ForwardResponse::Examined(answer) => Ok(answer),
+        other => Err(into_error(other)),
+    }
+}

@@ -1,0 +1,76 @@
+//! A directory of regular exports, which keeps the newest few.
+//!
+//! An export with warnings, as during a partition, is marked as partial. The newest other export
+//! stays beyond the count, so a long outage cannot displace the last one that has every region.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use time::UtcDateTime;
+
+/// The start of each name, with 0 for any digit. Names sort by their time.
+const STEM_FORM: &str = "causet-0000-00-00T00-00-00.000Z";
+const WHOLE: &str = ".jsonl";
+const PARTIAL: &str = "-partial.jsonl";
+
+/// The place of one new export in its directory.
+#[derive(Debug)]
+pub(crate) struct Archive {
+    directory: PathBuf,
+    stem: String,
+}
+
+impl Archive {
+    /// Creates `directory` if it is missing.
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
+        fs::create_dir_all(directory)?;
+        let now = UtcDateTime::now();
+        let (hour, minute, second, ms) = now.as_hms_milli();
+        let stem = format!(
+            "causet-{}T{hour:02}-{minute:02}-{second:02}.{ms:03}Z",
+            now.date()
+        );
+        Ok(Self {
+            directory: directory.to_owned(),
+            stem,
+        })
+    }
+
+    /// Returns the path to write to. The export counts as partial until it is [filed](Self::file).
+    pub(crate) fn draft(&self) -> PathBuf {
+        self.path(PARTIAL)
+    }
+
+    fn path(&self, suffix: &str) -> PathBuf {
+        self.directory.join(format!("{}{suffix}", self.stem))
+    }
+
+    /// Names the finished export, deletes older ones until `count` are left, and returns its path.
+    pub(crate) fn file(&self, is_partial: bool, count: usize) -> io::Result<PathBuf> {
+        let path = self.path(if is_partial { PARTIAL } else { WHOLE });
+        fs::rename(self.draft(), &path)?;
+        let mut others = Vec::new();
+        for entry in fs::read_dir(&self.directory)? {
+            let name = entry?.file_name().into_string().ok();
+            others.extend(name.filter(|it| is_export(it) && !it.starts_with(&self.stem)));
+        }
+        others.sort_unstable();
+        let last_whole = others
+            .iter()
+            .rfind(|it| is_partial && !it.ends_with(PARTIAL));
+        for name in others
+            .iter()
+            .rev()
+            .skip(count - 1)
+            .filter(|it| Some(*it) != last_whole)
+        {
+            fs::remove_file(self.directory.join(name))?;
+        }
+        Ok(path)
+    }
+}
+
+fn is_export(name: &str) -> bool {
+    let form = name.replace(|it: char| it.is_ascii_digit(), "0");
+    matches!(form.strip_prefix(STEM_FORM), Some(WHOLE | PARTIAL))
+}

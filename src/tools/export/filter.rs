@@ -1,0 +1,49 @@
+//! Leaves out the key lines that are outside an export's scope.
+
+use std::collections::BTreeSet;
+
+use crate::tools::export_format::ExportScope;
+
+pub(super) struct LineFilter<'a> {
+    scope: &'a ExportScope,
+    /// The prefixes that no key has had so far. They may be misspelt.
+    pub(super) unused: BTreeSet<&'a String>,
+}
+
+impl<'a> LineFilter<'a> {
+    pub(super) fn new(scope: &'a ExportScope) -> Self {
+        Self {
+            scope,
+            unused: scope.prefixes.iter().chain(&scope.excluded).collect(),
+        }
+    }
+
+    /// Removes lines from `lines`, and returns their number.
+    pub(super) fn apply(&mut self, lines: &mut Vec<u8>) -> u64 {
+        if *self.scope == ExportScope::default() {
+            return 0;
+        }
+        let all = lines.split_inclusive(|byte| *byte == b'\n');
+        let (kept, dropped): (Vec<_>, Vec<_>) =
+            all.partition(|line| key_of(line).is_none_or(|key| self.keeps(&key)));
+        let count = dropped.len() as u64;
+        *lines = kept.concat();
+        count
+    }
+
+    fn keeps(&mut self, key: &str) -> bool {
+        let ExportScope { prefixes, excluded } = self.scope;
+        self.unused.retain(|prefix| !key.starts_with(*prefix));
+        let is_under = |prefixes: &[String]| prefixes.iter().any(|it| key.starts_with(it));
+        (prefixes.is_empty() || is_under(prefixes)) && !is_under(excluded)
+    }
+}
+
+/// Every release sends the key first, so the value need not be parsed.
+fn key_of(line: &[u8]) -> Option<String> {
+    let rest = line.strip_prefix(br#"{"key":"#)?;
+    serde_json::Deserializer::from_slice(rest)
+        .into_iter()
+        .next()?
+        .ok()
+}

@@ -1,0 +1,299 @@
+//! Examines the keys that an import has not overwritten, and restores the parts that they have lost.
+
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+use tokio::time::{Instant, sleep};
+
+use super::entry::{ImportEntry, ImportRefusal};
+use super::gaps::{Gap, ReportedForm};
+use super::pending::remaining_s;
+use super::put::{Destination, RETRY_INTERVAL, RETRY_TIMEOUT};
+use super::records::Place;
+use super::report::ImportOutcome;
+use super::restore::{BATCH_BYTES, send_patches};
+use crate::core::write::patch::PARTS_MAX;
+use crate::tools::admin::{KeyRequest, RequestError};
+
+const TOUCH_LEVEL: u64 = 3;
+
+/// The treatment of existing keys under `--missing` or `--merge`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct KeptKeys {
+    /// A key that was created up to this Unix time has not been lost since the export.
+    pub(super) exported_ms: u64,
+    /// False if the keys that lack parts are only named.
+    pub(super) merges: bool,
+    pub(super) is_dry_run: bool,
+}
+
+#[derive(Deserialize)]
+struct BatchRead {
+    results: Vec<StoredKey>,
+    #[serde(rename = "causal-metadata")]
+    metadata: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+struct StoredKey {
+    value: Option<Box<RawValue>>,
+    ttl: Option<f64>,
+    version: Box<RawValue>,
+    patched: Option<ReportedForm>,
+}
+
+enum ReadFailure {
+    TooLarge,
+    Other(String),
+}
+
+impl KeptKeys {
+    /// Returns the outcomes of entries whose keys exist. `metadata` covers the states that have
+    /// shown that.
+    pub(super) async fn examine(
+        self,
+        at: &Destination,
+        entries: &[(Place, ImportEntry)],
+        metadata: &str,
+    ) -> Vec<(Place, ImportOutcome)> {
+        let mut outcomes = Vec::new();
+        let mut groups = vec![entries];
+        while let Some(group) = groups.pop().filter(|it| !it.is_empty()) {
+            let keys: Vec<&str> = group.iter().map(|(_, it)| it.key.as_str()).collect();
+            match self.read(at, &keys, metadata).await {
+                Ok(read) => {
+                    for ((place, entry), stored) in group.iter().zip(read.results) {
+                        outcomes.push((
+                            *place,
+                            self.settle(at, entry, stored, read.metadata.get()).await,
+                        ));
+                    }
+                }
+                Err(ReadFailure::TooLarge) if group.len() > 1 => {
+                    groups.extend(group.chunks(group.len() / 2).rev());
+                }
+                Err(failure) => {
+                    let reason = failure.into_text();
+                    outcomes.extend(
+                        group
+                            .iter()
+                            .map(|(place, entry)| (*place, self.unexamined(entry, &reason))),
+                    );
+                }
+            }
+        }
+        outcomes
+    }
+
+    fn unexamined(self, entry: &ImportEntry, reason: &str) -> ImportOutcome {
+        if self.merges {
+            return refusal(
+                entry,
+                format!("it exists, and cannot be compared: {reason}"),
+            );
+        }
+        ImportOutcome::KeptUnexamined(reason.to_owned())
+    }
+
+    fn gap(self, entry: &ImportEntry, stored: &StoredKey) -> Option<Gap> {
+        let form = stored
+            .patched
+            .as_ref()
+            .filter(|it| it.created_ms > Some(self.exported_ms))?;
+        let lacks_deadline = !form.touched && remaining_s(entry).is_some() != stored.ttl.is_some();
+        Gap::between(entry, stored.value.as_ref()?.get(), form)
+            .or(lacks_deadline.then_some(Gap::Deadline))
+    }
+
+    async fn settle(
+        self,
+        at: &Destination,
+        entry: &ImportEntry,
+        stored: StoredKey,
+        metadata: &str,
+    ) -> ImportOutcome {
+        let result = match self.gap(entry, &stored) {
+            None => return ImportOutcome::Kept,
+            Some(gap) if !self.merges => {
+                return ImportOutcome::KeptIncomplete(entry.key.clone(), gap.description());
+            }
+            Some(Gap::Unfillable(parts)) => Err(unfillable(parts)),
+            Some(_) if self.is_dry_run => Ok(()),
+            Some(_) => self.merge(at, entry, stored, metadata.to_owned()).await,
+        };
+        result.map_or_else(|reason| refusal(entry, reason), |()| ImportOutcome::Merged)
+    }
+
+    /// Adds parts until the key has no gap. A field must not replace a client's newer one, so its
+    /// patch is conditional. Members and increments commute with those of clients.
+    async fn merge(
+        self,
+        at: &Destination,
+        entry: &ImportEntry,
+        mut stored: StoredKey,
+        mut metadata: String,
+    ) -> Result<(), String> {
+        let mut expire = lost_deadline(at, entry, &stored).await;
+        let mut bytes_max = BATCH_BYTES;
+        let mut progressed_at = Instant::now();
+        while let Some(gap) = self.gap(entry, &stored) {
+            let (patch, condition) = match (&gap, &expire) {
+                (Gap::Unfillable(parts), _) => return Err(unfillable(parts)),
+                (_, Some(expire)) => (format!(r#""expire":{expire}"#), None),
+                (Gap::Deadline, None) => {
+                    return Err("its earlier lifetime needs level 3".to_owned());
+                }
+                (Gap::Fields(fields), _) => (
+                    format!(r#""fields":{{{}}}"#, first_of(fields, bytes_max)),
+                    Some(stored.version.get()),
+                ),
+                (Gap::Members(members), _) => {
+                    (format!(r#""add":[{}]"#, first_of(members, bytes_max)), None)
+                }
+                (Gap::Increments(patches), _) => {
+                    // The last one marks the counter as restored.
+                    let (named, last) = patches.split_at(patches.len() - 1);
+                    send_patches(at, entry, named, &metadata).await?;
+                    return send_patches(at, entry, last, &metadata).await;
+                }
+            };
+            let request = KeyRequest {
+                patch: Some(&patch),
+                if_unchanged: condition,
+                metadata: Some(&metadata),
+                ..KeyRequest::new(Method::PATCH, &entry.key)
+            };
+            let response = at
+                .client
+                .send_key_request(&at.node, &request)
+                .await
+                .map_err(|error| error.to_string())?;
+            let has_time = progressed_at.elapsed() <= RETRY_TIMEOUT;
+            match response.http.status {
+                200 | 201 | 404 => {
+                    expire = None;
+                    progressed_at = Instant::now();
+                }
+                409 if has_time => {}
+                413 if bytes_max > 1 => bytes_max /= 2,
+                503 if has_time => sleep(RETRY_INTERVAL).await,
+                _ => {
+                    return Err(format!(
+                        "it still lacks {}: {}",
+                        gap.description(),
+                        response.http.summary()
+                    ));
+                }
+            }
+            let read = self
+                .read(
+                    at,
+                    &[&entry.key],
+                    response.metadata.as_ref().unwrap_or(&metadata),
+                )
+                .await;
+            let mut read = read.map_err(ReadFailure::into_text)?;
+            stored = read.results.swap_remove(0);
+            read.metadata.get().clone_into(&mut metadata);
+        }
+        Ok(())
+    }
+
+    /// Returns one result for each key. Only a merge waits for a cluster that cannot answer yet.
+    async fn read(
+        self,
+        at: &Destination,
+        keys: &[&str],
+        metadata: &str,
+    ) -> Result<BatchRead, ReadFailure> {
+        let body = format!(
+            r#"{{"keys":{},"patched":true,"causal-metadata":{metadata}}}"#,
+            json!(keys)
+        );
+        let start = Instant::now();
+        loop {
+            let reason = match at
+                .client
+                .send_batch(&at.node, "/batch/get", body.clone(), None)
+                .await
+            {
+                Err(RequestError::Denied(_)) => {
+                    return Err(ReadFailure::Other(
+                        "the token lacks a read grant".to_owned(),
+                    ));
+                }
+                Err(error) => error.to_string(),
+                Ok(response) => match (
+                    response.status,
+                    serde_json::from_str::<BatchRead>(&response.body),
+                ) {
+                    (200, Ok(read)) if read.results.len() == keys.len() => return Ok(read),
+                    (413, _) => return Err(ReadFailure::TooLarge),
+                    (400 | 404, _) => {
+                        return Err(ReadFailure::Other(
+                            "the node is older than 0.4.0".to_owned(),
+                        ));
+                    }
+                    _ => response.summary(),
+                },
+            };
+            if !self.merges || start.elapsed() > RETRY_TIMEOUT {
+                return Err(ReadFailure::Other(reason));
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+impl ReadFailure {
+    fn into_text(self) -> String {
+        match self {
+            Self::TooLarge => "the value exceeds --body-max-bytes".to_owned(),
+            Self::Other(reason) => reason,
+        }
+    }
+}
+
+/// Returns the `expire` that gives the key the entry's deadline. An import does not raise the
+/// level for it. The key does not tell whether its patch had `ttl` or `expire`, so a later
+/// deadline stays.
+async fn lost_deadline(
+    at: &Destination,
+    entry: &ImportEntry,
+    stored: &StoredKey,
+) -> Option<String> {
+    let seconds = remaining_s(entry).map(|it| it.max(0.001));
+    let is_lost = !stored.patched.as_ref()?.touched
+        && stored
+            .ttl
+            .map_or(seconds.is_some(), |own| seconds.is_none_or(|it| own < it));
+    let is_possible = is_lost
+        && !at
+            .client
+            .level(&at.node)
+            .await
+            .is_ok_and(|level| level < TOUCH_LEVEL);
+    is_possible.then(|| json!(seconds).to_string())
+}
+
+/// Joins the first parts that fit into one patch, and at least one.
+fn first_of(parts: &[String], bytes_max: usize) -> String {
+    let mut bytes = 0;
+    let fitting = parts.iter().take(PARTS_MAX).take_while(|part| {
+        bytes += part.len();
+        bytes <= bytes_max
+    });
+    parts[..fitting.count().max(1)].join(",")
+}
+
+fn unfillable(parts: &str) -> String {
+    format!("it lacks {parts}; no patch can restore that")
+}
+
+fn refusal(entry: &ImportEntry, reason: String) -> ImportOutcome {
+    ImportOutcome::Refused(ImportRefusal {
+        key: Some(entry.key.clone()),
+        reason,
+    })
+}
