@@ -8,7 +8,7 @@
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
-  memory      memory of one server for a session with a TTL, a touched one, and a member of a set
+  memory      memory of one server for a session with a TTL, a touched one, a member of a set, and a page
   small-keys  memory of one server for a counter, a small object or set, and a saved session
   pauses      the longest pause during background work on three million keys; one run
   eviction    hit rate of a cache with room for a fifth of the keys, beside Redis' allkeys-lru
@@ -21,7 +21,7 @@ minutes after the build, and needs Linux and a quiet machine. Peers that are not
 
 New results replace those of the same sections in target/benchmark/results.json. The script then rewrites
 the sections of docs/reference/performance.md that this file has, and leaves the others as they are. The
-chart needs `costs`, and the headline in README.md needs `costs` and `scale-out`.
+chart needs `costs`, and each summary, such as the headline in README.md, needs all sections that it draws on.
 """
 
 # mypy: allow-untyped-calls
@@ -58,6 +58,7 @@ from . import (
 )
 from .plan import Plan, progress
 from .results import SECTIONS, Results, Section
+from .summaries import HEADLINE_SECTIONS
 
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
@@ -139,8 +140,8 @@ def benchmark() -> None:
     saved = results.read(file) if options.render else measure(options, file)
     if absent := [section for section in SECTIONS if section not in saved]:
         progress(f"the page keeps its figures for these sections: {' '.join(absent)}")
-    if len(saved.keys() & page.HEADLINE_SECTIONS) == 1:
-        progress(f"the headline in the README is out of date until both are measured: {' '.join(sorted(page.HEADLINE_SECTIONS))}")
+    if set() < saved.keys() & HEADLINE_SECTIONS < HEADLINE_SECTIONS:
+        progress(f"the headline in the README is out of date until all these are measured: {' '.join(sorted(HEADLINE_SECTIONS))}")
     for path in page.write(saved, REPOSITORY, options.output or REPOSITORY):
         progress(f"wrote {path}")
 

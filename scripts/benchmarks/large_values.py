@@ -14,10 +14,10 @@ from local_cluster import REPOSITORY, Cluster, Violation
 from . import subjects
 from .plan import Plan, turns
 from .processes import Servers
-from .results import Run, Section, record
+from .results import PAGE_TRAFFIC, SESSION_TRAFFIC, Run, Section, record
 from .sockets import connect, exchange, request
 
-CPU, TRAFFIC = "CPU for a PUT of JSON records", "traffic of a page, for each replica"
+CPU = "CPU for a PUT of JSON records"
 BYTES, ROUNDS, WRITES = 100_000, 4, 1_000
 SETTLE_SECONDS = 0.3
 
@@ -67,11 +67,11 @@ def received_bytes(pids: list[int]) -> int:
     return sum(int(count) for pid, count in re.findall(r"pid=(\d+),.*bytes_received:(\d+)", sockets) if int(pid) in pids)
 
 
-def traffic_percent(api: str, servers: Servers) -> float:
-    replicas, count = servers.pids[1:], WRITES // 10
+def traffic_bytes(api: str, servers: Servers, value: bytes, count: int) -> float:
+    replicas = servers.pids[1:]
     before = received_bytes(replicas)
-    write(api, servers.addresses[0], page(), count)
-    return 100 * (received_bytes(replicas) - before) / len(replicas) / count / BYTES
+    write(api, servers.addresses[0], value, count)
+    return (received_bytes(replicas) - before) / len(replicas) / count
 
 
 def measure(plan: Plan) -> Section:
@@ -89,7 +89,9 @@ def measure(plan: Plan) -> Section:
                 before = servers.cpu_seconds()
                 write(it.api, servers.addresses[0], records(), count)
                 record(run, it.name, CPU, 1e6 * (servers.cpu_seconds() - before) / count)
-                record(run, it.name, TRAFFIC, traffic_percent(it.api, zones if it.api == "causet" else servers))
+                far = zones if it.api == "causet" else servers
+                record(run, it.name, PAGE_TRAFFIC, 100 * traffic_bytes(it.api, far, page(), WRITES // 10) / BYTES)
+                record(run, it.name, SESSION_TRAFFIC, traffic_bytes(it.api, far, json.dumps("x" * 228).encode(), WRITES))
         return run
 
-    return plan.until_agreed({CPU: "µs", TRAFFIC: "% of its size"}, measure_pass)
+    return plan.until_agreed({CPU: "µs", PAGE_TRAFFIC: "% of its size", SESSION_TRAFFIC: "bytes"}, measure_pass)

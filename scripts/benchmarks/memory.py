@@ -15,9 +15,10 @@ from .footprint import SETTLE_SECONDS
 from .load import chunks, write_batches
 from .plan import Plan
 from .processes import free_addresses, resident_bytes
-from .results import Run, Section, record
+from .results import CACHED_PAGE, SESSION, Run, Section, record
 
-SESSION, TOUCHED, MEMBER = "a session", "a touched session", "a member of a set"
+PAGES, PAGE = 20_000, "x" * 10_000
+TOUCHED, MEMBER = "a touched session", "a member of a set"
 SESSIONS, TTL_SECONDS = 500_000, 3_600
 SETS, MEMBERS, MEMBERS_IN_ADD = 100, 9_000, 900
 
@@ -70,6 +71,10 @@ def measure(plan: Plan) -> Section:
     }
     batches[TOUCHED] = [*batches[SESSION], *chunks([json.dumps({"key": key, "expire": TTL_SECONDS}) for key in keys])]
     commands[TOUCHED] = [*commands[SESSION], *(f"EXPIRE {key} {TTL_SECONDS}" for key in keys)]
+    pages = keys[: int(PAGES * plan.scale)]
+    counts[CACHED_PAGE] = len(pages)
+    batches[CACHED_PAGE] = list(chunks([json.dumps({"key": key, "value": PAGE, "ttl": TTL_SECONDS}) for key in pages], 20))
+    commands[CACHED_PAGE] = [f"SET {key} {PAGE} EX {TTL_SECONDS}" for key in pages]
     has_redis = plan.has_redis()
 
     def measure_pass() -> Run:

@@ -5,7 +5,7 @@ import re
 import statistics
 from pathlib import Path
 
-from . import charts, figures
+from . import charts, figures, summaries
 from .markdown import (
     blocks,
     find_block,
@@ -15,19 +15,9 @@ from .markdown import (
     replace_block,
     table,
 )
-from .results import (
-    CAUSET,
-    PUT_64,
-    PUT_RATE,
-    SECTIONS,
-    SHARDED,
-    WEBDIS,
-    Results,
-    Section,
-)
+from .results import SECTIONS, Results, Section
 
 PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
-HEADLINE_SECTIONS = {"costs", "scale-out"}
 
 
 def maxima_table(section: Section) -> str:
@@ -53,28 +43,13 @@ def section_text(section: Section) -> str:
     unit, *others = run
     rows = [[unit, *(f"{number(statistics.median(run[unit][it]))} {units[it]}".strip() for it in units)]]
     rows += [[name, *(f"× {figures.ratio(run, name, it):.2f}" for it in units)] for name in others]
-    rounds = max(map(len, run[unit].values()))
-    agreement = f"The two runs have {rounds} rounds together, and their ratios differ by at most {100 * figures.disagreement(section):.0f} %."
-    return blocks(table(["", *units], rows), paragraph(" ".join([agreement, *notes])))
+    return blocks(table(["", *units], rows), paragraph(" ".join(notes)))
 
 
 def chart(costs: Section) -> charts.Chart:
     panels = {load: {name: figures.spread(costs, name, load) for name in costs["runs"][0]} for load in costs["units"]}
     note = "Summed over all server processes, with all load at one of them. Lines span the two runs. Each panel has its own scale."
     return charts.Chart("CPU time for a request, relative to three replicas of causet in memory (less is better)", note, panels)
-
-
-def headline(results: Results) -> str:
-    """States only figures, so that the sentence holds whichever subject is ahead."""
-    costs, rates = figures.pooled(results["costs"]), figures.pooled(results["scale-out"])
-    claims = []
-    if WEBDIS in costs:
-        share = 100 / figures.ratio(costs, WEBDIS, PUT_64)
-        claims.append(f"A replicated PUT takes {share:.0f} % of the CPU that it takes in Redis behind an HTTP gateway")
-    if CAUSET in rates:
-        claims.append(f"twelve nodes serve {figures.ratio(rates, SHARDED, PUT_RATE):.1f} times as many PUTs as three")
-    sentence = ", and ".join(claims)
-    return paragraph(f"{sentence[0].upper()}{sentence[1:]}.") if claims else ""
 
 
 def parse_setup(text: str) -> tuple[dict[str, str], dict[str, str]]:
@@ -107,12 +82,16 @@ def render(results: Results, page: str, readme: str) -> dict[str, str]:
     """The new content of each file that `results` affect, by its path in the repository."""
     for name, section in results.items():
         page = replace_block(page, name, section_text(section))
+    if results.keys() >= summaries.SIZING_SECTIONS:
+        page = replace_block(page, "sizing", summaries.sizing(results))
+    if results.keys() >= set(SECTIONS):
+        page = replace_block(page, "noise", summaries.noise(results))
     files = {PAGE: replace_block(page, "setup", setup_text(results, find_block(page, "setup")[1]))}
     if "costs" in results:
         drawn = chart(results["costs"])
         files[CHART] = charts.draw(drawn)
-        if results.keys() >= HEADLINE_SECTIONS:
-            files[README] = replace_block(readme, "headline", blocks(headline(results), f"![{drawn.title}]({CHART})"))
+        if results.keys() >= summaries.HEADLINE_SECTIONS:
+            files[README] = replace_block(readme, "headline", blocks(summaries.headline(results), f"![{drawn.title}]({CHART})"))
     return files
 
 

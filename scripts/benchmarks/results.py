@@ -4,13 +4,17 @@ import json
 from pathlib import Path
 from typing import TypedDict, cast
 
-# The subjects that the headline refers to.
+# The subjects and columns that the summaries refer to.
 CAUSET = "causet, 3 replicas"
 SHARDED = "causet, 12 nodes in 4 shards"
+REDIS = "Redis, own protocol"
 WEBDIS = "Redis + webdis"
 
 GET_64, PUT_64, PUT_1 = "GET, 64 connections", "PUT, 64 connections", "PUT, 1 connection"
 PUT_RATE = "PUTs a second"
+SESSION, CACHED_PAGE = "a session", "a page of 10 KB"
+COUNTER_WITH_TTL, SAVED_SESSION = "counter with a TTL", "saved session"
+PAGE_TRAFFIC, SESSION_TRAFFIC = "traffic of a page, for each replica", "traffic of a session"
 
 # `run[subject][column]` has one value for each round. The first subject is the unit of all ratios.
 Run = dict[str, dict[str, list[float]]]

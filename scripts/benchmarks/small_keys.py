@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from .load import chunks
 from .memory import TTL_SECONDS, causet_growth, redis_growth, session_keys
 from .plan import Plan
-from .results import Run, Section, record
+from .results import COUNTER_WITH_TTL, SAVED_SESSION, Run, Section, record
 
 KEYS = 300_000
 FIELDS = {f"field{number}": f"value-{number}" for number in range(5)}
@@ -25,11 +25,11 @@ class Shape:
 
 COUNTER = Shape([{"increment": 1, "ttl": TTL_SECONDS}], [f"SET {{}} 1 EX {TTL_SECONDS}"])
 SHAPES = {
-    "counter with a TTL": COUNTER,
+    COUNTER_WITH_TTL: COUNTER,
     "the same, from three nodes": Shape(COUNTER.writes, COUNTER.commands, nodes=3),
     "object of five fields": Shape([{"fields": FIELDS}], ["HSET {} " + " ".join(map(" ".join, FIELDS.items()))]),
     "set of five": Shape([{"add": MEMBERS}], ["SADD {} " + " ".join(MEMBERS)]),
-    "saved session": Shape(
+    SAVED_SESSION: Shape(
         [{"value": {"data": ""}, "ttl": TTL_SECONDS}, {"fields": {"data": SESSION}, "if-exists": True, "expire": TTL_SECONDS}],
         [f"SET {{}} {SESSION} EX {TTL_SECONDS}"],
     ),

@@ -13,7 +13,7 @@ from local_cluster import Cluster, secured
 
 from . import containers, etcd, redis
 from .processes import Servers
-from .results import WEBDIS
+from .results import REDIS, WEBDIS
 
 BUILDS = "The other build", "This build"
 
@@ -74,7 +74,7 @@ def webdis(on_disk: bool = False, gateways: int = 1) -> Subject:
 def plain_redis() -> Subject:
     settings = f"{redis.describe(redis.IN_MEMORY)}. The load comes from `redis-benchmark`"
     start = partial(redis.redis_cluster, redis.IN_MEMORY)
-    return Subject("Redis, own protocol", "redis", start, settings, ("redis-server", "redis-benchmark"))
+    return Subject(REDIS, "redis", start, settings, ("redis-server", "redis-benchmark"))
 
 
 def sharded_redis() -> Subject:

@@ -7,7 +7,7 @@ from collections import Counter
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import figures, page, pauses
+from . import figures, page, pauses, results, summaries
 from .markdown import find_block, replace_block
 from .plan import Plan
 from .results import (
@@ -24,6 +24,10 @@ from .results import (
 )
 
 PAGE = (Path(__file__).parents[2] / page.PAGE).read_text(encoding="utf-8")
+SUMMARIZED = (
+    "GET", "SET", results.GET_64, results.SESSION, results.SAVED_SESSION, results.COUNTER_WITH_TTL, results.CACHED_PAGE,
+    results.PAGE_TRAFFIC, results.SESSION_TRAFFIC,
+)
 README = "before\n<!-- benchmark: headline -->\nstale\n<!-- /benchmark -->\nafter\n"
 
 
@@ -33,8 +37,8 @@ def setup(missing: dict[str, str]) -> Setup:
 
 def invented(redis: float | None) -> Results:
     """Results in which each figure of Redis is `redis` times that of three replicas, and that of twelve nodes 3 times."""
-    factors = {CAUSET: 1, SHARDED: 3} | ({WEBDIS: redis} if redis else {})
-    units = {PUT_64: "µs", PUT_RATE: ""}
+    factors = {CAUSET: 1, SHARDED: 3} | ({WEBDIS: redis, results.REDIS: redis} if redis else {})
+    units = {PUT_64: "µs", PUT_RATE: ""} | dict.fromkeys(SUMMARIZED, "")
     run: Run = {name: {column: [10 * it, 20 * it, 30 * it] for column in units} for name, it in factors.items()}
     return dict.fromkeys(SECTIONS, Section(setup=setup({} if redis else {WEBDIS: "no webdis"}), units=units, runs=[run, run]))
 
@@ -50,9 +54,9 @@ def measured(*ratios: float) -> Section:
 class PageTest(unittest.TestCase):
     def test_a_loss_is_reported(self) -> None:
         files = page.render(invented(0.5), PAGE, README)
-        self.assertIn("| causet, 3 replicas | 20.0 µs | 20.0 |\n", files[page.PAGE])
-        self.assertIn("| Redis + webdis | × 0.50 | × 0.50 |\n", files[page.PAGE])
-        self.assertIn("takes 200 % of the CPU", files[page.README])
+        self.assertIn("| causet, 3 replicas | 20.0 µs | 20.0 |", files[page.PAGE])
+        self.assertIn("| Redis + webdis | × 0.50 | × 0.50 |", files[page.PAGE])
+        self.assertIn("takes 2.0 times the CPU of Redis", files[page.README])
 
     def test_a_missing_peer_is_named_and_decides_nothing(self) -> None:
         files = page.render(invented(None), PAGE, README)
@@ -104,7 +108,7 @@ class PageTest(unittest.TestCase):
         self.assertEqual([run[WEBDIS][PUT_64] for run in section["runs"]], [[2, 3], [3, 2]])
 
     def test_the_page_says_how_far_runs_differ_that_never_agree(self) -> None:
-        self.assertIn("differ by at most 50 %", page.section_text(measured(2, 3, 2, 3)))
+        self.assertIn("differ by up to 50 %", summaries.noise({"costs": measured(2, 3, 2, 3)}))
 
     def test_bars_are_proportional(self) -> None:
         chart = ElementTree.fromstring(page.render(invented(2), PAGE, README)[page.CHART])
