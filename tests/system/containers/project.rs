@@ -14,6 +14,7 @@ pub(super) struct Project {
 }
 
 /// Returns the variables of the Compose file that follow the line `heading`, as `--env` flags.
+/// Those that come from the shell stay unset.
 fn variables_below(heading: &str) -> Vec<String> {
     let (_, rest) = COMPOSE_FILE.split_once(heading).unwrap();
     let pairs = rest
@@ -21,6 +22,7 @@ fn variables_below(heading: &str) -> Vec<String> {
         .skip(1)
         .map_while(|line| line.trim().split_once(": "));
     pairs
+        .filter(|(_, value)| !value.starts_with("${"))
         .map(|(name, value)| format!("--env={name}={value}"))
         .collect()
 }
