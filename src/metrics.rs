@@ -558,8 +558,8 @@ mod tests {
     }
 
     #[test]
-    fn every_counter_starts_at_zero_unless_the_links_or_the_http_server_create_it() {
-        let elsewhere = "http_requests handshakes_failed pushes link_breaks outbox_overflows";
+    fn every_counter_starts_at_zero_unless_the_links_or_the_servers_create_it() {
+        let elsewhere = "http_requests handshakes_failed pushes link_breaks outbox_overflows redis";
         let text = Metrics::new().to_text();
         for (_, name, _) in FAMILIES.iter().filter(|it| it.0.contains("Counter")) {
             let is_zero = |line: &str| line.starts_with(name) && line.ends_with(" 0");

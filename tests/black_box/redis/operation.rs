@@ -60,6 +60,17 @@ fn a_refused_command_names_its_reason_and_shows_in_status_log_and_metrics() {
             .value(r#"causet_redis_errors_total{code="UNSUPPORTED"}"#),
         Some(12.0)
     );
+    for unused in [
+        r#"commands_total{command="TTL"}"#,
+        r#"errors_total{code="OOM"}"#,
+        r#"skipped_writes_total{cause="lost"}"#,
+    ] {
+        assert_eq!(
+            node.metrics().value(&format!("causet_redis_{unused}")),
+            Some(0.0),
+            "{unused}"
+        );
+    }
     let info = client.call("INFO").to_string();
     assert!(
         info.contains("redis_version:7.0.0\r\n") && info.contains("causet"),
