@@ -20,7 +20,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Finished, Replica, causet, run};
+use crate::support::process::COMMAND_TIMEOUT;
+use crate::support::{Finished, Process, Replica, causet, run};
 
 /// Keys with the JSON text of their values.
 type Contents = BTreeMap<String, String>;
@@ -36,7 +37,8 @@ fn import(replica: &Replica, flags: &[&str], input: impl AsRef<[u8]>) -> Finishe
     let dir = temp_dir();
     let path = path_in(&dir, "input");
     fs::write(&path, input).unwrap();
-    run(command(replica, &[flags, &[&path]].concat()))
+    // The largest inputs take seconds of CPU time, which dozens of other tests compete for.
+    Process::spawn(command(replica, &[flags, &[&path]].concat())).finish_within(3 * COMMAND_TIMEOUT)
 }
 
 /// Runs `command` with a pipe that delivers `input` as its standard input.
