@@ -11,7 +11,7 @@ use super::request::{Request, integer};
 
 const LINE_MAX_BYTES: usize = 64 << 10;
 
-/// Redis takes no longer string, so no client would send one.
+/// The size of the largest string in Redis, which no client exceeds.
 const DECLARED_MAX: usize = 512 << 20;
 
 /// The size of the largest request.
