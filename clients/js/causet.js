@@ -1244,7 +1244,7 @@ class Failures {
   }
 
   /**
-   * A call that can do without a write does not wait again for the nodes that had it.
+   * A call that can skip a write does not wait again for the nodes that had it.
    * @param {Peer} node @param {Peer[]} silent The nodes that have lately not responded.
    */
   mayTry(node, silent) {
@@ -1715,7 +1715,7 @@ const TIMER_SLACK = 0.1;
  * @property {number} deadline The end of the whole call, by `now`.
  * @property {boolean} hasAlternative The call has yet to try another node, and must leave it time.
  * @property {"refuse" | "waive"} [missing] The wish for the case that the node lacks a dependency:
- *   wait only for a write that is on its way, or do without one whose writer is down.
+ *   wait only for a write that is on its way, or skip one whose writer is down.
  * @property {AbortSignal} [signal]
  */
 
@@ -2789,7 +2789,7 @@ class Turnstile {
 // ------------------------------------------------------------------------------------------------
 // src/waiver.js
 //
-// Decides when a call that prefers availability does without a missing write.
+// Decides when a call that prefers availability skips a missing write.
 //
 // The call first tries every node, and waits for the session's `waitForMissing`. A session pays
 // that wait once: after a waiver, it does not wait again for any write that it had seen by then.

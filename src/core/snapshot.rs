@@ -180,7 +180,7 @@ impl SnapshotRead {
         self.waived.missing.merge(&waiver.missing);
     }
 
-    /// Returns the entries that the read has done without.
+    /// Returns the entries that the read has skipped.
     pub fn waived(&self) -> &Dependencies {
         &self.waived.missing
     }
@@ -256,7 +256,7 @@ impl SnapshotRead {
         }
     }
 
-    /// Combines the parts of the first round, for a list that does without a snapshot.
+    /// Combines the parts of the first round, for a list that is no snapshot.
     pub fn finish_early(self) -> Snapshot {
         Snapshot {
             is_consistent: false,

@@ -79,7 +79,7 @@ pub(super) fn push_replicas(body: &mut String, replicas: Option<usize>, wanted: 
     }
 }
 
-/// Appends the members for the client's metadata, and for the writes that it did without.
+/// Appends the members for the client's metadata, and for the writes that it skipped.
 pub(super) fn push_causality(
     body: &mut String,
     metadata: &str,

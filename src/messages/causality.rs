@@ -146,7 +146,7 @@ pub struct ReadCatchUp {
     pub reply: Reply<CatchUpStatus>,
 }
 
-/// Service → `Causality`: asks which dependencies a request with `Prefer: available` does without.
+/// Service → `Causality`: asks which dependencies a request with `Prefer: available` skips.
 #[derive(Debug)]
 pub struct ReadWaiver {
     /// The dependencies that the client sent.

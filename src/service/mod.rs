@@ -14,7 +14,7 @@
 //! | `log_limit`, `identity` | rate-limited warnings; the envelope check on peer messages |
 //! | `last_probe` | the shards that did not answer the last probe |
 //! | `handle` | [`NodeHandle`]: one method for each actor message |
-//! | `waiver` | the dependencies that a request does without |
+//! | `waiver` | the dependencies that a request skips |
 //! | `write_run` | executes writes of a batch on this node |
 //! | `local` | get, put, delete, read a part, count and open a feed on this node |
 //! | `forward` | chooses an owner of a shard, and retries on the others |
@@ -27,7 +27,7 @@
 //! | `status` | this node's report on itself; gathers those of all members |
 //! | `capacity` | refuses a reshard that would fill a store |
 //! | `router` | [`Router`]: local or remote execution |
-//! | [`availability`] | requests that do without the writes of members that are down |
+//! | [`availability`] | requests that skip the writes of members that are down |
 //! | `unconfirmed`, `shared_client` | one causal client for callers that carry no metadata |
 //! | [`examination`] | the usage of all shards, and the forms of patched keys |
 //! | [`catch_up`] | whether this node has caught up since its start |

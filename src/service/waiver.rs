@@ -1,4 +1,4 @@
-//! The dependencies that a request with `Prefer: available` does without (protocol §7).
+//! The dependencies that a request with `Prefer: available` skips (protocol §7).
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;

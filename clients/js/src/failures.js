@@ -53,7 +53,7 @@ export class Failures {
   }
 
   /**
-   * A call that can do without a write does not wait again for the nodes that had it.
+   * A call that can skip a write does not wait again for the nodes that had it.
    * @param {Peer} node @param {Peer[]} silent The nodes that have lately not responded.
    */
   mayTry(node, silent) {

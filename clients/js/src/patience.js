@@ -16,7 +16,7 @@ const TIMER_SLACK = 0.1;
  * @property {number} deadline The end of the whole call, by `now`.
  * @property {boolean} hasAlternative The call has yet to try another node, and must leave it time.
  * @property {"refuse" | "waive"} [missing] The wish for the case that the node lacks a dependency:
- *   wait only for a write that is on its way, or do without one whose writer is down.
+ *   wait only for a write that is on its way, or skip one whose writer is down.
  * @property {AbortSignal} [signal]
  */
 

@@ -1,4 +1,4 @@
-// Decides when a call that prefers availability does without a missing write.
+// Decides when a call that prefers availability skips a missing write.
 //
 // The call first tries every node, and waits for the session's `waitForMissing`. A session pays
 // that wait once: after a waiver, it does not wait again for any write that it had seen by then.

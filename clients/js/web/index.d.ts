@@ -7,9 +7,9 @@ export interface CausalOptions {
   session: Session;
   /** Signs the cookie. Of several secrets the first one signs, and all are accepted. */
   secret: string | readonly string[];
-  /** How long a call waits for a missing write before it does without it. The default is 5. */
+  /** How long a call waits for a missing write before it skips it. The default is 5. */
   wait?: number;
-  /** A call never does without a missing write, and throws `Unsatisfied` at its deadline. */
+  /** A call never skips a missing write, and throws `Unsatisfied` at its deadline. */
   strict?: boolean;
   /** The start of each cookie's name. The default is "causet". */
   cookieName?: string;

@@ -1,4 +1,4 @@
-"""When a request's session does without a missing write."""
+"""When a request's session skips a missing write."""
 
 import contextlib
 import unittest

@@ -217,7 +217,7 @@ impl Error {
     }
 
     /// True if nodes respond, but lack a write that the session depends on. With
-    /// [`Session::prefer_available`](crate::Session::prefer_available), a call does without it.
+    /// [`Session::prefer_available`](crate::Session::prefer_available), a call skips it.
     pub fn is_unsatisfied(&self) -> bool {
         match self {
             Self::NoAnswer { said, .. } => {

@@ -17,7 +17,7 @@ pub(crate) struct Failures<'a> {
     timeouts: usize,
     /// For each node, whether it had lately failed to respond when the call began.
     silent_before: Vec<bool>,
-    /// True if the call may do without a missing write.
+    /// True if the call may skip a missing write.
     may_waive: bool,
 }
 
@@ -121,7 +121,7 @@ impl<'a> Failures<'a> {
         is_left && !self.is_in_doubt() && !self.blames_credentials() && !self.skips(node)
     }
 
-    /// A call that can do without a write does not wait again for the nodes that had it.
+    /// A call that can skip a write does not wait again for the nodes that had it.
     fn skips(&self, node: usize) -> bool {
         let failures = &self.nodes[node];
         let mut all = self.nodes.iter();

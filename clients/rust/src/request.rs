@@ -92,9 +92,9 @@ impl OperationKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IfMissing {
     Wait,
-    /// Wait only for a write that is on its way, since the call can do without others.
+    /// Wait only for a write that is on its way, since the call can skip others.
     Refuse,
-    /// Do without the write if its writer is down.
+    /// Skip the write if its writer is down.
     Waive,
 }
 

@@ -53,7 +53,7 @@ impl Session {
         self
     }
 
-    /// Lets a call do without a write that only a node which is down has, once no node can serve it
+    /// Lets a call skip a write that only a node which is down has, once no node can serve it
     /// otherwise. [`Report::missing`] then says so. Conditional writes and watches still wait.
     /// Unconditional deletes are [forced](Delete::force) by default.
     #[must_use]

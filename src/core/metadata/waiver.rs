@@ -1,4 +1,4 @@
-//! The dependencies that a request with `Prefer: available` does without (protocol §7).
+//! The dependencies that a request with `Prefer: available` skips (protocol §7).
 //!
 //! The request runs with lowered clock entries, so a write that it makes does not depend on the
 //! missing writes. The response's metadata gets the original entries back, so the client's

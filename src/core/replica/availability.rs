@@ -1,4 +1,4 @@
-//! Decides which dependencies a request with `Prefer: available` does without (protocol §7).
+//! Decides which dependencies a request with `Prefer: available` skips (protocol §7).
 //!
 //! Only writes of members that are down are waived, and only if no reachable owner reports them.
 //! The rule covers all shards: a write must not pass a missing dependency on to its readers.

@@ -1,4 +1,4 @@
-//! The dependencies that a request with `Prefer: available` does without.
+//! The dependencies that a request with `Prefer: available` skips.
 
 use std::sync::Arc;
 

@@ -69,7 +69,7 @@ impl Middleware {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Policy {
     Default,
-    /// Does without it at once. Only Django has this policy.
+    /// Skips it at once. Only Django has this policy.
     Brief,
     /// Waits for up to a minute, and then fails.
     Strict,

@@ -38,8 +38,8 @@ Secret = Union[str, bytes, Sequence[Union[str, bytes]]]  # noqa: UP007
 class Options:
     """The settings of a middleware, besides its session and its secret."""
 
-    wait: float = 5.0  # The seconds that a call waits for a missing write before it does without it.
-    strict: bool = False  # A call never does without a missing write, and raises `Unsatisfied` at its deadline.
+    wait: float = 5.0  # The seconds that a call waits for a missing write before it skips it.
+    strict: bool = False  # A call never skips a missing write, and raises `Unsatisfied` at its deadline.
     cookie_name: str = "causet"  # The start of each cookie's name.
     cookie_domain: str | None = None  # For sites under several host names.
     same_site: str = "Lax"

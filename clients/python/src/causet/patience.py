@@ -18,8 +18,8 @@ class Missing(enum.Enum):
     """The wish of a request for the case that its node lacks a dependency."""
 
     WAIT = enum.auto()  # Wait for it.
-    REFUSE = enum.auto()  # Wait only for a write that is on its way, since the call can do without others.
-    WAIVE = enum.auto()  # Do without it if its writer is down.
+    REFUSE = enum.auto()  # Wait only for a write that is on its way, since the call can skip others.
+    WAIVE = enum.auto()  # Skip it if its writer is down.
 
 
 class Limits(NamedTuple):

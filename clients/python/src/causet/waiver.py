@@ -1,4 +1,4 @@
-"""Decides when a call that prefers availability does without a missing write. It does no I/O.
+"""Decides when a call that prefers availability skips a missing write. It does no I/O.
 
 The call first tries every node, and waits for `wait_s`. A session pays that wait once: after a
 waiver, it does not wait again for any write that it had seen by then. The time for which the writer

@@ -37,7 +37,7 @@ pub(super) struct Subscription {
     pub(super) cursor: Option<String>,
     /// True from a `reset` to the next `synced`. A cursor from that time starts the watch again.
     pub(super) is_listing: bool,
-    /// True if the watch does without the session's dependencies.
+    /// True if the watch skips the session's dependencies.
     pub(super) is_detached: bool,
 }
 

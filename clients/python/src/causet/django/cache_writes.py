@@ -86,7 +86,7 @@ def store_many(session: Session, values: Iterable[tuple[Place, Any]], ttl: float
 
 @contextlib.contextmanager
 def for_condition(session: Session) -> Iterator[Session]:
-    """A conditional write never does without missing writes, so a stale session makes it without its past."""
+    """A conditional write never skips missing writes, so a stale session makes it without its past."""
     writer = session.another() if session.report.missing else session
     yield writer
     session.merge(writer)

@@ -73,7 +73,7 @@ def erase_by_force(session: Session, keys: Sequence[str]) -> set[str]:
 def erase_by_placeholders(session: Session, keys: Sequence[str]) -> set[str]:
     """Serves the nodes without forced deletes, which cannot delete a key that they lack.
 
-    If the session has done without some writes, such a key may yet arrive, so it is first written as
+    If the session has skipped some writes, such a key may yet arrive, so it is first written as
     `null`. The delete then wins over the missing write.
     """
     existing = read_all(session, keys)

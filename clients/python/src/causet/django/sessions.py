@@ -55,7 +55,7 @@ class SessionStore(SessionBase):
             self._session_key = None
             return {}
         data = self._merge_stand_in(session, self.decode(self._stored.encoded))
-        # Only a user who has done without a write can have an annex, and reading it costs a request.
+        # Only a user who has skipped a write can have an annex, and reading it costs a request.
         if session._context.waived_until and (annex := session_keys.read(session, name + ANNEX)):
             self._merged += (name + ANNEX,)
             return {**self.decode(annex.encoded), **data}
