@@ -15,8 +15,8 @@
   python      CPU time of a read in a Python program, beside redis-py
   django      time of a Django request that reads or writes its session, beside Redis
 
-Each section makes two runs, and extends both until they agree within a tenth. That takes 20 to 50
-minutes after the build, and needs Linux and a quiet machine. Peers that are not installed
+Each section makes two runs, and extends both until they agree within a tenth. That takes one to two
+hours after the build, and needs Linux and a quiet machine. Peers that are not installed
 (redis-server, webdis, nutcracker, etcd) are left out. All traffic stays on 127.0.0.1.
 
 New results replace those of the same sections in target/benchmark/results.json. The script then rewrites

@@ -118,11 +118,7 @@ async fn run_with(
 }
 
 fn print_summary(summary: &ExportSummary) {
-    for prefix in &summary.unused_prefixes {
-        KeyCounter::overwrite(&format!(
-            "warning: no key starts with {prefix:?}; a prefix has no wildcards, and each needs its own flag"
-        ));
-    }
+    summary.unused_prefixes.warn();
     let keys = summary.keys;
     KeyCounter::overwrite(&match summary.left_out {
         0 => format!("{keys} keys written"),

@@ -128,6 +128,20 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
             warn!("{} has no effect without --tls-cert-file", raw.source);
         }
     }
+    if settings.redis_port.is_none() && !settings.redis_local.is_empty() {
+        warn!("--redis-local has no effect without --redis-port");
+    }
+    for (flag, prefixes) in [
+        ("evict", &settings.evict),
+        ("redis-local", &settings.redis_local),
+    ] {
+        // No other database's number is the start of a longer one.
+        if prefixes.iter().any(|it| it == "redis/1") {
+            warn!(
+                "--{flag} redis/1 also covers the databases 10 to 15; for database 1, use redis/1/"
+            );
+        }
+    }
     if settings.storage.data_dir.is_none() {
         info!("no --data-dir: all data is kept in memory and is lost when this process ends");
         for raw in raw.iter().filter(|raw| DISK_SETTINGS.contains(&raw.flag)) {

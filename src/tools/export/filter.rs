@@ -1,20 +1,18 @@
 //! Leaves out the key lines that are outside an export's scope.
 
-use std::collections::BTreeSet;
-
+use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::export_format::ExportScope;
 
 pub(super) struct LineFilter<'a> {
     scope: &'a ExportScope,
-    /// The prefixes that no key has had so far. They may be misspelt.
-    pub(super) unused: BTreeSet<&'a String>,
+    pub(super) unused: UnusedPrefixes,
 }
 
 impl<'a> LineFilter<'a> {
     pub(super) fn new(scope: &'a ExportScope) -> Self {
         Self {
             scope,
-            unused: scope.prefixes.iter().chain(&scope.excluded).collect(),
+            unused: UnusedPrefixes::new(scope.prefixes.iter().chain(&scope.excluded)),
         }
     }
 
@@ -33,7 +31,7 @@ impl<'a> LineFilter<'a> {
 
     fn keeps(&mut self, key: &str) -> bool {
         let ExportScope { prefixes, excluded } = self.scope;
-        self.unused.retain(|prefix| !key.starts_with(*prefix));
+        self.unused.note_key(key);
         let is_under = |prefixes: &[String]| prefixes.iter().any(|it| key.starts_with(it));
         (prefixes.is_empty() || is_under(prefixes)) && !is_under(excluded)
     }

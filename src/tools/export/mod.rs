@@ -24,6 +24,7 @@ use self::source::Sources;
 use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
 use crate::terminal::progress::KeyCounter;
+use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::admin::{Credentials, Target};
 pub(crate) use crate::tools::export_format::ExportScope;
 use crate::tools::export_format::Origin;
@@ -35,7 +36,7 @@ pub(crate) struct ExportSummary {
     /// The number of keys outside the scope.
     pub(crate) left_out: u64,
     /// The prefixes of the scope that no key has.
-    pub(crate) unused_prefixes: Vec<String>,
+    pub(crate) unused_prefixes: UnusedPrefixes,
     /// True if an earlier export may be better: this one has warnings, lacks the keys of a whole
     /// prefix, or follows a loss of data.
     pub(crate) is_partial: bool,
@@ -112,7 +113,7 @@ pub(crate) async fn export(
     Ok(ExportSummary {
         keys: exporter.keys,
         left_out: exporter.left_out,
-        unused_prefixes: exporter.filter.unused.into_iter().cloned().collect(),
+        unused_prefixes: exporter.filter.unused,
         is_partial: exporter.has_warnings || lacks_keys || follows_loss,
     })
 }

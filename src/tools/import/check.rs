@@ -14,6 +14,7 @@ use super::repeats::RepeatFinder;
 use super::ticker::Ticker;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
+use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::export_format::{FORMAT, Marker, Origin};
 
 /// How many records, and how many bytes of each, help to name an unknown format.
@@ -42,6 +43,7 @@ pub(super) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, 
     let mut repeats = RepeatFinder::new();
     let mut records = input.records()?;
     let mut ticker = Ticker::start();
+    let mut unused = UnusedPrefixes::new(&options.prefixes);
     let damage = loop {
         let record = match records.read() {
             Ok(Some(record)) => record,
@@ -51,6 +53,7 @@ pub(super) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, 
         };
         let item = entry::parse(&record, options.format);
         if let Item::Entry(entry) = &item {
+            unused.note_key(&entry.key);
             let added = repeats.add(&entry.key, survey.records);
             added.map_err(|error| scratch_error(&error))?;
         }
@@ -64,6 +67,7 @@ pub(super) fn check(input: &mut Input, options: &ImportOptions) -> Result<Plan, 
     survey.judge(options)?;
     let superseded = repeats.finish().map_err(|error| scratch_error(&error))?;
     survey.print_notes(superseded.count_ones(..));
+    unused.warn();
     Ok(Plan {
         records: survey.records,
         superseded,

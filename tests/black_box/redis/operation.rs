@@ -105,6 +105,24 @@ fn bad_settings_name_their_cause_and_a_blank_port_is_off() {
 }
 
 #[test]
+fn a_prefix_without_its_slash_or_without_a_port_gets_a_warning() {
+    let mut node = Replica::builder()
+        .settings(&[("evict", "redis/1"), ("redis-local", "redis/1/")])
+        .start();
+    node.stop();
+    let log = node.log();
+    assert!(
+        log.contains("--evict redis/1 also covers the databases 10 to 15"),
+        "{log}"
+    );
+    assert!(!log.contains("--redis-local redis/1"), "{log}");
+    assert!(
+        log.contains("--redis-local has no effect without --redis-port"),
+        "{log}"
+    );
+}
+
+#[test]
 fn a_local_cluster_has_consecutive_redis_ports() {
     let first = ports::take_range(4).start;
     let flags = format!(

@@ -45,6 +45,9 @@ fn shard_prefix_and_missing_combine_and_a_dry_run_counts_what_is_overwritten() {
     let dry = |flags: &[&str]| import(node, flags, &input).expect_code(0);
     assert_says(&dry(&flags[5..]), "1 existing key would be overwritten");
     assert_says(&dry(&flags), "0 existing keys would be overwritten");
+    let misspelt = dry(&["--prefix", "a", "--prefix", "b*", "--dry-run"]);
+    assert_says(&misspelt, r#"no key starts with "b*""#);
+    assert_eq!(misspelt.stderr.matches("no key starts with").count(), 1);
     assert_eq!(contents(node).len(), 1);
 
     let output = import(node, &flags[..5], &input).expect_code(0);

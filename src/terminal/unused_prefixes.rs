@@ -1,0 +1,33 @@
+//! Finds the prefixes of an export or import that select nothing, and so may be misspelt.
+
+use std::collections::BTreeSet;
+
+use super::progress::KeyCounter;
+
+/// The prefixes that no key has had so far.
+#[derive(Debug)]
+pub(crate) struct UnusedPrefixes(BTreeSet<String>);
+
+impl UnusedPrefixes {
+    pub(crate) fn new<'a>(prefixes: impl IntoIterator<Item = &'a String>) -> Self {
+        Self(prefixes.into_iter().cloned().collect())
+    }
+
+    pub(crate) fn note_key(&mut self, key: &str) {
+        self.0.retain(|prefix| !key.starts_with(prefix));
+    }
+
+    pub(crate) fn contains(&self, prefix: &str) -> bool {
+        self.0.contains(prefix)
+    }
+
+    /// Prints a line for each prefix on standard error.
+    pub(crate) fn warn(&self) {
+        for prefix in &self.0 {
+            KeyCounter::overwrite(&format!(
+                "warning: no key starts with {prefix:?}; a prefix has no wildcards, and each needs \
+                 its own flag"
+            ));
+        }
+    }
+}
