@@ -43,6 +43,7 @@ pub(super) struct ExportArgs {
         long,
         value_name = "NUMBER",
         default_value = "7",
+        value_parser = |text: &str| text.parse::<NonZeroUsize>().map_err(|_| "must be 1 or more"),
         requires = "directory",
         conflicts_with = "output"
     )]
@@ -177,5 +178,14 @@ async fn export(
         prefixes: args.prefix.clone(),
         excluded: args.exclude.clone(),
     };
-    export::export(&target, output, args.require_all, &scope).await
+    let summary = export::export(&target, output, args.require_all, &scope).await?;
+    let replaces_data = args
+        .output
+        .as_ref()
+        .and_then(|path| path.metadata().ok())
+        .is_some_and(|file| file.is_file() && file.len() > 0);
+    if summary.keys == 0 && summary.left_out > 0 && replaces_data {
+        return Err(ExportError::NothingSelected);
+    }
+    Ok(summary)
 }

@@ -140,7 +140,7 @@ impl ClusterResponses {
         Some(&self.members.get(&address)?.report)
     }
 
-    pub(super) fn reports(&self) -> impl Iterator<Item = &NodeReport> {
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &NodeReport> {
         self.members.values().map(|member| &member.report)
     }
 

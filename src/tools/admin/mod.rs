@@ -19,6 +19,7 @@ mod export;
 mod keys;
 mod layout;
 mod level;
+mod losses;
 mod node;
 mod response;
 mod target;

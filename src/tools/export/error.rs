@@ -37,6 +37,8 @@ pub(crate) enum ExportError {
     Interrupted(Endpoint, RequestError),
     #[error("the shards changed during the export, so keys may be missing; export again")]
     Resharded,
+    #[error("--prefix and --exclude leave out every key, so the existing file is not replaced")]
+    NothingSelected,
     #[error("the export was stopped by {0}")]
     Signal(&'static str),
     #[error("cannot write to {0}: {1}")]

@@ -37,8 +37,8 @@ pub(crate) struct ExportSummary {
     pub(crate) left_out: u64,
     /// The prefixes of the scope that no key has.
     pub(crate) unused_prefixes: UnusedPrefixes,
-    /// True if an earlier export may be better: this one has warnings, lacks the keys of a whole
-    /// prefix, or follows a loss of data.
+    /// True if an earlier export may be better: this one has warnings, or lacks the keys of a whole
+    /// prefix.
     pub(crate) is_partial: bool,
 }
 
@@ -101,10 +101,14 @@ pub(crate) async fn export(
         )
     });
     exporter.report(warnings.collect()).await?;
-    let follows_loss = client
-        .gauges(node)
-        .await
-        .is_ok_and(|it| !it.data_loss_ages_s.is_empty());
+    // The export has all writes that still exist, so a loss does not fail `requires_all`.
+    for shard in client.shards_with_losses(node).await.unwrap_or_default() {
+        let warning = format!(
+            "shard {shard} has lost data in the last days: unless it was restored, only an earlier \
+             export has that data"
+        );
+        exporter.record_warning(warning).await?;
+    }
     let lacks_keys = exporter.keys == 0
         || scope
             .prefixes
@@ -114,7 +118,7 @@ pub(crate) async fn export(
         keys: exporter.keys,
         left_out: exporter.left_out,
         unused_prefixes: exporter.filter.unused,
-        is_partial: exporter.has_warnings || lacks_keys || follows_loss,
+        is_partial: exporter.has_warnings || lacks_keys,
     })
 }
 
@@ -148,10 +152,14 @@ impl Exporter<'_> {
             return Err(ExportError::NotAll(warnings.join("; ")));
         }
         for warning in warnings {
-            self.has_warnings = true;
-            self.output.record_warning(warning).await?;
+            self.record_warning(warning).await?;
         }
         Ok(())
+    }
+
+    async fn record_warning(&mut self, warning: String) -> Result<(), ExportError> {
+        self.has_warnings = true;
+        self.output.record_warning(warning).await
     }
 
     /// Shows the warning about a token on plain HTTP, unless it would land between the keys.

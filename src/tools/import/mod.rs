@@ -36,6 +36,7 @@ mod selection;
 mod ticker;
 mod write;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 
 pub(crate) use self::entry::Format;
@@ -46,6 +47,7 @@ use self::pending::Pending;
 use self::report::Report;
 use self::selection::Selection;
 use crate::core::id::ShardId;
+use crate::prose::and_list;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{AdminError, Target, with_hint};
 
@@ -111,6 +113,9 @@ async fn run_passes(
     if options.only_missing && layout.is_some() {
         check_owners(target, options).await?;
     }
+    if !options.shards.is_empty() && layout.is_some() {
+        compare_with_losses(target, &options.shards).await;
+    }
     let pending = Pending::new(input.records()?, &plan, options.format, selection);
     let kept = KeptKeys {
         exported_ms: plan.exported_ms,
@@ -149,6 +154,22 @@ async fn check_owners(target: &Target, options: &ImportOptions) -> Result<(), St
     }
     KeyCounter::overwrite(&format!("warning: {risk}"));
     Ok(())
+}
+
+/// Warns if `shards` are not those that have lost data. A refusal could block a restore, because
+/// the cluster does not notice every loss.
+async fn compare_with_losses(target: &Target, shards: &[ShardId]) {
+    let named: BTreeSet<String> = shards.iter().map(ToString::to_string).collect();
+    if let Ok(lost) = target.client().shards_with_losses(&target.node).await
+        && !lost.is_empty()
+        && lost != named
+    {
+        KeyCounter::overwrite(&format!(
+            "warning: --shard names {}, but the cluster reports lost data in {}",
+            and_list(named),
+            and_list(lost)
+        ));
+    }
 }
 
 /// Checks that the node is a replica and knows the token, before a pipe has been consumed.

@@ -65,6 +65,20 @@ fn an_export_records_which_keys_it_leaves_out_and_the_import_says_so() {
 }
 
 #[test]
+fn a_misspelt_prefix_does_not_replace_a_backup() {
+    let node = Replica::start();
+    node.create("app:login", "1");
+    let dir = temp_dir();
+    let file = path_in(&dir, "backup.jsonl");
+    let export = |prefix| node.cli(&["export", "--prefix", prefix, "--output", &file]);
+    export("app:").expect_code(0);
+    let backup = fs::read_to_string(&file).unwrap();
+    let messages = export("app/").expect_code(1).stderr;
+    assert!(messages.contains("leave out every key"), "{messages}");
+    assert_eq!(fs::read_to_string(&file).unwrap(), backup);
+}
+
+#[test]
 fn a_directory_keeps_the_last_exports_and_the_last_one_from_before_an_outage() {
     let mut cluster = Cluster::start(2);
     cluster[0].create("k", "1");

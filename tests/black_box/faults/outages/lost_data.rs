@@ -1,10 +1,11 @@
 //! All owners of a shard start empty, while the other shard keeps running.
 
-use crate::support::Replica;
+use crate::support::files::{path_in, temp_dir};
 use crate::support::outages::{start, until_slowly};
+use crate::support::{Cluster, Replica};
 
-#[test]
-fn the_log_and_the_status_name_a_shard_that_has_lost_data() {
+/// Returns a cluster that knows of the loss of s0, whose owners are the nodes 0 and 2.
+fn lose_a_shard() -> Cluster {
     let mut cluster = start([(); 4].map(|()| Replica::builder()), &[""; 4]);
     for number in 0..20 {
         let key = format!("key{number}");
@@ -28,5 +29,41 @@ fn the_log_and_the_status_name_a_shard_that_has_lost_data() {
                 .stdout
                 .contains("shard s0 lost data")
     });
+    cluster
+}
+
+#[test]
+fn the_log_and_the_status_name_a_shard_that_has_lost_data() {
+    let cluster = lose_a_shard();
     assert!(!cluster[1].log().contains("shard s1 has"));
+    let status = cluster[0].cli(&["status"]).stdout;
+    assert!(status.contains("import --shard s0 --merge"), "{status}");
+}
+
+#[test]
+fn export_and_import_warn_of_the_loss_even_at_a_node_that_started_empty() {
+    let cluster = lose_a_shard();
+    cluster.await_connected();
+    let dir = temp_dir();
+    let export = cluster[0]
+        .cli(&["export", "--require-all", "--directory", &path_in(&dir, "")])
+        .expect_code(0);
+    let file = export.stdout.trim();
+    assert!(file.ends_with("-partial.jsonl"), "{export:?}");
+
+    for (shard, is_wrong) in [("s0", false), ("s1", true)] {
+        let import = cluster[0]
+            .cli(&["import", "--shard", shard, "--merge", "--dry-run", file])
+            .expect_code(0)
+            .stderr;
+        assert!(
+            import.contains("from the export: shard s0 has lost data"),
+            "{import}"
+        );
+        assert_eq!(
+            import.contains("reports lost data in s0"),
+            is_wrong,
+            "{import}"
+        );
+    }
 }
