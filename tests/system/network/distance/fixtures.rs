@@ -17,6 +17,9 @@ pub(super) const BOOTSTRAP_BYTES: usize = 20_000_000;
 /// Starts one replica in each of the listed regions, and waits until all links are steady.
 #[track_caller]
 pub(super) fn start_in(wan: &Wan, regions: &[usize]) -> Cluster {
+    // The nodes inherit this thread's priority. Without it, the other tests can keep a node from
+    // running for longer than a link's default timeout.
+    let _ = rustix::process::setpriority_process(None, -15);
     await_formed(Cluster::spawn(
         regions.iter().map(|&it| wan.replica(it)).collect(),
     ))
