@@ -3,6 +3,8 @@ WORKDIR /build
 # Set these to "off" and "1" for a slower node that builds minutes sooner.
 ARG CARGO_PROFILE_RELEASE_LTO
 ARG CARGO_PROFILE_RELEASE_OPT_LEVEL
+# .cargo/config.toml has the reason.
+ENV AWS_LC_SYS_NO_JITTER_ENTROPY=1
 # Build the dependencies against empty crates, so that this layer is rebuilt only when Cargo.toml or
 # Cargo.lock changes.
 COPY Cargo.toml Cargo.lock ./
