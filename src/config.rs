@@ -23,13 +23,11 @@ use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
+pub(crate) use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::store::{JobPace, KeyPrefixes};
 
 /// The entry of `allowed-origins` that allows every origin.
 pub const ANY_ORIGIN: &str = "*";
-
-/// The start of all keys that Redis clients can reach.
-pub const REDIS_KEY_ROOT: &str = "redis/";
 
 /// The validated settings with which a node starts.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,8 +19,8 @@ use prometheus::{
 };
 
 use self::detached::Detached;
-pub use self::process::{anonymous_memory, open_files};
-use self::process::{free_space, open_files_max, resident_memory, size_of_files};
+pub use self::process::{anonymous_memory, open_files, resident_memory};
+use self::process::{free_space, open_files_max, size_of_files};
 use crate::core::store::StoreSummary;
 use crate::core::watch::ResetReason;
 use crate::messages::mailbox::MailboxDepth;

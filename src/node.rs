@@ -56,6 +56,7 @@ use crate::messages::shared_value::SharedValue;
 use crate::messages::view::Leave;
 use crate::messages::write_tap::WriteTap;
 use crate::metrics::Metrics;
+pub use crate::server::is_stopped_listener;
 use crate::service::{HandleParts, NodeHandle, Router, peer};
 use crate::time::{Uptime, WallClock};
 use crate::transport::{LinkStream, PeerTransport};

@@ -35,6 +35,11 @@ impl ResponseBudget {
         self.usage().bytes
     }
 
+    /// True while over an eighth of the budget is free.
+    pub(crate) fn has_spare_room(&self) -> bool {
+        self.used() < self.limit - self.limit / 8
+    }
+
     /// Counts `buffers` until the result is dropped. Returns `None` if they exceed the limit beside
     /// those of other responses. One response alone may have any size.
     pub(crate) fn hold<'a>(&self, buffers: impl Iterator<Item = &'a [u8]>) -> Option<Hold> {

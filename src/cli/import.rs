@@ -41,7 +41,7 @@ pub(super) struct ImportArgs {
     /// Write only the keys that start with this text; may be repeated
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     prefix: Vec<String>,
-    /// Write only the keys that do not exist, and name those that lack parts
+    /// Write only the keys that do not exist, and name those that lack parts; deleted keys return
     #[arg(long)]
     missing: bool,
     /// Like --missing, and add the lost fields, members and counts to the keys that patches have

@@ -15,6 +15,7 @@ use time::UtcDateTime;
 
 pub(super) use self::sink::LogSink;
 use crate::config::LogFormat;
+use crate::node::is_stopped_listener;
 use crate::terminal::escape;
 
 /// The `target` of the events that belong to the process and to none of its modules.
@@ -29,6 +30,9 @@ pub(super) fn start(filter: &str, format: LogFormat) -> io::Result<LogSink> {
         .target(Target::Pipe(Box::new(sink.clone())))
         .write_style(write_style(format))
         .format(move |output, record| {
+            if is_stopped_listener(record) {
+                return Ok(());
+            }
             let level = record.level();
             let event = Event::now(level, record.target(), record.args());
             let line = match format {

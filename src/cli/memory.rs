@@ -39,7 +39,10 @@ fn cgroup_limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u
     let (controllers, path) = group.split_once(':')?;
     let (root, files): (_, &[&str]) = match controllers {
         "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
-        "memory" => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
+        "memory" => (
+            "/sys/fs/cgroup/memory",
+            &["memory.limit_in_bytes", "memory.stat"],
+        ),
         _ => return None,
     };
     // A container may see its host's cgroup path, which is not mounted inside it. Its own limit is
@@ -47,10 +50,16 @@ fn cgroup_limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u
     let groups = Path::new(path.trim_start_matches('/')).ancestors();
     let groups = groups.map(|group| Path::new(root).join(group));
     let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
-    let limits = paths.filter_map(|path| read(&path));
-    limits
-        .filter_map(|cgroup_limit| cgroup_limit.trim().parse().ok())
-        .min()
+    paths.filter_map(|path| limit_in(&read(&path)?)).min()
+}
+
+/// Parses a file that holds one number, or the `memory.stat` of cgroup v1. Only the latter shows
+/// the limits of the ancestors that are not mounted.
+fn limit_in(text: &str) -> Option<u64> {
+    let inherited = text
+        .lines()
+        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -111,6 +120,22 @@ mod tests {
             let usable = usable_with(&[("/proc/self/cgroup", group), cgroup_limit]);
             assert_eq!(usable, Some(256 * MEBIBYTE), "{group}");
         }
+    }
+
+    #[test]
+    fn a_container_gets_the_limit_of_a_parent_that_it_cannot_see() {
+        let usable = usable_with(&[
+            ("/proc/self/cgroup", "4:memory:/ecs/task/container\n"),
+            (
+                "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+                "9223372036854771712\n",
+            ),
+            (
+                "/sys/fs/cgroup/memory/memory.stat",
+                "rss 4096\nhierarchical_memory_limit 536870912\nhierarchical_memsw_limit 1\n",
+            ),
+        ]);
+        assert_eq!(usable, Some(512 * MEBIBYTE));
     }
 
     #[test]

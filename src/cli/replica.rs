@@ -191,7 +191,7 @@ async fn serve(
         let _ = stop.await;
     };
     until_stopped(
-        node::serve(settings, security, memory, stop),
+        Box::pin(node::serve(settings, security, memory, stop)),
         begin_stop,
         async || requests.next().await,
     )

@@ -1,4 +1,4 @@
-//! Everything that this release does only for nodes of protocols 7 to 9.
+//! Everything that this release does only for nodes of protocols 7 to 10.
 //!
 //! Protocol 7 has no patches, batches or snapshots, and forwards every request as a call. Such a
 //! node lists a shard with a [`ListRequest`], and answers one with a [`ListPage`]. Those two shapes
@@ -16,15 +16,25 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientWrite, WriteOptions};
 use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::snapshot::{Snapshot, SnapshotRead};
-use crate::core::store::{KeyOrder, PartEntry, Selection};
+use crate::core::store::{Examination, KeyOrder, PartEntry, Selection};
 use crate::core::wire::forward::{
-    ForwardResponse, ForwardedOperation, KvsOperation, ListPage, ListRequest, Part, PartKind,
+    ForwardResponse, ForwardedOperation, KvsOperation, ListPage, ListRequest, OwnerError, Part,
+    PartKind,
 };
 use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL};
 use crate::core::write::Dependencies;
 
 /// The first protocol version with [`ForwardedOperation::Examine`].
 const EXAMINE_VERSION: u8 = 10;
+
+/// The first protocol version with [`ForwardedOperation::ShrinkCache`],
+/// [`Examination::Databases`] and [`OwnerError::Evicting`].
+const CACHE_VERSION: u8 = 11;
+
+/// True if all peers shrink their caches for a reshard.
+pub fn all_shrink_caches(topology: &Topology) -> bool {
+    topology.versions.values().all(|it| *it >= CACHE_VERSION)
+}
 
 /// True if a link in this protocol version carries forwarded requests.
 pub fn has_forward_frames(version: u8) -> bool {
@@ -38,8 +48,13 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         operation,
         ForwardedOperation::ReadPart(_) | ForwardedOperation::WriteRun(_)
     );
-    let needed = if matches!(operation, ForwardedOperation::Examine(_)) {
-        EXAMINE_VERSION
+    let needed = if let ForwardedOperation::Examine(request) = operation {
+        match request.examination {
+            Examination::Usage(..) | Examination::Forms(_) => EXAMINE_VERSION,
+            Examination::Databases(_) => CACHE_VERSION,
+        }
+    } else if matches!(operation, ForwardedOperation::ShrinkCache(..)) {
+        CACHE_VERSION
     } else if writes().any(|write| write.options.needs_lives()) {
         LIVES_VERSION
     } else if is_batch || writes().any(|write| write.change.writes_cells()) {
@@ -84,6 +99,9 @@ pub fn operation_for<'a>(
 /// Returns the response to a request that came in this protocol version.
 pub fn response_in(version: u8, mut response: ForwardResponse) -> ForwardResponse {
     match &mut response {
+        ForwardResponse::Failed(error @ OwnerError::Evicting) if version < CACHE_VERSION => {
+            *error = OwnerError::StoreFull;
+        }
         _ if version >= LIVES_VERSION => {}
         ForwardResponse::Kvs(response) => response.ttl_ms = None,
         ForwardResponse::Run(run) => {

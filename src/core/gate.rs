@@ -301,7 +301,15 @@ impl<C: ReplyChannel> Gate<C> {
                 );
             }
             Operation::Write(_) => {
-                GateEffect::Respond(reply, ClientOutcome::Refused(ClientRefusal::StoreFull))
+                let is_passing = !self.is_disk_full
+                    && node.replica.is_out_of_memory()
+                    && self.writing.can_evict();
+                let refusal = if is_passing {
+                    ClientRefusal::Evicting
+                } else {
+                    ClientRefusal::StoreFull
+                };
+                GateEffect::Respond(reply, ClientOutcome::Refused(refusal))
             }
             Operation::Get { key } => GateEffect::ReadKey(key, reply),
             Operation::ReadPart(query) => read_part(*query, metadata, reply, node.replica),

@@ -25,7 +25,7 @@ pub enum MemoryPressure {
     EndExports,
     /// The store evicts, even below its limit.
     Evict,
-    /// The store counts as full.
+    /// The cache stops growing. Once little of it is left, the store counts as full.
     RefuseGrowth,
     /// The node takes no value from a client or a peer.
     RefuseValues,

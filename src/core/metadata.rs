@@ -51,6 +51,9 @@ pub struct Metadata {
     /// A hash of the key and version that the client last read or wrote (see [`read_token`]), or 0
     /// if there is none.
     pub read_token: u64,
+    /// The [pinned](crate::core::replica::TimePin) time at which the request judges deadlines, or
+    /// `None` for the present. It is no part of the JSON form.
+    pub as_of: Option<Timestamp>,
 }
 
 /// Returns the hash that `if-unchanged` uses to detect that a key has changed. It hashes `key` and
@@ -148,6 +151,7 @@ impl Metadata {
         for response in &responses {
             joined.get_or_insert_default().merge(response);
         }
+        joined.as_mut()?.as_of = self.as_of;
         let clock = &mut Arc::make_mut(&mut joined.as_mut()?.deps).clock;
         clock.retain(|writer, timestamp| {
             let has_entry = |it: &Self| it.deps.clock.get(writer) > Timestamp::ZERO;
@@ -303,6 +307,7 @@ impl RawMetadata<'_> {
             timestamp,
             deps,
             read_token,
+            as_of: None,
         })
     }
 }
@@ -318,6 +323,7 @@ fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
         timestamp,
         deps,
         read_token: 0,
+        as_of: None,
     }
 }
 

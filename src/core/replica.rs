@@ -8,7 +8,7 @@
 //!   larger than the closed timestamp and the watermark.
 //!
 //! The caller passes each [`ReplicaEvent`] to [`Replica::handle`], and performs the resulting
-//! [`ReplicaEffect`]s. Apart from that, only the gate changes a replica, to make clients' writes.
+//! [`ReplicaEffect`]s. Apart from that, only clients' requests change a replica.
 //! `step` has the order of each event's work, and `queries` has the read-only methods.
 //!
 //! A [`Replica`] is made of parts. Each part owns its fields, and its module states its invariant.
@@ -24,6 +24,7 @@
 
 mod admission;
 mod availability;
+mod backlogs;
 mod bootstrap;
 pub mod buffer;
 mod catch_up;
@@ -56,6 +57,7 @@ mod stable_clocks;
 mod step;
 pub mod survey;
 mod time;
+mod time_pins;
 mod watching;
 mod watermarks;
 mod window;
@@ -64,6 +66,7 @@ mod writer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::backlogs::Backlogs;
 use self::bootstrap::Bootstrap;
 use self::buffer::{BufferLimits, CausalBuffer};
 use self::catch_up::CatchUp;
@@ -86,7 +89,7 @@ use self::watching::WatchHistory;
 use self::watermarks::Watermarks;
 use self::writer::LocalWriter;
 use crate::core::Millis;
-use crate::core::clock::wall_time::WallTime;
+use crate::core::clock::wall_time::{TimeSupport, WallTime};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
@@ -94,10 +97,11 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LinkStatus;
 use crate::core::memory::MemoryPressure;
 use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::WriterCaps;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::DeleteRetention;
+use crate::core::store::{DeleteRetention, PresumedExpiry};
 use crate::core::wire::{
     ArrivingWrites, Digest, DigestScope, Heartbeat, Level, ProgressReport, WriteBatch,
 };
@@ -110,6 +114,7 @@ pub use self::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 pub use self::event::{Clocks, Continuation, EndedRepair, ReplicaEvent, Replies};
 pub use self::member_progress::{ClusterCondition, MemberProgress};
 pub use self::merging::MergeMarks;
+pub use self::time_pins::TimePin;
 
 /// The timeouts and limits of a [`Replica`]. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,6 +178,7 @@ impl Default for ReplicaOptions {
 struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
     expire_upto: Timestamp,
+    presumed_expiry: Option<PresumedExpiry>,
     /// The writers that may still write, or whose last write is recent. The store must remember the
     /// latest tombstone that it has collected for each of them.
     recent_writers: BTreeSet<Writer>,
@@ -206,6 +212,7 @@ pub struct Replica {
     watermarks: Watermarks,
     writer: LocalWriter,
     copies: Copies,
+    backlogs: Backlogs,
     bootstrap: Bootstrap,
     requests: RepairRequests,
     stable_clocks: StableClocks,
@@ -256,6 +263,7 @@ impl Replica {
             watermarks: Watermarks::new(config.margin_ms),
             writer,
             copies: Copies::default(),
+            backlogs: Backlogs::default(),
             bootstrap: Bootstrap::new(config.bootstrap_ms, config.pending_max_ms, now),
             requests: RepairRequests::numbered_after(generation.wall_ms() % 1_024),
             stable_clocks: StableClocks::new(config.clock_page_entries),
@@ -458,12 +466,17 @@ impl Replica {
         Some((Write { key, version }, previous))
     }
 
+    /// True while the process is too near its memory limit to take any value.
+    pub(in crate::core) fn is_out_of_memory(&self) -> bool {
+        self.memory_pressure >= MemoryPressure::RefuseValues
+    }
+
     /// Claims room for a client's values of these sizes. False if the memory or the disk has none.
     pub(in crate::core) fn claim_room(
         &mut self,
         sizes: impl ExactSizeIterator<Item = usize>,
     ) -> bool {
-        let has_memory = self.memory_pressure < MemoryPressure::RefuseValues || sizes.len() == 0;
+        let has_memory = !self.is_out_of_memory() || sizes.len() == 0;
         let disk = self.disk.as_mut();
         has_memory && disk.is_none_or(|disk| disk.claim_room(ValueSource::Client, sizes))
     }
@@ -502,6 +515,20 @@ impl Replica {
         self.time.wall_time(raw_ms, now)
     }
 
+    /// Pins the time at which a request with `metadata` would run now. Returns `None` while the
+    /// wall time is pending.
+    pub fn pin_time(&mut self, metadata: &Metadata, raw_ms: u64, now: Millis) -> Option<TimePin> {
+        let wall = self.wall_time(raw_ms, now);
+        let time = self.time_for(metadata, wall);
+        (wall.support != TimeSupport::Pending).then(|| self.time.pin(time, now))
+    }
+
+    /// Returns how far a shared client can depend on the writers of the shards that are far behind,
+    /// without waiting for a repair.
+    pub fn backlog_caps(&mut self, now: Millis) -> WriterCaps {
+        self.backlogs.caps(&self.peers, &self.slots, now)
+    }
+
     /// Advances the replica's progress as far as the peers' reports allow, and returns the work
     /// that is now due.
     ///
@@ -521,7 +548,8 @@ impl Replica {
         // A page names the stable clocks of the time when it was read, however long it travels.
         let oldest_request = self.requests.oldest_sent_at();
         self.stable_clocks.prune(oldest_request.unwrap_or(now));
-        let stable_upto = self.stable_upto();
+        self.backlogs.tick(&self.peers, &self.slots, now);
+        let (expire_upto, presumed_expiry) = self.time.expired_upto(&self.peers, now, wall);
         let gc_horizon = self.slots.gc_horizon(self.peers.cluster());
         (self.writer).record_progress(self.peers.heard_owners_at(now), gc_horizon);
         let recent = self
@@ -530,9 +558,8 @@ impl Replica {
             .flat_map(|it| it.coverage.clock.recent().iter());
         Maintenance {
             recent_writers: recent.map(|(writer, _)| writer).collect(),
-            expire_upto: self
-                .time
-                .expired_upto(&self.peers, stable_upto, gc_horizon, now, wall),
+            expire_upto,
+            presumed_expiry,
             has_merged: self.settle_merge() == MergeStep::Completed,
             digest: self.digest_due(now, wall.ms),
             collect_upto: gc_horizon,

@@ -251,6 +251,7 @@ impl SnapshotRead {
         for shard in &mut self.shards {
             if let Some(time) = shard.outdated_at(self.now) {
                 self.cut.timestamp = self.cut.timestamp.max(time);
+                self.cut.as_of = self.cut.as_of.map(|it| it.max(time));
                 shard.position = None;
             }
         }

@@ -336,7 +336,9 @@ fn client_refusal_status_and_text(refusal: &ClientRefusal) -> (StatusCode, &'sta
             UNAVAILABLE,
             "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
         ),
-        ClientRefusal::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
+        ClientRefusal::StoreFull | ClientRefusal::Evicting => {
+            (StatusCode::INSUFFICIENT_STORAGE, "Store is full")
+        }
         ClientRefusal::DiskHung => (UNAVAILABLE, "Disk does not respond; try again later"),
         ClientRefusal::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
         ClientRefusal::ValuesTooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "Values are too large"),

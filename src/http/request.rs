@@ -17,6 +17,7 @@ use super::response::{self, CAUSAL_METADATA, JsonParts};
 use super::state::SharedState;
 use crate::budget::Reservation;
 use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::WriterCaps;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::{NodeHandle, RequestContext, Router, ServiceError, availability};
 
@@ -120,7 +121,7 @@ impl Request<'_> {
             waiver = Some(availability::waiver(self.handle(), &metadata).await?);
         }
         Ok(RequestContext {
-            skipped: Vec::new(),
+            skipped: WriterCaps::new(),
             metadata,
             wait_ms: self.preferred_wait_ms(),
             waiver,

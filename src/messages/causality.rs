@@ -13,10 +13,11 @@ use crate::core::gate::RoomReport;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::id::{Address, Key};
-use crate::core::metadata::waiver::Waiver;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::{Waiver, WriterCaps};
 pub use crate::core::replica::ClusterCondition;
 use crate::core::replica::persistence::WrittenCheckpoint;
-use crate::core::replica::{CatchUpStatus, MemberProgress};
+use crate::core::replica::{CatchUpStatus, MemberProgress, TimePin};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{StoreSnapshot, StoreSummary};
 use crate::core::wire::{
@@ -153,6 +154,22 @@ pub struct ReadWaiver {
     pub deps: Arc<Dependencies>,
     /// Receives the entries that only members which are down can satisfy.
     pub reply: Reply<Waiver>,
+}
+
+/// Service → `Causality`: asks which writes a shared client would have to await a repair for.
+#[derive(Debug)]
+pub struct ReadBacklog {
+    /// Receives a cap for each writer of the shards that are far behind.
+    pub reply: Reply<WriterCaps>,
+}
+
+/// Service → `Causality`: pins the present time for a transaction.
+#[derive(Debug)]
+pub struct PinTime {
+    /// The client's metadata. The time is no earlier than its timestamp.
+    pub metadata: Metadata,
+    /// Receives `None` while the node is checking its wall clock.
+    pub reply: Reply<Option<TimePin>>,
 }
 
 /// `Store` → `Causality`: the store has become full, or has room again.

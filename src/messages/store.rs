@@ -19,8 +19,8 @@ use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::store::{
-    Examination, Examined, FragmentQuery, GarbageBounds, PageQuery, StagingStep, StoreSnapshot,
-    WritePlan,
+    CacheShare, Examination, Examined, FragmentQuery, GarbageBounds, PageQuery, StagingStep,
+    StoreSnapshot, WritePlan,
 };
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
@@ -144,6 +144,15 @@ pub struct Examine {
     pub now: Timestamp,
     /// Receives the answer.
     pub reply: Reply<Examined>,
+}
+
+/// Service → `Store`: evicts ahead of a reshard. The request lapses unless it is repeated.
+#[derive(Debug)]
+pub struct ShrinkCache {
+    /// The part of its limit that the store may fill.
+    pub share: CacheShare,
+    /// Receives the bytes that have yet to be evicted or collected.
+    pub reply: Reply<u64>,
 }
 
 /// Tells the feeds of the replica's progress. `Causality` sends it before each [`CollectGarbage`].

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 /// Returns the process's resident memory in bytes, or `None` on systems other than Linux.
-pub(super) fn resident_memory() -> Option<u64> {
+pub fn resident_memory() -> Option<u64> {
     status_bytes("VmRSS:")
 }
 

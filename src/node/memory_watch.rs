@@ -49,7 +49,9 @@ fn warn(memory: MemoryUse) {
     let measure = match memory.pressure {
         MemoryPressure::None | MemoryPressure::Defragment | MemoryPressure::EndExports => return,
         MemoryPressure::Evict => "any evictable keys go early",
-        MemoryPressure::RefuseGrowth => "writes that enlarge the store get 507",
+        MemoryPressure::RefuseGrowth => {
+            "any cache shrinks, and then writes that enlarge the store get 507"
+        }
         MemoryPressure::RefuseValues => {
             "it takes no values from clients or peers; delete keys or add memory"
         }

@@ -33,7 +33,7 @@ use crate::http::{self, SharedState};
 use crate::metrics::Metrics;
 use crate::redis;
 use crate::security::Security;
-use crate::server::{self, Acceptor, Listeners};
+use crate::server::{self, Acceptor, Listeners, RedisServer};
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::call_slots::CallSlots;
@@ -44,6 +44,9 @@ use crate::transport::stream::Stream;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
+
+/// A Redis client may send a pipeline for so many client timeouts before it reads a reply.
+const PIPELINE_TIMEOUTS: u32 = 6;
 
 /// The number of new links that may wait for the actors' thread. Further ones are closed.
 const NEW_LINKS_MAX: usize = 256;
@@ -104,8 +107,9 @@ pub async fn serve(
     let handle = Arc::new(OnceLock::new());
     let (listeners, address) = listen(&settings, &dialer).await?;
     let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
-    let started = start_http(listeners, &settings, security, &budget, new_router);
-    let (server, mut new_links) = started.map_err(|error| ServeError::Listen { address, error })?;
+    let started = start_http(listeners, &settings, security, &budget, new_router.clone());
+    let (server, redis, mut new_links) =
+        started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
     if let Some(port) = settings.redis_port {
         log::info!("Redis clients connect to port {port}");
@@ -151,6 +155,9 @@ pub async fn serve(
         result = ended => result?,
     }
 
+    if let Some((redis, router)) = redis.zip(new_router()) {
+        redis.stop(router).await;
+    }
     node.stop().await;
     // Without a timeout, idle connections would hold up the graceful stop.
     let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
@@ -167,17 +174,20 @@ async fn listen(
     dialer: &Dialer,
 ) -> Result<(Listeners, SocketAddr), ServeError> {
     let stall_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
-    let bind = |port| {
+    let bind = |port, stall_timeout| {
         let listener = listener::bind(settings.listen, port, stall_timeout);
         listener.map_err(|(address, error)| ServeError::Listen { address, error })
     };
-    let listener = bind(settings.address.port())?;
+    let listener = bind(settings.address.port(), stall_timeout)?;
     let address = listener.local_addr().map_err(ServeError::Http)?;
     let is_used = own_address::is_used_by_another(dialer, &listener, settings.address).await;
     if is_used.map_err(|error| ServeError::Listen { address, error })? {
         return Err(ServeError::AddressInUse(settings.address));
     }
-    let redis = settings.redis_port.map(bind).transpose()?;
+    let redis = settings
+        .redis_port
+        .map(|port| bind(port, PIPELINE_TIMEOUTS * stall_timeout))
+        .transpose()?;
     Ok((
         Listeners {
             http: listener,
@@ -194,15 +204,15 @@ fn start_http(
     security: Security,
     budget: &FileBudget,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
-) -> io::Result<(Server, mpsc::Receiver<Stream>)> {
+) -> io::Result<(Server, Option<RedisServer>, mpsc::Receiver<Stream>)> {
     let shared = SharedState::new(settings.limits, peer_message_max(settings))
         .with_security(security.clone())
         .with_evictable(settings.evict.clone());
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);
-    let server = server::serve(listeners, settings, acceptor, shared, new_router)?;
-    Ok((server, new_links))
+    let (server, redis) = server::serve(listeners, settings, acceptor, shared, new_router)?;
+    Ok((server, redis, new_links))
 }
 
 /// Returns a function that makes the router of one HTTP worker, once `handle` is set.

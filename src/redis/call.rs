@@ -1,5 +1,7 @@
 //! A running command: its arguments, its reply, and its access to the store.
 
+use std::time::Duration;
+
 use super::error::{CommandError, CommandResult, NOT_AN_INTEGER};
 use super::output::Output;
 use super::pace::Pace;
@@ -8,12 +10,13 @@ use super::request::{Request, integer};
 use super::signature::Signature;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
 use crate::core::wire::forward::{KvsOperation, KvsResponse};
 use crate::core::write::Value;
-use crate::service::{ServiceError, SharedClient, Unconfirmed};
+use crate::service::{Caller, ServiceError, SharedClient};
 
 /// A command that has passed its checks.
 #[derive(Debug, Clone, Copy)]
@@ -22,6 +25,8 @@ pub(super) struct Call<'a> {
     pub(super) request: &'a Request,
     /// The stored keys, in the order of the arguments.
     pub(super) keys: &'a [Key],
+    /// The time of the command's transaction, if it has one.
+    pub(super) as_of: Option<Timestamp>,
 }
 
 impl<'a> Call<'a> {
@@ -47,6 +52,13 @@ pub(super) struct KeyState {
     pub(super) token: u64,
 }
 
+/// A WAIT whose reply is outstanding.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ReplicaWait {
+    pub(super) wanted: usize,
+    pub(super) limit: Duration,
+}
+
 /// The part of a connection that its commands use.
 #[derive(Debug)]
 pub(super) struct Context<'a> {
@@ -56,19 +68,41 @@ pub(super) struct Context<'a> {
     pub(super) client: ClientState,
     pub(super) out: Output,
     pub(super) pace: Pace<'a>,
-    pub(super) unconfirmed: Unconfirmed,
+    pub(super) caller: Caller,
+    /// WAIT leaves this to the connection, which can tell whether the client is still there.
+    pub(super) replica_wait: Option<ReplicaWait>,
+    /// True if the running command's reads count as hits and misses.
+    pub(super) is_lookup: bool,
     /// True during EXEC, when a wait would hold up the other clients of its keys.
     pub(super) is_in_transaction: bool,
 }
 
 impl Context<'_> {
+    /// Stops the time until the command or its transaction ends. A time to live that it reads then
+    /// stands for the same deadline when it is written.
+    pub(super) async fn pin_time(&mut self) -> CommandResult {
+        if self.caller.pin.is_none() {
+            self.caller.pin = Some(Box::pin(self.store.pin_time()).await?);
+        }
+        Ok(())
+    }
+
+    fn count_lookup(&self, is_hit: bool) {
+        match (self.is_lookup, is_hit) {
+            (true, true) => self.port.statistics.hits.increment(),
+            (true, false) => self.port.statistics.misses.increment(),
+            (false, _) => {}
+        }
+    }
+
     /// Reads a key. After a write, the caller must not pass on [`CommandError::NoRoom`], or the
     /// command would run again.
     pub(super) async fn read(&mut self, key: &Key) -> CommandResult<KeyState> {
         let operation = KvsOperation::Get { key: key.clone() };
-        let response = self.store.kvs(&operation, &mut self.unconfirmed).await?;
+        let response = self.store.kvs(&operation, &mut self.caller).await?;
         self.hold(response.value.as_ref().map_or(0, |it| it.value.size()))
             .await?;
+        self.count_lookup(response.value.is_some());
         Ok(KeyState {
             ttl_ms: response.value.as_ref().and_then(|it| it.ttl_ms),
             value: response.value.map(|it| it.value),
@@ -78,12 +112,15 @@ impl Context<'_> {
 
     /// Reads up to [`BATCH_MAX`] keys at once. Returns `None` if their values are too large for that.
     pub(super) async fn snapshot(&mut self, keys: &[Key]) -> CommandResult<Option<Snapshot>> {
-        let snapshot = match Box::pin(self.store.snapshot(keys)).await {
+        let snapshot = match Box::pin(self.store.snapshot(keys, &self.caller)).await {
             Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => return Ok(None),
             result => result?,
         };
         self.hold(snapshot.entries.iter().map(PartEntry::value_bytes).sum())
             .await?;
+        for key in keys {
+            self.count_lookup(snapshot.get(key).is_some());
+        }
         Ok(Some(snapshot))
     }
 
@@ -120,7 +157,7 @@ impl Context<'_> {
     /// Makes a write. Its outcome may be [`KeyOutcome::Absent`], but no other failure.
     pub(super) async fn try_write(&mut self, write: ClientWrite) -> CommandResult<KvsResponse> {
         let operation = KvsOperation::Write(write);
-        let response = self.store.kvs(&operation, &mut self.unconfirmed).await?;
+        let response = self.store.kvs(&operation, &mut self.caller).await?;
         match response.outcome {
             KeyOutcome::Conflict => Err(CommandError::Changed),
             KeyOutcome::Rejected(error) => Err(error.into()),
@@ -154,7 +191,11 @@ impl Context<'_> {
                 room = room.saturating_sub(size(&write));
                 batch.push(write);
             }
-            let result = Box::pin(self.store.write_all(batch, |it| progress.record(it))).await;
+            let result = Box::pin(
+                self.store
+                    .write_all(batch, &mut self.caller, |it| progress.record(it)),
+            )
+            .await;
             result.map_err(|error| progress.explain(error.into()))?;
         }
         Ok(())

@@ -3,6 +3,7 @@
 pub(super) mod client;
 pub(super) mod collections;
 pub(super) mod expiry;
+pub(super) mod info;
 pub(super) mod keys;
 mod lifetime;
 pub(super) mod scans;

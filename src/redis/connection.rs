@@ -2,6 +2,7 @@
 //!
 //! Many clients send a whole pipeline before they read a reply. While replies cannot be sent, the
 //! connection therefore first keeps reading, and then keeps answering, each within its budget.
+//! Beyond both, it refuses the rest of the pipeline: after a reset, clients would repeat all of it.
 //!
 //! Invariant: no reply is sent before its write is as durable as an HTTP response promises.
 
@@ -16,21 +17,47 @@ use std::task::{self, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::call::ReplicaWait;
 use super::executor::Executor;
 use super::input::{Input, READ_BYTES};
+use super::pipeline::Pipeline;
 use super::port::Port;
 use super::session::Session;
+use super::shutdown;
+use super::transaction::Execution;
+use crate::core::clock::Clock;
+use crate::core::id::timestamp::Timestamp;
 use crate::service::{Router, SharedClient};
 
 /// Replies are sent once they have this size, even if further requests are ready.
 const SEND_BYTES: usize = 64 << 10;
 
+/// Replies are also sent after this time. Clients repeat a pipeline that is silent for too long.
+const SEND_INTERVAL: Duration = Duration::from_millis(200);
+
 /// A client that is still sending has this long to read its last reply.
 const LINGER: Duration = Duration::from_secs(1);
 
+/// A client that reads nothing for this long gets replies beyond the size of one request.
+const READER_PAUSE: Duration = Duration::from_millis(50);
+
+/// A client that reads nothing for this long at the end of the budgets is stuck in its sending.
+const DEADLOCK_TIME: Duration = Duration::from_secs(1);
+
+/// A connection waits this long for a node that is loading its data directory.
+const LOADING_WAIT: Duration = Duration::from_secs(3);
+const LOADING_POLL: Duration = Duration::from_millis(20);
+
 const LOADING: &[u8] = b"-LOADING the node is loading its data directory\r\n";
+
+/// The stream of a client.
+pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin {
+    /// Makes the last bytes leave together with the end of the stream, where the system can.
+    fn cork(&self);
+}
 
 /// Serves the Redis connections of one thread.
 pub(crate) struct Worker {
@@ -49,14 +76,24 @@ impl Worker {
         }
     }
 
-    /// Serves a connection until it ends. A client that needs a token must send it within
-    /// `login_time`.
-    pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
+    /// Ends when a connection that opens now must get the signal to close.
+    pub(crate) async fn closing(&self) {
+        self.port.shutdown.closing().await;
+    }
+
+    /// Serves a connection until it ends, or is idle after the signal `closing`. A client that
+    /// needs a token must send it within `login_time`.
+    pub(crate) async fn serve<S: ClientStream>(
         &self,
         stream: &mut S,
         address: SocketAddr,
         login_time: Duration,
+        closing: oneshot::Receiver<()>,
     ) {
+        let loading_deadline = Instant::now() + LOADING_WAIT;
+        while self.executor().is_none() && Instant::now() < loading_deadline {
+            sleep(LOADING_POLL).await;
+        }
         let Some(executor) = self.executor() else {
             return close(stream, LOADING).await;
         };
@@ -65,12 +102,15 @@ impl Worker {
         open.inc();
         let connection = Connection {
             stream: &mut *stream,
-            input: Input::new(&self.port.bodies),
+            input: Input::new(&self.port.bodies, &self.port.overdraft),
             session: Session::new(&self.port, executor, address),
             has_input_ended: false,
             is_unflushed: false,
             login_deadline: Instant::now() + login_time,
             request_deadline: None,
+            is_reader_stalled: false,
+            stop: Stop::Awaited(closing),
+            flushed_upto: Timestamp::ZERO,
         };
         match connection.run().await {
             Ok(()) => close(stream, b"").await,
@@ -98,8 +138,44 @@ async fn close(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), last: &[u8]) 
     let _ = timeout(LINGER, exchange).await;
 }
 
+/// True once [`SEND_INTERVAL`] has passed since the first call. The next call begins a new
+/// interval.
+fn is_due(send_at: &mut Option<Instant>) -> bool {
+    let now = Instant::now();
+    send_at.get_or_insert(now + SEND_INTERVAL);
+    send_at.take_if(|it| *it <= now).is_some()
+}
+
+/// A connection's part in the node's shutdown.
+enum Stop {
+    Awaited(oneshot::Receiver<()>),
+    /// The connection closes once it is idle, and begins no command after this time.
+    By(Instant),
+}
+
+impl Stop {
+    /// True once, when the signal has arrived.
+    fn poll_signal(&mut self, task: &mut task::Context<'_>) -> bool {
+        let Self::Awaited(signal) = self else {
+            return false;
+        };
+        let has_arrived = Pin::new(signal).poll(task).is_ready();
+        if has_arrived {
+            *self = Self::By(Instant::now() + shutdown::PIPELINE_TIME);
+        }
+        has_arrived
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Awaited(_) => None,
+            Self::By(deadline) => Some(*deadline),
+        }
+    }
+}
+
 struct Connection<'a, S> {
-    stream: S,
+    stream: &'a mut S,
     input: Input<'a>,
     session: Session<'a>,
     has_input_ended: bool,
@@ -108,44 +184,121 @@ struct Connection<'a, S> {
     login_deadline: Instant,
     /// The time by which an incomplete request must have arrived.
     request_deadline: Option<Instant>,
+    /// True if the client has read nothing for [`READER_PAUSE`].
+    is_reader_stalled: bool,
+    stop: Stop,
+    /// The connection's latest write that it has passed on during the shutdown.
+    flushed_upto: Timestamp,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
+impl<S: ClientStream> Connection<'_, S> {
     async fn run(mut self) -> io::Result<()> {
+        let _running = self.session.context.port.shutdown.delay();
         loop {
             self.answer_up_to(SEND_BYTES).await?;
-            poll_fn(|task| Poll::Ready(self.send(task))).await?;
+            if self.session.context.port.shutdown.has_begun() || self.session.pipeline.has_failed()
+            {
+                Box::pin(self.verify_end()).await?;
+            }
+            poll_fn(|task| Poll::Ready(self.finish_round(task))).await?;
             let has_request = self.session.has_request(&mut self.input);
             let may_receive = !self.has_input_ended && !self.session.is_closing;
-            match (self.is_sending(), has_request, may_receive) {
-                (false, true, _) => {}
+            let has_work = has_request || self.session.context.out.owes_refusals();
+            match (self.is_sending(), has_work, may_receive) {
+                _ if self.input.lacks_room() => Box::pin(self.input.await_room()).await,
+                (false, true, _) => self.session.context.pace.spend(0).await,
                 (false, false, false) => return Ok(()),
-                (true, true, true) => self.relieve_client().await?,
+                (true, _, true) if has_request => Box::pin(self.relieve_client()).await?,
                 _ => self.transfer(may_receive).await?,
             }
         }
     }
 
-    /// Makes room for a client that sends further requests without reading its replies.
-    async fn relieve_client(&mut self) -> io::Result<()> {
-        let limit = if self.session.needs_login() {
-            0
-        } else {
-            self.session.context.port.limits.body_max_bytes
-        };
-        if self.input.reserve_read(limit) {
-            return self.transfer(true).await;
+    fn seems_at_end(&self) -> bool {
+        self.input.is_drained()
+            && (self.session.pipeline != Pipeline::Overflowed || self.unsent() == 0)
+    }
+
+    /// Looks for more of a pipeline whose end has consequences. That precedes its last replies, or
+    /// it could find the client's next pipeline.
+    async fn verify_end(&mut self) -> io::Result<()> {
+        let is_closing = self.stop.deadline().is_some() && !self.session.is_queueing();
+        if self.seems_at_end() && (is_closing || self.session.pipeline.has_failed()) {
+            let limit = if is_closing {
+                shutdown::QUIET_TIME
+            } else {
+                Duration::ZERO
+            };
+            let more = poll_fn(|task| self.poll_receive(task));
+            timeout(limit, more).await.ok().transpose()?;
         }
-        let unsent = self.unsent();
-        Box::pin(self.answer_up_to(limit.min(unsent + SEND_BYTES))).await?;
-        if self.unsent() == unsent {
-            self.transfer(false).await?;
+        let context = &self.session.context;
+        let written = context.caller.written.highest();
+        if self.seems_at_end() && context.port.shutdown.has_begun() && written > self.flushed_upto {
+            self.flushed_upto = written;
+            shutdown::flush(context.store).await;
         }
         Ok(())
     }
 
+    /// Notes the end of a pipeline, and sends what the socket takes.
+    fn finish_round(&mut self, task: &mut task::Context<'_>) -> io::Result<()> {
+        let is_at_end = self.seems_at_end();
+        if is_at_end {
+            self.session.end_pipeline();
+        }
+        if let Some(deadline) = self.stop.deadline()
+            && (is_at_end && self.session.is_idle() || deadline <= Instant::now())
+        {
+            self.session.is_closing = true;
+            // A pool then finds the connection closed before it sends another command.
+            self.stream.cork();
+        }
+        self.session.context.out.write_owed_refusals();
+        self.send(task).map(drop)
+    }
+
+    /// Makes room for a client that sends further requests without reading its replies.
+    async fn relieve_client(&mut self) -> io::Result<()> {
+        if self.session.needs_login() {
+            return self.transfer(false).await;
+        }
+        if self.session.pipeline == Pipeline::Overflowed {
+            return Ok(());
+        }
+        let port = self.session.context.port;
+        if self.input.reserve_read(port.limits.body_max_bytes) {
+            return self.transfer(true).await;
+        }
+        let unsent = self.unsent();
+        if unsent >= port.limits.body_max_bytes && !self.is_reader_stalled {
+            self.is_reader_stalled = !self.sends_within(READER_PAUSE).await?;
+            return Ok(());
+        }
+        if port.responses.has_spare_room() {
+            self.answer_up_to(unsent + SEND_BYTES).await?;
+        }
+        if self.unsent() == unsent && !self.sends_within(DEADLOCK_TIME).await? {
+            self.session.pipeline = Pipeline::Overflowed;
+        }
+        Ok(())
+    }
+
+    async fn sends_within(&mut self, limit: Duration) -> io::Result<bool> {
+        let result = timeout(limit, self.transfer(false)).await;
+        Ok(result.ok().transpose()?.is_some())
+    }
+
     /// Answers requests until the unsent replies have `limit` bytes, and confirms their writes.
     async fn answer_up_to(&mut self, limit: usize) -> io::Result<()> {
+        while self.session.pipeline == Pipeline::Overflowed
+            && self.session.has_request(&mut self.input)
+        {
+            self.request_deadline = None;
+            self.session.skip(&mut self.input);
+            self.session.context.pace.spend(0).await;
+        }
+        let mut send_at = None;
         while self.session.context.out.begin_reply()
             && self.unsent() < limit
             && self.session.has_request(&mut self.input)
@@ -155,13 +308,73 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
             self.session.answer(&mut self.input).await;
             let replied = self.unsent() - before;
             self.session.context.pace.spend(replied).await;
+            if let Some(wait) = self.session.context.replica_wait.take() {
+                Box::pin(self.await_replicas(wait)).await?;
+            }
+            if let Some(execution) = self.session.execution.take() {
+                Box::pin(self.execute(execution)).await?;
+            }
+            if !self.input.is_drained() && is_due(&mut send_at) {
+                break;
+            }
         }
+        self.confirm().await
+    }
+
+    /// Completes an EXEC, even if its client has gone. It never waits for the client, because it
+    /// holds the turn of its keys.
+    async fn execute(&mut self, mut execution: Execution<'_>) -> io::Result<()> {
+        let mut send_at = None;
+        while execution
+            .step(self.session.executor, &mut self.session.context)
+            .await
+        {
+            if is_due(&mut send_at) {
+                self.confirm().await?;
+                let _ = poll_fn(|task| Poll::Ready(self.send(task))).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn confirm(&mut self) -> io::Result<()> {
         let context = &mut self.session.context;
         context
             .store
-            .confirm(&mut context.unconfirmed)
+            .confirm(&mut context.caller)
             .await
             .map_err(io::Error::other)
+    }
+
+    /// Completes a WAIT. It ends early if the client goes, or the node stops.
+    async fn await_replicas(&mut self, wait: ReplicaWait) -> io::Result<()> {
+        self.confirm().await?;
+        let context = &self.session.context;
+        let port = context.port;
+        let _blocked = port.statistics.blocked.hold();
+        let mut count = context.store.replicas_of(&context.caller);
+        let interruption = async {
+            while !self.has_input_ended
+                && self.stop.deadline().is_none()
+                && self.input.reserve_read(port.limits.body_max_bytes)
+            {
+                poll_fn(|task| self.poll_transfer(task, true)).await?;
+            }
+            // A client that cannot be watched, or must leave, still gets a fair count.
+            sleep(LINGER).await;
+            io::Result::Ok(())
+        };
+        tokio::select! {
+            biased;
+            _ = timeout(wait.limit, count.reach(wait.wanted)) => {}
+            result = interruption => result?,
+        }
+        let context = &mut self.session.context;
+        context.out.integer(count.replicas());
+        if count.has_lost_writes() {
+            context.caller.written = Clock::default();
+        }
+        Ok(())
     }
 
     fn unsent(&self) -> usize {
@@ -172,20 +385,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
         self.unsent() > 0 || self.is_unflushed
     }
 
-    /// Waits until some bytes have been sent or received.
+    /// Waits until some bytes have been sent or received, or the node begins to stop.
     async fn transfer(&mut self, may_receive: bool) -> io::Result<()> {
         let deadline = self.deadline();
-        let progress = poll_fn(|task| {
-            if self.send(task)? || may_receive && self.poll_receive(task)?.is_ready() {
-                return Poll::Ready(Ok(()));
-            }
-            self.session.context.pace.rest();
-            Poll::Pending
-        });
+        let progress = poll_fn(|task| self.poll_transfer(task, may_receive));
         match deadline {
             Some(deadline) => timeout_at(deadline, progress).await?,
             None => progress.await,
         }
+    }
+
+    fn poll_transfer(
+        &mut self,
+        task: &mut task::Context<'_>,
+        may_receive: bool,
+    ) -> Poll<io::Result<()>> {
+        if self.stop.poll_signal(task)
+            || self.send(task)?
+            || may_receive && self.poll_receive(task)?.is_ready()
+        {
+            return Poll::Ready(Ok(()));
+        }
+        self.session.context.pace.rest();
+        Poll::Pending
     }
 
     /// Returns the end of the next wait. A client that holds no memory may be idle for any time.
@@ -196,7 +418,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
         self.request_deadline = awaits_rest.then(|| self.request_deadline.unwrap_or_else(from_now));
         let stall = (self.is_sending() || self.session.holds_budget()).then(from_now);
         let login = self.session.needs_login().then_some(self.login_deadline);
-        [self.request_deadline, stall, login]
+        let stop = self.stop.deadline().filter(|_| !self.is_sending());
+        [self.request_deadline, stall, login, stop]
             .into_iter()
             .flatten()
             .min()
@@ -214,6 +437,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<'_, S> {
             }
             has_progressed = true;
             self.is_unflushed = true;
+            self.is_reader_stalled = false;
         }
         if self.is_unflushed && Pin::new(&mut self.stream).poll_flush(task)?.is_ready() {
             self.is_unflushed = false;

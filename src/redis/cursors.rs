@@ -2,6 +2,9 @@
 //!
 //! A cursor stays valid after its use, because a client may repeat a request. When the table is
 //! full, used cursors go first, so that one long scan does not end the others.
+//!
+//! A scan whose cursor is unknown starts again, since SCAN may return a key twice. Its cursors
+//! count those restarts, because a scan that alternates between nodes would never end.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +14,23 @@ const BYTES_MAX: usize = 2 << 20;
 
 /// The memory of a cursor, apart from its key.
 const CURSOR_BYTES: usize = 96;
+
+/// The low bits of a cursor count its restarts, up to this number.
+const RESTARTS_MAX: u64 = 15;
+
+/// The random cursors of release 0.4.0 are below this number, and have no count.
+const FIRST: u64 = 1 << 52;
+
+/// Returns the cursor from which a scan advances that has lost `cursor`, unless it has restarted
+/// too often.
+pub(super) fn restarted(cursor: u64) -> Option<u64> {
+    let restarts = if (FIRST..2 * FIRST).contains(&cursor) {
+        cursor & RESTARTS_MAX
+    } else {
+        0
+    };
+    (restarts < RESTARTS_MAX).then_some(restarts + 1)
+}
 
 #[derive(Debug)]
 pub(super) struct Cursors {
@@ -26,7 +46,7 @@ impl Cursors {
         Self {
             unused: BTreeMap::new(),
             used: BTreeMap::new(),
-            latest: random >> 12,
+            latest: FIRST + (random >> 13),
             bytes: 0,
         }
     }
@@ -51,7 +71,7 @@ impl Cursors {
         {
             self.bytes -= weight(&key);
         }
-        self.latest += 1;
+        self.latest = (self.latest | RESTARTS_MAX) + 1 + (cursor & RESTARTS_MAX);
         self.unused.insert(self.latest, position);
         self.latest
     }
@@ -72,7 +92,7 @@ mod tests {
         let last = (0..50_000).fold(0, |cursor, _| cursors.advance(cursor, Key::new("k")));
         assert!(last < 1 << 53);
         assert_eq!(cursors.position(paused), Key::new("paused"));
-        assert_eq!(cursors.position(last - 1), Key::new("k"));
+        assert_eq!(cursors.position(last - RESTARTS_MAX - 1), Key::new("k"));
 
         for _ in 0..50_000 {
             cursors.advance(0, Key::new("k"));

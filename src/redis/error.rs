@@ -34,6 +34,12 @@ pub(super) enum CommandError {
     NoProtocol,
     #[error("Transaction discarded because of previous errors.")]
     Aborted,
+    #[error("Transaction discarded because its WATCH was refused.")]
+    Unwatched,
+    #[error("not executed, because the first command of the pipeline has failed")]
+    BehindFailure,
+    #[error("the scan has lost its position too often; send all its commands to one node")]
+    EndlessScan,
     #[error("not executed, because an earlier command of the transaction has failed")]
     Skipped,
     #[error("the token names writes that no replica has any more")]
@@ -58,6 +64,9 @@ pub(super) type CommandResult<T = ()> = Result<T, CommandError>;
 pub(super) const SYNTAX: CommandError = CommandError::Invalid(Cow::Borrowed("syntax error"));
 pub(super) const NOT_AN_INTEGER: CommandError =
     CommandError::Invalid(Cow::Borrowed("value is not an integer or out of range"));
+pub(super) const OVERFLOW: CommandError = CommandError::Unsupported(Cow::Borrowed(
+    "not executed, because the pipeline's unread replies fill --bodies-max-bytes; send fewer commands at a time",
+));
 pub(super) const INVALID_CURSOR: CommandError =
     CommandError::Invalid(Cow::Borrowed("invalid cursor"));
 
@@ -111,13 +120,29 @@ impl CommandError {
             Self::WrongPassword => "WRONGPASS",
             Self::NotGranted(_) => "NOPERM",
             Self::NoProtocol => "NOPROTO",
-            Self::Aborted | Self::Skipped => "EXECABORT",
+            Self::Aborted | Self::Unwatched | Self::Skipped => "EXECABORT",
             Self::LostWrites => "LOST",
-            Self::Service(ServiceError::Refused(ClientRefusal::StoreFull)) => "OOM",
+            Self::Service(ServiceError::Refused(
+                ClientRefusal::StoreFull | ClientRefusal::Evicting,
+            )) => "OOM",
             Self::Service(error) if error.may_have_applied() => "INDOUBT",
             Self::Partial(_) => "INDOUBT",
-            Self::Service(_) | Self::Changed | Self::NoRoom | Self::NoTurn => "TRYAGAIN",
+            Self::Service(_)
+            | Self::Changed
+            | Self::NoRoom
+            | Self::NoTurn
+            | Self::BehindFailure
+            | Self::EndlessScan => "TRYAGAIN",
         }
+    }
+
+    /// True if the command had no effect, and may succeed later.
+    pub(super) fn is_transient(&self) -> bool {
+        self.code() == "TRYAGAIN"
+    }
+
+    pub(super) fn is_shutdown(&self) -> bool {
+        *self == Self::Service(ClientRefusal::Stopping.into())
     }
 
     /// True if Redis would have replied alike, and gone on with a transaction.

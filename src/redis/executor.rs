@@ -56,10 +56,14 @@ pub(super) struct Checked {
     /// The index in [`COMMANDS`].
     index: usize,
     pub(super) keys: Vec<Key>,
-    pub(super) is_exclusive: bool,
+    pub(super) usage: Usage,
 }
 
 impl Checked {
+    pub(super) fn is_exclusive(&self) -> bool {
+        self.usage.is_exclusive(self.keys.len())
+    }
+
     pub(super) fn handler(&self) -> Handler {
         COMMANDS[self.index].handler
     }
@@ -102,7 +106,10 @@ impl Executor {
             name: COMMANDS[checked.index].signature.name,
             request,
             keys: &checked.keys,
+            as_of: context.caller.as_of(),
         };
+        context.is_lookup =
+            matches!(checked.usage, Usage::Read | Usage::LocalUpdate) || call.name == "GETEX";
         let start = context.out.mark();
         let mut deadline = None;
         let mut pause = ROOM_PAUSE;
@@ -110,6 +117,12 @@ impl Executor {
             let result = match checked.handler() {
                 Handler::Awaited(function) => function(context, call).await,
                 Handler::Immediate(function) => function(context, call),
+                Handler::Reset => {
+                    context.client.reset();
+                    context.out.is_resp3 = false;
+                    context.out.status("RESET");
+                    Ok(())
+                }
                 _ => {
                     context.out.ok();
                     Ok(())
@@ -159,11 +172,7 @@ pub(super) async fn check(
         context.pace.spend(name.len()).await;
         keys.push(check_key(context, database, name, usage)?);
     }
-    Ok(Checked {
-        index,
-        is_exclusive: usage.is_exclusive(keys.len()),
-        keys,
-    })
+    Ok(Checked { index, keys, usage })
 }
 
 fn check_key(
@@ -207,9 +216,17 @@ pub(super) async fn take_turn(
     Ok(turn)
 }
 
-/// Replies with `error`, and tells the operator if it is a refusal. `request` is `None` if it could
-/// not be parsed.
+/// Replies with `error`. `request` is `None` if it could not be parsed.
 pub(super) fn report(context: &mut Context, request: Option<&Request>, mut error: CommandError) {
+    record(context, request, &error);
+    if let (CommandError::Unsupported(reason), Some(request)) = (&mut error, request) {
+        *reason = format!("{}: {reason}", shown(request.argument(0))).into();
+    }
+    context.out.error(&error);
+}
+
+/// Counts `error`, and tells the operator if it is a refusal that may harm the application.
+pub(super) fn record(context: &Context, request: Option<&Request>, error: &CommandError) {
     let metrics = context.store.handle().metrics();
     metrics
         .redis_errors
@@ -217,8 +234,8 @@ pub(super) fn report(context: &mut Context, request: Option<&Request>, mut error
         .inc();
     let sender = context.client.address.ip();
     let name = request.map(|it| it.argument(0));
-    match &mut error {
-        CommandError::Unsupported(reason) => {
+    match error {
+        CommandError::Unsupported(reason) if !request.is_some_and(refusals::is_probe) => {
             let label = name.map_or("oversized", label_of);
             let latest = metrics.redis_refused.with_label_values(&[label]);
             let now_s = as_gauge(SystemClock.now_ms() / 1_000);
@@ -226,9 +243,9 @@ pub(super) fn report(context: &mut Context, request: Option<&Request>, mut error
                 log::warn!("refused a Redis command ({label}) from {sender}: {reason}");
             }
             latest.set(now_s);
-            if let Some(name) = name {
-                *reason = format!("{}: {reason}", shown(name)).into();
-            }
+        }
+        CommandError::EndlessScan if context.port.denial_log.allows(Some(sender)) => {
+            log::warn!("refused a Redis command (SCAN) from {sender}: {error}");
         }
         CommandError::NoAuth | CommandError::WrongPassword | CommandError::NotGranted(_)
             if context.port.denial_log.allows(Some(sender)) =>
@@ -242,7 +259,6 @@ pub(super) fn report(context: &mut Context, request: Option<&Request>, mut error
         }
         _ => {}
     }
-    context.out.error(&error);
 }
 
 fn label_of(name: &[u8]) -> &'static str {

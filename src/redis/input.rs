@@ -1,6 +1,12 @@
 //! The bytes and requests that a connection has received, within the budget for bodies.
 //!
 //! One read and a few small requests are free, so small commands work while the budget is used up.
+//! A larger request then waits for room, and its connection reads nothing meanwhile.
+
+use std::time::Duration;
+
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::timeout;
 
 use super::parser::{ParseError, Parser, RequestLimits};
 use super::request::Request;
@@ -15,6 +21,26 @@ pub(super) const FREE_WEIGHT: usize = 16 << 10;
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 2 << 10;
 
+/// A request that finds no room for this long is refused.
+const ROOM_WAIT: Duration = Duration::from_secs(3);
+
+/// Lets one request at a time exceed the budget. Incomplete requests that fill the budget would
+/// otherwise all wait for each other.
+#[derive(Debug)]
+pub(super) struct Overdraft {
+    turn: Mutex<()>,
+    weight_max: usize,
+}
+
+impl Overdraft {
+    pub(super) fn new(weight_max: usize) -> Self {
+        Self {
+            turn: Mutex::new(()),
+            weight_max,
+        }
+    }
+}
+
 pub(super) type Parsed = Result<Request, ParseError>;
 
 #[derive(Debug)]
@@ -27,10 +53,14 @@ pub(super) struct Input<'a> {
     /// The requests that have no reply yet, the next one last.
     ready: Vec<Parsed>,
     parsed_room: Reservation<'a>,
+    overdraft: &'a Overdraft,
+    overdraft_turn: Option<MutexGuard<'a, ()>>,
+    /// True if the parsed requests must [wait for room](Self::await_room).
+    lacks_room: bool,
 }
 
 impl<'a> Input<'a> {
-    pub(super) fn new(budget: &'a BodyBudget) -> Self {
+    pub(super) fn new(budget: &'a BodyBudget, overdraft: &'a Overdraft) -> Self {
         Self {
             received: Vec::new(),
             consumed: 0,
@@ -38,6 +68,9 @@ impl<'a> Input<'a> {
             parser: Parser::default(),
             ready: Vec::new(),
             parsed_room: budget.reservation(),
+            overdraft,
+            overdraft_turn: None,
+            lacks_room: false,
         }
     }
 
@@ -54,16 +87,34 @@ impl<'a> Input<'a> {
         self.parser.is_within_request()
     }
 
+    /// True if every received byte belongs to a request that was taken.
+    pub(super) fn is_drained(&self) -> bool {
+        self.ready.is_empty() && self.consumed == self.received.len() && !self.is_within_request()
+    }
+
+    pub(super) fn lacks_room(&self) -> bool {
+        self.lacks_room
+    }
+
+    /// Waits for the turn at the overdraft, or else refuses the last request.
+    pub(super) async fn await_room(&mut self) {
+        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.turn.lock()).await.ok();
+        self.reserve_parsed(self.ready.iter().flatten().map(Request::weight).sum());
+        if self.lacks_room {
+            self.refuse_last();
+        }
+    }
+
     /// Returns false if no complete request is left. Otherwise up to `count` are ready. Call it only
     /// between commands, because it frees the memory of the earlier ones.
     pub(super) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
-        if self.ready.is_empty() {
+        if self.ready.is_empty() && !self.lacks_room {
             let weight = self.parse(limits, count);
-            self.reserve_parsed(weight);
             self.ready.reverse();
+            self.reserve_parsed(weight);
             self.drop_consumed();
         }
-        !self.ready.is_empty()
+        !self.ready.is_empty() && !self.lacks_room
     }
 
     /// Iterates over the ready requests, in order.
@@ -90,7 +141,7 @@ impl<'a> Input<'a> {
         weight
     }
 
-    /// Reserves the memory of the requests, or else refuses the last one.
+    /// Reserves the memory of the requests. Refuses the last one if it is too large to wait.
     fn reserve_parsed(&mut self, ready_weight: usize) {
         let weight = (ready_weight + self.parser.weight()).saturating_sub(FREE_WEIGHT);
         if self
@@ -98,14 +149,24 @@ impl<'a> Input<'a> {
             .resize(weight.min(self.parsed_room.limit()))
             .is_ok()
         {
-            return;
+            self.overdraft_turn = None;
+            self.lacks_room = false;
+        } else if weight <= self.overdraft.weight_max {
+            self.lacks_room = self.overdraft_turn.is_none();
+        } else {
+            self.refuse_last();
         }
+    }
+
+    fn refuse_last(&mut self) {
         if self.parser.weight() > 0 {
-            self.ready.push(Err(self.parser.abandon()));
-        } else if let Some(last) = self.ready.last_mut() {
+            self.ready.insert(0, Err(self.parser.abandon()));
+        } else if let Some(last) = self.ready.first_mut() {
             *last = Err(ParseError::NoRoom);
         }
         self.parsed_room.shrink(0);
+        self.overdraft_turn = None;
+        self.lacks_room = false;
     }
 
     fn drop_consumed(&mut self) {

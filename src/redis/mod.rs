@@ -14,6 +14,7 @@
 //! | `input`, `output` | a connection's buffers, within the node's budgets |
 //! | `names`, `stored` | the stored format of keys and values |
 //! | `glob`, `cursors`, `turns`, `pace` | patterns; SCAN's positions; the order for each key; yielding |
+//! | `pipeline`, `shutdown`, `statistics` | a failed pipeline; a planned stop; INFO's counts |
 //! | `signature`, `port` | a command's keys and grants; the state of the node and of a connection |
 //! | `call`, `commands`, `table` | a running command; one function for each; their list |
 //! | `executor`, `transaction`, `session` | checks and retries; MULTI; the order of a pipeline |
@@ -32,17 +33,20 @@ mod names;
 mod output;
 mod pace;
 mod parser;
+mod pipeline;
 mod port;
 mod refusals;
 mod request;
 mod session;
+mod shutdown;
 mod signature;
+mod statistics;
 mod stored;
 mod table;
 mod transaction;
 mod turns;
 
-pub(crate) use self::connection::Worker;
+pub(crate) use self::connection::{ClientStream, Worker};
 pub(crate) use self::error::{TLS_REQUIRED, TOO_MANY_CLIENTS};
 pub(crate) use self::executor::start_series;
 pub use self::parser::{ParseError, Parser, RequestLimits};

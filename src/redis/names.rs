@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-use crate::config::REDIS_KEY_ROOT;
 use crate::core::id::Key;
+use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
 
 const ESCAPE_BASE: u32 = 0xef00;
 
@@ -18,13 +18,17 @@ const ESCAPE_LEAD: u8 = 0xee;
 pub(super) struct Database(u8);
 
 impl Database {
-    pub(super) const COUNT: u8 = 16;
+    pub(super) const COUNT: u8 = DATABASES;
 
     pub(super) fn new(number: i64) -> Option<Self> {
         u8::try_from(number)
             .ok()
             .filter(|it| *it < Self::COUNT)
             .map(Self)
+    }
+
+    pub(super) fn number(self) -> usize {
+        self.0.into()
     }
 
     pub(super) fn all() -> impl Iterator<Item = Self> {

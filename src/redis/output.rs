@@ -4,7 +4,7 @@
 //! data can be refused for lack of room. A command therefore writes such a reply before it changes
 //! anything, and the reply is taken back if the command fails.
 
-use super::error::{CommandError, CommandResult};
+use super::error::{CommandError, CommandResult, OVERFLOW};
 use crate::budget::{Charge, ResponseBudget};
 
 /// The unit in which the buffer is charged. A smaller buffer is free, so small replies work while
@@ -13,6 +13,9 @@ const CHARGE_BYTES: usize = 16 << 10;
 
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 4 << 10;
+
+/// So many owed refusals are written at a time, which needs no charge.
+const REFUSALS_AT_ONCE: usize = 100;
 
 /// The kind of a reply that consists of other replies. RESP 2 has arrays in place of all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +43,8 @@ pub(super) struct Output {
     /// The size of the largest reply.
     limit: usize,
     reply_start: usize,
+    /// The number of [`OVERFLOW`] replies that follow `bytes`. A count takes no memory.
+    owed_refusals: usize,
 }
 
 impl Output {
@@ -53,6 +58,7 @@ impl Output {
             granted: CHARGE_BYTES,
             limit,
             reply_start: 0,
+            owed_refusals: 0,
         }
     }
 
@@ -65,6 +71,7 @@ impl Output {
         self.sent += count;
         if self.sent > self.bytes.len() / 2 {
             self.bytes.drain(..self.sent);
+            self.reply_start = self.reply_start.saturating_sub(self.sent);
             self.sent = 0;
             self.release();
         }
@@ -74,7 +81,25 @@ impl Output {
     pub(super) fn begin_reply(&mut self) -> bool {
         self.reply_start = self.bytes.len();
         self.pinned = 0;
-        self.charge_for(0)
+        self.charge_for(0) && self.owed_refusals == 0
+    }
+
+    pub(super) fn owe_refusal(&mut self) {
+        self.owed_refusals += 1;
+    }
+
+    pub(super) fn owes_refusals(&self) -> bool {
+        self.owed_refusals > 0
+    }
+
+    /// Writes some of the owed refusals, once all earlier replies are sent.
+    pub(super) fn write_owed_refusals(&mut self) {
+        if self.unsent().is_empty() {
+            for _ in 0..self.owed_refusals.min(REFUSALS_AT_ONCE) {
+                self.error(&OVERFLOW);
+                self.owed_refusals -= 1;
+            }
+        }
     }
 
     /// Charges the stored values that the running command now holds, in place of earlier ones.

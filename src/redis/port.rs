@@ -7,15 +7,18 @@ use std::time::Duration;
 
 use super::cursors::Cursors;
 use super::error::{CommandError, CommandResult};
+use super::input::Overdraft;
 use super::names::Database;
+use super::shutdown::Shutdown;
 use super::signature::Usage;
+use super::statistics::{Counted, Statistics};
 use super::turns::KeyTurns;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::{Limits, Settings};
 use crate::core::store::KeyPrefixes;
 use crate::security::Security;
 use crate::security::tokens::Token;
-use crate::service::{LogLimiter, SharedMetadata};
+use crate::service::{LogLimiter, Router, SharedClient, SharedMetadata};
 use crate::time::Uptime;
 
 /// The most arguments of a command, and the most commands or keys of a transaction.
@@ -35,6 +38,9 @@ pub(crate) struct Port {
     pub(super) turns: KeyTurns,
     pub(super) uptime: Uptime,
     pub(super) denial_log: LogLimiter,
+    pub(super) overdraft: Overdraft,
+    pub(super) statistics: Statistics,
+    pub(super) shutdown: Shutdown,
     cursors: Mutex<Cursors>,
     latest_client_id: AtomicU64,
 }
@@ -59,9 +65,24 @@ impl Port {
             turns: KeyTurns::default(),
             uptime,
             denial_log: LogLimiter::new(uptime),
+            overdraft: Overdraft::new(settings.limits.body_max_bytes / 2),
+            statistics: Statistics::default(),
+            shutdown: Shutdown::default(),
             cursors: Mutex::new(Cursors::new(rand::random())),
             latest_client_id: AtomicU64::new(0),
         }
+    }
+
+    /// Counts a connection until the result is dropped.
+    pub(crate) fn count_connection(&self) -> Counted<'_> {
+        self.statistics.accepted.increment();
+        self.statistics.connected.hold()
+    }
+
+    /// Lets the running commands finish, and closes all connections.
+    pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) {
+        let store = SharedClient::new(router, self.metadata.clone());
+        self.shutdown.run(&store, refuse_connections).await;
     }
 
     pub(super) fn cursors(&self) -> MutexGuard<'_, Cursors> {
@@ -96,6 +117,18 @@ pub(super) struct ClientState {
 }
 
 impl ClientState {
+    pub(super) fn reset(&mut self) {
+        self.database = Database::default();
+        self.name.clear();
+        self.token = None;
+    }
+
+    /// True if the token grants the size of `database`.
+    pub(super) fn may_count(&self, database: Database) -> bool {
+        let grants = self.token.as_deref().map(Token::grants);
+        grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))
+    }
+
     /// A node without a tokens file takes any password, so that clients can get theirs first.
     pub(super) fn log_in(&mut self, password: &[u8], port: &Port) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {

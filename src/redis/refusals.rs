@@ -3,6 +3,8 @@
 //! Metrics and the log use only the names from this list, because a client may send any text as a
 //! name, even its token.
 
+use super::request::{Request, is_word};
+
 /// The name under which all other commands are reported.
 pub(super) const UNKNOWN: &str = "unknown";
 
@@ -43,27 +45,66 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "every node takes every key; configure the client for a single server",
-        "CLUSTER SENTINEL READONLY READWRITE ASKING ROLE REPLICAOF SLAVEOF SYNC PSYNC REPLCONF FAILOVER",
+        "SENTINEL ROLE REPLICAOF SLAVEOF SYNC PSYNC REPLCONF FAILOVER",
     ),
     (
-        "start the node with --replicas to wait for other replicas",
-        "WAIT WAITAOF",
+        "start the nodes with --sync always and --replicas to wait for disks",
+        "WAITAOF",
     ),
     (
         "use the causet command to administer the cluster",
         "SAVE BGSAVE BGREWRITEAOF LASTSAVE SHUTDOWN DEBUG ACL MODULE MEMORY OBJECT SLOWLOG LATENCY \
-         DUMP RESTORE MIGRATE SWAPDB",
+         DUMP RESTORE MIGRATE SWAPDB COMMANDLOG",
     ),
     (
         NOT_SERVED,
         "COPY MOVE RANDOMKEY SORT EXPIRETIME PEXPIRETIME GETRANGE SUBSTR GETBIT BITCOUNT BITPOS \
          PFCOUNT LCS HSTRLEN HRANDFIELD HEXPIRE HPEXPIRE HTTL HGETEX HSETEX HGETDEL SRANDMEMBER \
-         SUNION SINTER SDIFF SUNIONSTORE SINTERSTORE SDIFFSTORE SINTERCARD RESET",
+         SUNION SINTER SDIFF SUNIONSTORE SINTERSTORE SDIFFSTORE SINTERCARD",
     ),
 ];
 
 pub(super) const NOT_SERVED: &str =
     "causet serves only the commands for sessions, caches and counters";
+
+/// The starts of the requests with which libraries and monitors explore a server. They do without
+/// the answer. StackExchange.Redis announces changes of the topology on its channel.
+const PROBES: &[&str] = &[
+    "ACL WHOAMI",
+    "CLIENT CAPA",
+    "CLIENT INFO",
+    "CLIENT LIST",
+    "CLIENT NO-EVICT",
+    "CLIENT NO-TOUCH",
+    "COMMAND",
+    "COMMANDLOG",
+    "FUNCTION LIST",
+    "LASTSAVE",
+    "LATENCY",
+    "MEMORY",
+    "MODULE LIST",
+    "OBJECT",
+    "PUBLISH __Booksleeve_MasterChanged",
+    "PUBSUB",
+    "PUNSUBSCRIBE",
+    "ROLE",
+    "SENTINEL MASTERS",
+    "SLOWLOG",
+    "SUBSCRIBE __Booksleeve_MasterChanged",
+    "UNSUBSCRIBE",
+];
+
+/// True if the refusal of `request` harms no application.
+pub(super) fn is_probe(request: &Request) -> bool {
+    PROBES.iter().any(|words| request.starts_with(words))
+}
+
+/// True for the commands after whose errors phpredis 5 takes each reply for that of the next
+/// command.
+pub(super) fn is_scan(request: &Request) -> bool {
+    let mut names = ["SCAN", "HSCAN", "SSCAN", "ZSCAN"].into_iter();
+    names.any(|name| is_word(request.argument(0), name))
+}
 
 /// Returns the name under which a refused command is reported, and the reason.
 pub(super) fn find(name: &[u8]) -> (&'static str, &'static str) {

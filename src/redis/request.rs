@@ -53,6 +53,14 @@ impl Request {
         &self.bytes[start..self.ends[index]]
     }
 
+    /// True if the first arguments are these keywords, which blanks separate.
+    pub(super) fn starts_with(&self, words: &str) -> bool {
+        let mut arguments = self.arguments(0);
+        words
+            .split(' ')
+            .all(|word| arguments.next().is_some_and(|it| is_word(it, word)))
+    }
+
     /// Iterates over the arguments from index `first` on.
     pub fn arguments(&self, first: usize) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
         (first..self.count()).map(|index| self.argument(index))

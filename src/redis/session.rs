@@ -7,17 +7,19 @@ use std::net::SocketAddr;
 
 use super::call::Context;
 use super::commands::strings;
-use super::error::{CommandError, CommandResult};
+use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::executor::{self, Executor};
 use super::input::{Input, Parsed};
 use super::output::Output;
 use super::pace::Pace;
 use super::parser::{ParseError, RequestLimits};
+use super::pipeline::Pipeline;
 use super::port::{ITEMS_MAX, Port};
+use super::refusals;
 use super::request::{Request, is_word};
 use super::table::Handler;
-use super::transaction::Transaction;
-use crate::service::Unconfirmed;
+use super::transaction::{Execution, Transaction};
+use crate::service::Caller;
 
 /// A client without a token takes no memory from the budget.
 const LOGIN_LIMITS: RequestLimits = RequestLimits {
@@ -36,8 +38,16 @@ pub(super) struct Session<'a> {
     pub(super) context: Context<'a>,
     /// True once the connection must end, after its replies are sent.
     pub(super) is_closing: bool,
-    executor: &'a Executor,
+    pub(super) pipeline: Pipeline,
+    /// An EXEC that has begun. The connection must complete it before the next request.
+    pub(super) execution: Option<Execution<'a>>,
+    pub(super) executor: &'a Executor,
     transaction: Option<Transaction<'a>>,
+    /// True after a refused WATCH. Some clients ignore that reply, so the next EXEC must fail.
+    has_refused_watch: bool,
+    /// True if the pipeline has skipped a change of the connection's settings. The client may rely
+    /// on that change, so the connection ends with the pipeline.
+    has_stale_settings: bool,
     /// The number of next requests whose shared read has failed.
     unshared: usize,
 }
@@ -51,14 +61,20 @@ impl<'a> Session<'a> {
             client: port.new_client(address),
             out: Output::new(&port.responses, port.limits.bodies_max_bytes),
             pace: Pace::new(&executor.long_work),
-            unconfirmed: Unconfirmed::default(),
+            caller: Caller::default(),
+            replica_wait: None,
+            is_lookup: false,
             is_in_transaction: false,
         };
         Self {
             context,
             is_closing: false,
             executor,
+            pipeline: Pipeline::New,
+            execution: None,
             transaction: None,
+            has_refused_watch: false,
+            has_stale_settings: false,
             unshared: 0,
         }
     }
@@ -71,6 +87,21 @@ impl<'a> Session<'a> {
         self.transaction
             .as_ref()
             .is_some_and(Transaction::holds_budget)
+    }
+
+    /// True between pipelines and transactions, when a client can move to a new connection.
+    pub(super) fn is_idle(&self) -> bool {
+        self.pipeline == Pipeline::New && self.transaction.is_none()
+    }
+
+    /// True between MULTI and its end.
+    pub(super) fn is_queueing(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    pub(super) fn end_pipeline(&mut self) {
+        self.pipeline = Pipeline::New;
+        self.is_closing |= self.has_stale_settings;
     }
 
     /// True if `input` has a complete request for this session.
@@ -102,6 +133,7 @@ impl<'a> Session<'a> {
                 .is_some()
             {
                 (0..count).for_each(|_| drop(input.take()));
+                self.pipeline.advance();
                 return;
             }
             self.context.out.rewind(start);
@@ -111,12 +143,40 @@ impl<'a> Session<'a> {
         match input.take() {
             Some(Ok(request)) => {
                 if let Err(error) = self.dispatch(&request).await {
-                    self.refuse(Some(&request), error);
+                    let is_alone = self.pipeline == Pipeline::New && input.is_drained();
+                    self.fail(&request, error, is_alone);
                 }
             }
             Some(Err(error)) => self.refuse_unparsed(error),
             None => {}
         }
+        if self.execution.is_none() {
+            self.context.caller.pin = None;
+        }
+        self.pipeline.advance();
+    }
+
+    /// Refuses the next request of an overflowed pipeline.
+    pub(super) fn skip(&mut self, input: &mut Input<'_>) {
+        let parsed = input.take();
+        self.is_closing |= matches!(
+            parsed,
+            Some(Err(ParseError::Malformed(_) | ParseError::Http))
+        );
+        let request = parsed.and_then(Result::ok);
+        let is = |name| request.as_ref().is_some_and(|it| it.starts_with(name));
+        if is("MULTI") {
+            self.transaction = Some(Transaction::new(
+                self.context.port,
+                self.context.client.database,
+            ));
+        }
+        self.has_stale_settings |= ["SELECT", "HELLO", "AUTH", "RESET", "DISCARD", "QUIT"]
+            .into_iter()
+            .any(is);
+        self.spoil_transaction(request.as_ref());
+        executor::record(&self.context, None, &OVERFLOW);
+        self.context.out.owe_refusal();
     }
 
     /// Returns `None` after any failure. The GETs then run one by one, and get their own errors.
@@ -134,6 +194,7 @@ impl<'a> Session<'a> {
         let _turn = executor::take_turn(context.port, context.port.turns.hashes(&keys), false)
             .await
             .ok()?;
+        context.is_lookup = true;
         let snapshot = context.snapshot(&keys).await.ok()??;
         for key in &keys {
             let value = snapshot.get(key).and_then(|it| it.value.as_ref());
@@ -153,6 +214,9 @@ impl<'a> Session<'a> {
             .as_ref()
             .map_or(context.client.database, |it| it.database);
         let checked = executor::check(context, request, database).await?;
+        if self.pipeline == Pipeline::Repeatable && checked.usage.writes() {
+            return Err(CommandError::BehindFailure);
+        }
         match (checked.handler(), &mut self.transaction) {
             (Handler::Quit, _) => self.is_closing = true,
             (Handler::Multi, None) => self.transaction = Some(Transaction::new(port, database)),
@@ -165,16 +229,21 @@ impl<'a> Session<'a> {
                 );
                 return Ok(());
             }
-            (Handler::Discard, open) => drop(
-                open.take()
-                    .ok_or(CommandError::invalid("DISCARD without MULTI"))?,
-            ),
+            (Handler::Discard, None) => return Err(CommandError::invalid("DISCARD without MULTI")),
+            (Handler::Discard | Handler::Reset, open) | (Handler::Unwatch, open @ None) => {
+                *open = None;
+                self.has_refused_watch = false;
+            }
             (Handler::Exec, open) => {
                 let transaction = open
                     .take()
                     .ok_or(CommandError::invalid("EXEC without MULTI"))?;
                 self.executor.count(&checked);
-                return Box::pin(transaction.execute(self.executor, context)).await;
+                if std::mem::take(&mut self.has_refused_watch) {
+                    return Err(CommandError::Unwatched);
+                }
+                self.execution = Some(Box::pin(transaction.start(context)).await?);
+                return Ok(());
             }
             (_, Some(transaction)) => {
                 transaction.push(request, &checked, port)?;
@@ -183,20 +252,52 @@ impl<'a> Session<'a> {
             }
             (_, None) => {}
         }
-        let _turn =
-            executor::take_turn(port, port.turns.hashes(&checked.keys), checked.is_exclusive)
-                .await?;
+        let _turn = executor::take_turn(
+            port,
+            port.turns.hashes(&checked.keys),
+            checked.is_exclusive(),
+        )
+        .await?;
         self.executor.run(context, request, &checked).await
     }
 
+    /// Replies with `error`, and closes the connection if its client would lose track of the
+    /// replies. A command that `is_alone` gets no reply if clients cope better with a closed
+    /// connection.
+    fn fail(&mut self, request: &Request, error: CommandError, is_alone: bool) {
+        let is_lone_scan = is_alone && self.transaction.is_none() && refusals::is_scan(request);
+        if is_lone_scan && error.is_transient() || is_alone && error.is_shutdown() {
+            self.is_closing = true;
+            return executor::record(&self.context, Some(request), &error);
+        }
+        if matches!(error, CommandError::Unsupported(_)) {
+            let silences = ["CLIENT REPLY OFF", "CLIENT REPLY SKIP"];
+            self.is_closing |= is_lone_scan || silences.iter().any(|it| request.starts_with(it));
+        }
+        self.refuse(Some(request), error);
+    }
+
     fn refuse(&mut self, request: Option<&Request>, error: CommandError) {
-        if request.is_some_and(|it| is_word(it.argument(0), "EXEC")) {
-            self.transaction = None;
+        // For CAUSET.AWAIT, `TRYAGAIN` is an ordinary result.
+        let is_await = request.is_some_and(|it| it.starts_with("CAUSET.AWAIT"));
+        if self.pipeline == Pipeline::New && error.is_transient() && !is_await {
+            self.pipeline = Pipeline::Repeatable;
         }
-        if let Some(transaction) = &mut self.transaction {
-            transaction.abort();
-        }
+        self.spoil_transaction(request);
         executor::report(&mut self.context, request, error);
+    }
+
+    /// Makes sure that no transaction commits without the refused `request`.
+    fn spoil_transaction(&mut self, request: Option<&Request>) {
+        let is = |name| request.is_some_and(|it| it.starts_with(name));
+        match &mut self.transaction {
+            Some(_) if is("EXEC") => {
+                self.transaction = None;
+                self.has_refused_watch = false;
+            }
+            Some(transaction) => transaction.abort(),
+            None => self.has_refused_watch |= is("WATCH"),
+        }
     }
 
     fn refuse_unparsed(&mut self, error: ParseError) {

@@ -2,11 +2,11 @@
 
 use futures::future::LocalBoxFuture;
 
-use self::Handler::{Acknowledge, Discard, Exec, Immediate, Multi, Quit};
+use self::Handler::{Discard, Exec, Immediate, Multi, Quit, Reset, Unwatch};
 use super::call::{Call, Context};
 use super::commands::collections::Shown::{Both, Contents, Names};
 use super::commands::expiry::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
-use super::commands::{client, collections, expiry, keys, scans, server, set, strings};
+use super::commands::{client, collections, expiry, info, keys, scans, server, set, strings};
 use super::error::CommandResult;
 use super::request::is_word;
 use super::signature::KeyPlaces::{self, Each, First, Keyless, Pairs};
@@ -16,13 +16,13 @@ use super::signature::Usage::{
 };
 use super::stored::RedisType::{Hash, Set};
 
-/// The way in which a command is executed. The session itself acts on the last four.
+/// The way in which a command is executed. The session itself acts on all but the first two.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Handler {
     Awaited(for<'a> fn(&'a mut Context<'_>, Call<'a>) -> LocalBoxFuture<'a, CommandResult>),
     Immediate(fn(&mut Context, Call) -> CommandResult),
-    /// Only replies with OK.
-    Acknowledge,
+    Unwatch,
+    Reset,
     Multi,
     Exec,
     Discard,
@@ -133,13 +133,19 @@ pub(super) static COMMANDS: &[Command] = &[
     command("ECHO", 2, Keyless, Nothing, Immediate(client::echo)),
     command("CLIENT", -2, Keyless, Nothing, Immediate(client::client)),
     command("TIME", 1, Keyless, Nothing, Immediate(server::time)),
-    command("INFO", -1, Keyless, Nothing, Immediate(server::info)),
+    command("INFO", -1, Keyless, Nothing, awaited!(info::info)),
     command("COMMAND", -1, Keyless, Nothing, awaited!(server::command)),
     command("CONFIG", -2, Keyless, Nothing, awaited!(server::config)),
     command("MULTI", 1, Keyless, Nothing, Multi),
     command("EXEC", 1, Keyless, Nothing, Exec),
     command("DISCARD", 1, Keyless, Nothing, Discard),
-    command("UNWATCH", 1, Keyless, Nothing, Acknowledge),
+    command("UNWATCH", 1, Keyless, Nothing, Unwatch),
+    command("RESET", 1, Keyless, Login, Reset),
+    command("WAIT", 3, Keyless, Nothing, awaited!(client::wait)),
+    command("CLUSTER", -2, Keyless, Nothing, Immediate(server::cluster)),
+    command("READONLY", 1, Keyless, Nothing, Immediate(server::cluster)),
+    command("READWRITE", 1, Keyless, Nothing, Immediate(server::cluster)),
+    command("ASKING", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("CAUSET.TOKEN", 1, Keyless, Nothing, Immediate(client::token)),
     command("CAUSET.AWAIT", 3, Keyless, Nothing, awaited!(client::await_token)),
 ];

@@ -1,7 +1,8 @@
 //! The commands between MULTI and EXEC.
 //!
-//! They run in order, in one turn at all their keys. They are not atomic: after a failure that
-//! Redis would not have had, the earlier commands stay applied, and the later ones are skipped.
+//! They run in order, in one turn at all their keys, and at one pinned time. They are not atomic:
+//! after a failure that Redis would not have had, the earlier commands stay applied, and the later
+//! ones are skipped.
 
 use super::call::Context;
 use super::error::{CommandError, CommandResult};
@@ -11,7 +12,7 @@ use super::names::Database;
 use super::output::Aggregate;
 use super::port::{ITEMS_MAX, Port};
 use super::request::{Request, integer, is_word};
-use super::turns::KeyHash;
+use super::turns::{KeyHash, Turn};
 use crate::budget::Reservation;
 
 /// The memory of a queued command beyond its own weight, including a short reply.
@@ -87,32 +88,54 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    pub(super) async fn execute(
-        self,
-        executor: &Executor,
-        context: &mut Context<'_>,
-    ) -> CommandResult {
+    /// Takes the turn, and begins the reply.
+    pub(super) async fn start(self, context: &mut Context<'a>) -> CommandResult<Execution<'a>> {
         let queue = self.queue.ok_or(CommandError::Aborted)?;
-        let _turn = executor::take_turn(context.port, queue.keys, true).await?;
+        let turn = executor::take_turn(context.port, queue.keys, true).await?;
+        if queue.requests.len() > 1 {
+            context.pin_time().await?;
+        }
         context.out.begin(Aggregate::Array, queue.requests.len());
         context.is_in_transaction = true;
-        let mut has_stopped = false;
-        for request in queue.requests {
-            // The token may have changed since the command was queued.
-            let result = match executor::check(context, &request, context.client.database).await {
-                // The client relies on its connection's database, even after a failure.
-                Ok(_) if has_stopped && !is_word(request.argument(0), "SELECT") => {
-                    Err(CommandError::Skipped)
-                }
-                Ok(checked) => executor.run(context, &request, &checked).await,
-                Err(error) => Err(error),
-            };
-            if let Err(error) = result {
-                has_stopped |= !error.is_ordinary();
-                executor::report(context, Some(&request), error);
+        Ok(Execution {
+            requests: queue.requests.into_iter(),
+            has_stopped: false,
+            _turn: turn,
+            _room: queue.room,
+        })
+    }
+}
+
+/// A running EXEC. It advances one command at a time, so that its results can leave meanwhile.
+#[derive(Debug)]
+pub(super) struct Execution<'a> {
+    requests: std::vec::IntoIter<Request>,
+    has_stopped: bool,
+    _turn: Turn<'a>,
+    _room: Reservation<'a>,
+}
+
+impl Execution<'_> {
+    /// Runs the next command. Returns false if none was left.
+    pub(super) async fn step(&mut self, executor: &Executor, context: &mut Context<'_>) -> bool {
+        let Some(request) = self.requests.next() else {
+            context.is_in_transaction = false;
+            context.caller.pin = None;
+            return false;
+        };
+        // The token may have changed since the command was queued.
+        let result = match executor::check(context, &request, context.client.database).await {
+            // The client relies on its connection's database, even after a failure.
+            Ok(_) if self.has_stopped && !is_word(request.argument(0), "SELECT") => {
+                Err(CommandError::Skipped)
             }
+            Ok(checked) => executor.run(context, &request, &checked).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            self.has_stopped |= !error.is_ordinary();
+            executor::report(context, Some(&request), error);
         }
-        context.is_in_transaction = false;
-        Ok(())
+        true
     }
 }

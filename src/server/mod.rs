@@ -18,7 +18,7 @@ mod head;
 mod inline;
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,9 @@ use actix_web::dev::AppConfig;
 use actix_web::middleware::Condition;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
+use socket2::SockRef;
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 
 pub use self::acceptor::{Acceptor, ConnectionLimits};
 use self::acceptor::{Admitted, Interface};
@@ -70,6 +72,29 @@ pub struct Listeners {
     pub redis: Option<TcpListener>,
 }
 
+/// The Redis port of a running server. It stops first, while the node still serves.
+#[derive(Debug)]
+pub struct RedisServer {
+    port: Arc<redis::Port>,
+    /// A second descriptor, because `actix-server` closes only all of its listeners together.
+    listener: TcpListener,
+}
+
+impl RedisServer {
+    /// Refuses new connections, and closes the others once their running commands have finished.
+    pub async fn stop(self, router: Router) {
+        // Outside Linux this fails, and new connections are served and closed like the others.
+        let refuse = || drop(SockRef::from(&self.listener).shutdown(Shutdown::Read));
+        self.port.stop(router, refuse).await;
+    }
+}
+
+/// True for the complaint of `actix-server` about a listener that [`RedisServer::stop`] has ended.
+pub fn is_stopped_listener(record: &log::Record) -> bool {
+    let cause = || io::Error::from(rustix::io::Errno::INVAL).to_string();
+    record.target() == "actix_server::accept" && record.args().to_string().ends_with(&cause())
+}
+
 /// Serves the `listeners`, with worker threads and with the current thread, which must be the
 /// actors'. Each thread calls `new_router` until it has a router. Without one, it answers `/health`
 /// and refuses all other requests because the replica is starting.
@@ -82,7 +107,7 @@ pub fn serve(
     acceptor: Acceptor,
     shared: SharedState,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
-) -> io::Result<Server> {
+) -> io::Result<(Server, Option<RedisServer>)> {
     let limits = *acceptor.limits();
     let mut server = Server::build()
         .workers(limits.workers)
@@ -98,7 +123,7 @@ pub fn serve(
         ))
     });
     let parts = ServiceParts {
-        redis,
+        redis: redis.clone(),
         new_router,
         shared: shared.with_connection_gauges(acceptor.clone()),
         allowed_origins: settings.allowed_origins.clone(),
@@ -125,6 +150,10 @@ pub fn serve(
                 let thread = Rc::new(WorkerThread {
                     interface,
                     stopping: parts.stopping.clone(),
+                    redis: parts
+                        .redis
+                        .clone()
+                        .filter(|_| interface == Interface::Redis),
                     service: parts.build().await?,
                     acceptor,
                     inline,
@@ -133,18 +162,24 @@ pub fn serve(
             }
         })
     };
-    if let Some(listener) = listeners.redis {
+    let mut redis_server = None;
+    if let Some((listener, port)) = listeners.redis.zip(redis) {
+        redis_server = Some(RedisServer {
+            port,
+            listener: listener.try_clone()?,
+        });
         let worker = worker.clone();
         server = server.listen("redis", listener, move || worker(Interface::Redis))?;
     }
-    Ok(server
-        .listen("http", listeners.http, move || worker(Interface::Http))?
-        .run())
+    let server = server.listen("http", listeners.http, move || worker(Interface::Http))?;
+    Ok((server.run(), redis_server))
 }
 
 /// The state with which a worker thread takes new connections.
 struct WorkerThread {
     interface: Interface,
+    /// `None` for the HTTP port.
+    redis: Option<Arc<redis::Port>>,
     acceptor: Acceptor,
     inline: InlineThread,
     service: ConnectionService,
@@ -157,6 +192,7 @@ impl WorkerThread {
         let mut peer = socket.peer_addr().map_err(drop)?;
         // A dual-stack listener reports an IPv4 client with a mapped IPv6 address.
         peer.set_ip(peer.ip().to_canonical());
+        let _counted = self.redis.as_ref().map(|port| port.count_connection());
         let admission = async {
             match self.interface {
                 Interface::Http => self.acceptor.admit(socket, peer.ip()).await,
@@ -226,24 +262,40 @@ impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
     }
 }
 
+impl redis::ClientStream for Stream {
+    fn cork(&self) {
+        #[cfg(target_os = "linux")]
+        let _ = SockRef::from(self.socket()).set_tcp_cork(true);
+    }
+}
+
 /// Returns the service for Redis clients. It closes their connections when the server stops.
 fn redis_service(worker: redis::Worker, stopping: GracefulShutdownSignal) -> ConnectionService {
     let worker = Rc::new(worker);
     Rc::new(move |mut admitted: Admitted, peer| {
         let worker = worker.clone();
         let stopping = stopping.clone();
-        // With a task of its own, a command does not poll the signal.
-        let mut connection = actix_rt::spawn(async move {
-            worker
-                .serve(&mut admitted.stream, peer, admitted.timeouts.idle)
-                .await;
-            drop(admitted);
+        let (close, closing) = oneshot::channel();
+        // With a task of its own, a command does not poll the signals that all connections share.
+        let mut connection = actix_rt::spawn({
+            let worker = worker.clone();
+            async move {
+                worker
+                    .serve(&mut admitted.stream, peer, admitted.timeouts.idle, closing)
+                    .await;
+                drop(admitted);
+            }
         });
         Box::pin(async move {
+            let signals = async {
+                worker.closing().await;
+                drop(close);
+                stopping.notified().await;
+            };
             tokio::select! {
                 biased;
                 _ = &mut connection => {}
-                () = stopping.notified() => connection.abort(),
+                () = signals => connection.abort(),
             }
         })
     })

@@ -1,21 +1,34 @@
 //! Asks the members for their sizes, and refuses a reshard that would fill a store or a machine.
+//! Before shards are united, it has their caches shrink, because only a key's owner can evict it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::time::{Instant, sleep};
 
 use super::error::ServiceError;
+use super::forward::Deadline;
+use super::scatter;
 use super::status::PeerSource;
+use crate::core::compat;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::{MapOrigin, ShardMap};
 use crate::core::sharding::routing::Topology;
-use crate::status::capacity::{copy_shortfall, shortfall};
+use crate::core::store::CacheShare;
+use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Wait};
+use crate::status::capacity::{copy_shortfall, has_cache, shortfall};
 use crate::status::links::allowance;
 use crate::status::poll::{MEMBER_TIMEOUT, ReportSource};
 
-/// Succeeds if the data fits. A reshard that keeps or raises the shard count fills no store.
-pub(super) async fn check(source: &PeerSource<'_>, shards: usize) -> Result<(), ServiceError> {
+const SHRINK_POLL: Duration = Duration::from_millis(100);
+
+/// The reshard begins anyway if the caches have not shrunk by a hundredth of their excess in this
+/// time. It suffices for the collection of tombstones.
+const SHRINK_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Succeeds once the data fits. A reshard that keeps or raises the shard count fills no store.
+pub(super) async fn prepare(source: &PeerSource<'_>, shards: usize) -> Result<(), ServiceError> {
     let topology = source.handle.topology();
     let is_lower = shards < topology.map.shard_count() as usize;
     // The `View` actor gives the reason if it can make no map.
@@ -43,9 +56,42 @@ pub(super) async fn check(source: &PeerSource<'_>, shards: usize) -> Result<(), 
         }
     }
     let in_store = shortfall(&topology.map, &planned, &reports).filter(|_| is_lower);
-    match in_store.or_else(|| copy_shortfall(&topology.map, &planned, &reports)) {
-        Some(shortfall) => Err(ServiceError::DataDoesNotFit(Box::new(shortfall))),
-        None => Ok(()),
+    let share = CacheShare::of_reshard(topology.map.shard_count(), planned.shard_count());
+    let share = share.filter(|_| compat::all_shrink_caches(&topology));
+    let in_memory = || copy_shortfall(&topology.map, &planned, &reports, share);
+    if let Some(shortfall) = in_store.or_else(in_memory) {
+        return Err(ServiceError::DataDoesNotFit(Box::new(shortfall)));
+    }
+    if let Some(share) = share.filter(|_| has_cache(&reports)) {
+        shrink_caches(source, &topology.map, share).await;
+    }
+    Ok(())
+}
+
+/// Has one owner of each shard evict down to `share`, and waits while that makes progress.
+async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShare) {
+    let excess_of = async |range| {
+        let operation = ForwardedOperation::ShrinkCache(range, share);
+        let deadline = Deadline::after(Wait::NEVER);
+        match scatter::at_one_owner(source.handle, source.forwarder, &operation, deadline).await {
+            Ok(ForwardResponse::Shrinking(bytes)) => Some(bytes),
+            _ => None,
+        }
+    };
+    let mut least = u64::MAX;
+    let mut progressed_at = Instant::now();
+    while progressed_at.elapsed() < SHRINK_PATIENCE && source.handle.topology().map.id() == map.id()
+    {
+        let excesses = join_all(scatter::ranges(map).map(excess_of)).await;
+        match excesses.into_iter().sum::<Option<u64>>() {
+            Some(0) => return,
+            Some(excess) if excess < least - least / 100 => {
+                least = excess;
+                progressed_at = Instant::now();
+            }
+            _ => {}
+        }
+        sleep(SHRINK_POLL).await;
     }
 }
 

@@ -11,9 +11,9 @@ use super::snapshot::RequestContext;
 use super::waiver::waiver;
 use crate::core::id::Key;
 use crate::core::id::writer::ShardRange;
-use crate::core::sharding::placement::{Slot, slot_of};
+use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{Examination, Examined, PatchedForm};
+use crate::core::store::{DatabaseSizes, Examination, Examined, PatchedForm};
 use crate::core::usage::UsageTally;
 use crate::core::wire::forward::{ExamineRequest, ForwardResponse, ForwardedOperation, Wait};
 
@@ -75,11 +75,40 @@ pub async fn forms(
         }
         match ask(router, range, Examination::Forms(keys), &context).await? {
             Examined::Forms(forms) => Ok(forms),
-            Examined::Usage(..) => Err(ServiceError::NoOwnerAvailable),
+            Examined::Usage(..) | Examined::Databases(..) => Err(ServiceError::NoOwnerAvailable),
         }
     };
     let shards = scatter::for_all_shards(router.handle(), of_shard).await?;
     Ok(shards.into_iter().flatten().collect())
+}
+
+/// Returns the sizes of the Redis databases in all shards. The result is no snapshot.
+pub(super) async fn databases(
+    router: &Router,
+    mut context: RequestContext,
+) -> Result<DatabaseSizes, ServiceError> {
+    if let Some(waiver) = &context.waiver {
+        waiver.lower(&mut context.metadata);
+    }
+    let of_shard = async |range| {
+        let mut sizes = DatabaseSizes::default();
+        let mut first = 0;
+        while first < SLOTS {
+            match ask(router, range, Examination::Databases(first), &context).await? {
+                Examined::Databases(part, next) if next > first => {
+                    sizes.merge(&part);
+                    first = next;
+                }
+                _ => return Err(ServiceError::NoOwnerAvailable),
+            }
+        }
+        Ok(sizes)
+    };
+    let mut all = DatabaseSizes::default();
+    for sizes in scatter::for_all_shards(router.handle(), of_shard).await? {
+        all.merge(&sizes);
+    }
+    Ok(all)
 }
 
 async fn ask(

@@ -414,6 +414,7 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
         | ForwardResponse::Part(_)
         | ForwardResponse::Run(_)
         | ForwardResponse::Examined(_)
+        | ForwardResponse::Shrinking(_)
         | ForwardResponse::Failed(_) => "answered",
         ForwardResponse::NotServing => "not_serving",
         ForwardResponse::NotOwner | ForwardResponse::OtherMap(_) => "other_map",

@@ -26,13 +26,13 @@ use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::VersionRange;
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, RaiseLevel, ReadCatchUp,
-    ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, PinTime, RaiseLevel, ReadBacklog,
+    ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
-use crate::messages::store::{Examine, PollFeeds};
+use crate::messages::store::{Examine, PollFeeds, ShrinkCache};
 use crate::messages::view::{
     AddMember, ChangeMap, MapLearned, ReadView, RemoveMember, SharedTopology,
 };
@@ -58,6 +58,8 @@ pub(crate) struct HandleEdges {
     pub(crate) raise_level: Edge<RaiseLevel>,
     pub(crate) read_catch_up: Edge<ReadCatchUp>,
     pub(crate) read_waiver: Edge<ReadWaiver>,
+    pub(crate) read_backlog: Edge<ReadBacklog>,
+    pub(crate) pin_time: Edge<PinTime>,
     pub(crate) read_digest: Edge<ReadDigest>,
     pub(crate) export_snapshot: Edge<ExportSnapshot>,
     pub(crate) await_condition: Edge<AwaitCondition>,
@@ -67,6 +69,7 @@ pub(crate) struct HandleEdges {
     // To `Store`.
     pub(crate) poll_feeds: Edge<PollFeeds>,
     pub(crate) examine: Edge<Examine>,
+    pub(crate) shrink_cache: Edge<ShrinkCache>,
     // To `Broadcaster`.
     pub(crate) read_large_write: Edge<ReadLargeWrite>,
     pub(crate) forward_on_link: Edge<ForwardOnLink>,

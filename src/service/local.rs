@@ -94,6 +94,7 @@ pub(super) async fn complete(
     };
     let lost = response.admitted.loss_report(&request.metadata);
     let mut metadata = response.updated_metadata(request.metadata);
+    metadata.as_of = None;
     metadata.read_token = token_at(key, version.map(AsRef::as_ref), now);
     Ok(KvsResponse {
         outcome,
@@ -242,6 +243,10 @@ pub(super) async fn respond(
         ForwardedOperation::Examine(request) => Box::pin(examine(handle, request))
             .await
             .map(ForwardResponse::Examined),
+        ForwardedOperation::ShrinkCache(_, share) => handle
+            .shrink_cache(share)
+            .await
+            .map(ForwardResponse::Shrinking),
         ForwardedOperation::OpenFeed(request) => {
             open_feed(handle, request).await.map(ForwardResponse::Feed)
         }

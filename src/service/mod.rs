@@ -25,11 +25,12 @@
 //! | [`admin`] | view changes, resharding and their progress |
 //! | `probe` | tests the forwarding to every shard |
 //! | `status` | this node's report on itself; gathers those of all members |
-//! | `capacity` | refuses a reshard that would fill a store |
+//! | `capacity` | refuses a reshard that would fill a store, and shrinks the caches for it |
 //! | `router` | [`Router`]: local or remote execution |
 //! | [`availability`] | requests that skip the writes of members that are down |
-//! | `unconfirmed`, `shared_client` | one causal client for callers that carry no metadata |
 //! | [`examination`] | the usage of all shards, and the forms of patched keys |
+//! | `unconfirmed`, `replicas` | the waits for the disk and for other owners, after a write |
+//! | `retries`, `shared_metadata`, `shared_client` | one causal client for many callers |
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
@@ -50,10 +51,13 @@ mod local;
 mod log_limit;
 pub mod peer;
 mod probe;
+mod replicas;
+mod retries;
 mod router;
 mod running_exports;
 mod scatter;
 mod shared_client;
+mod shared_metadata;
 mod snapshot;
 mod status;
 mod unconfirmed;
@@ -67,10 +71,10 @@ pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;
-pub(crate) use self::shared_client::{SharedClient, SharedMetadata};
+pub(crate) use self::shared_client::{Caller, SharedClient};
+pub(crate) use self::shared_metadata::SharedMetadata;
 pub use self::snapshot::{KeyCount, RequestContext};
 pub use self::status::SharedPoll;
-pub(crate) use self::unconfirmed::Unconfirmed;
 pub use self::watch::{Watch, WatchRequest};
 pub use crate::status::capacity::Shortfall;
 
@@ -250,6 +254,9 @@ mod tests {
             }),
             read_catch_up: stub(actors, |_, _| {}),
             read_waiver: stub(actors, |_, _| {}),
+            read_backlog: stub(actors, |_, _| {}),
+            pin_time: stub(actors, |_, _| {}),
+            shrink_cache: stub(actors, |_, _| {}),
             read_digest: stub(actors, |_, _| {}),
             export_snapshot: stub(actors, |_, _| {}),
             examine: stub(actors, |_, _| {}),

@@ -111,13 +111,13 @@ impl Router {
         probe::probe_shards(&self.handle, &self.forwarder).await;
     }
 
-    /// Like [`admin::reshard`], but first checks that the data fits.
+    /// Like [`admin::reshard`], but first makes sure that the data fits.
     ///
     /// # Errors
     /// Those of [`admin::reshard`], and [`ServiceError::DataDoesNotFit`].
     pub async fn reshard(&self, shards: usize) -> Result<(), ServiceError> {
         let source = self.report_source();
-        admin::reshard_after(&self.handle, shards, capacity::check(&source, shards)).await
+        admin::reshard_after(&self.handle, shards, capacity::prepare(&source, shards)).await
     }
 
     /// Returns how many replicas a write must reach, and how long to wait for them. The arguments

@@ -9,6 +9,7 @@ use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
 use super::local;
 use crate::core::compat;
+use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
@@ -64,7 +65,12 @@ pub(super) async fn at_one_owner(
         let shard = operation.shard(&topology.map);
         let is_owner = shard.is_some_and(|shard| topology.owns(shard));
         if is_owner {
-            match local::respond(handle, operation.with_wait(deadline.remaining())).await {
+            let mut wait = deadline.remaining();
+            if forwarder.accepts_any_owner {
+                // Another owner may already have the writes that are not on their way.
+                wait = Wait::Short(wait.limit_ms());
+            }
+            match local::respond(handle, operation.with_wait(wait)).await {
                 Err(ServiceError::Refused(ClientRefusal::Starting)) => {}
                 Err(unmet @ ServiceError::Refused(ClientRefusal::UnmetDependencies { .. }))
                     if forwarder.accepts_any_owner =>
@@ -107,5 +113,20 @@ pub(super) async fn at_one_owner(
             });
         }
         tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
+    }
+}
+
+/// Executes an operation at `owner` alone, which may be this node.
+pub(super) async fn at_owner(
+    handle: &NodeHandle,
+    forwarder: &Forwarder,
+    operation: &ForwardedOperation,
+    owner: Address,
+    wait: Wait,
+) -> Result<ForwardResponse, ServiceError> {
+    if owner == handle.topology().own_address {
+        local::respond(handle, operation.with_wait(wait)).await
+    } else {
+        forwarder.to_owner(operation, owner, wait).await
     }
 }

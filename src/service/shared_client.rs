@@ -5,63 +5,54 @@
 //! - Every request skips the writes that only members which are down have, even if it has a
 //!   condition.
 //! - Any owner may execute any request, and another stands in while this node lacks a dependency.
+//! - No request waits for the repair of a shard whose nearest owners are all far behind.
 //! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
 //!   that are still missing, and further requests do not wait for those writers again.
 //!
 //! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
 //! includes a response before the caller gets that response.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep};
-
 use super::batch::Batch;
 use super::error::ServiceError;
 use super::forward::{Deadline, into_error};
 use super::handle::NodeHandle;
+use super::replicas::ReplicaCount;
+use super::retries::{ATTEMPT_WAIT_MS, Retries, is_transient};
 use super::router::Router;
+use super::shared_metadata::SharedMetadata;
 use super::snapshot::{KeyCount, RequestContext};
 use super::unconfirmed::Unconfirmed;
 use super::waiver::{are_writers_up, waiver};
-use super::{admin, local, scatter};
+use super::{admin, examination, local, scatter};
+use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{ShardRange, Writer};
+use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::metadata::Metadata;
-use crate::core::metadata::overdue::OverdueWriters;
-use crate::core::metadata::waiver::Waiver;
+use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::replica::TimePin;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{KeyOrder, ListQuery};
+use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Part,
     PartRequest, Wait,
 };
 use crate::core::write::Dependencies;
 
-/// The wait of one attempt for its dependencies. The next attempt may be able to waive them.
-const ATTEMPT_WAIT_MS: u64 = 250;
-
-/// The time from the first refusal to the last attempt. With three attempts, a request waits 3 s.
-const RETRY_TIME: Duration = Duration::from_millis(3_000 - 3 * ATTEMPT_WAIT_MS);
-
-const RETRY_PAUSE: Duration = Duration::from_millis(25);
-
-/// The metadata of a node's [`SharedClient`]s. Clones refer to the same value.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct SharedMetadata {
-    value: Arc<Mutex<Metadata>>,
-    overdue: Arc<Mutex<OverdueWriters>>,
+/// The state of one of a [`SharedClient`]'s callers.
+#[derive(Debug, Default)]
+pub(crate) struct Caller {
+    /// While this is set, no key expires for the caller, and its times to live count from then.
+    pub(crate) pin: Option<TimePin>,
+    /// The caller's last write at each writer.
+    pub(crate) written: Clock,
+    unconfirmed: Unconfirmed,
 }
 
-impl SharedMetadata {
-    fn lock(&self) -> MutexGuard<'_, Metadata> {
-        self.value.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn overdue(&self) -> MutexGuard<'_, OverdueWriters> {
-        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
+impl Caller {
+    pub(crate) fn as_of(&self) -> Option<Timestamp> {
+        self.pin.as_ref().map(TimePin::time)
     }
 }
 
@@ -69,13 +60,13 @@ impl SharedMetadata {
 #[derive(Debug)]
 pub(crate) struct SharedClient {
     router: Router,
-    metadata: SharedMetadata,
+    shared: SharedMetadata,
 }
 
 impl SharedClient {
-    pub(crate) fn new(mut router: Router, metadata: SharedMetadata) -> Self {
+    pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
         router.forwarder.accepts_any_owner = true;
-        Self { router, metadata }
+        Self { router, shared }
     }
 
     pub(crate) fn handle(&self) -> &NodeHandle {
@@ -83,7 +74,7 @@ impl SharedClient {
     }
 
     pub(crate) fn metadata(&self) -> Metadata {
-        self.metadata.lock().clone()
+        self.shared.lock().metadata.clone()
     }
 
     /// Fails unless the node serves clients, or soon does.
@@ -95,19 +86,58 @@ impl SharedClient {
         Ok(())
     }
 
+    /// Returns a pin of the present time, for [`Caller::pin`].
+    pub(crate) async fn pin_time(&self) -> Result<TimePin, ServiceError> {
+        let mut retries = Retries::default();
+        loop {
+            match self.handle().pin_time(self.metadata()).await {
+                Ok(pin) => return Ok(pin),
+                Err(error) => retries.pause(error).await?,
+            }
+        }
+    }
+
     /// Reads or writes one key. The caller must [confirm](Self::confirm) a write before it
     /// acknowledges it.
     pub(crate) async fn kvs(
         &self,
         operation: &KvsOperation,
-        unconfirmed: &mut Unconfirmed,
+        caller: &mut Caller,
     ) -> Result<KvsResponse, ServiceError> {
-        // Most requests need neither a waiver nor another node, nor the large future for those.
-        let sent = self.metadata();
+        let response = self.execute(operation, caller).await?;
+        // A new write is later than all others that its response names.
+        if response.outcome.is_write()
+            && let Some((writer, timestamp)) =
+                response.metadata.deps.clock.iter().max_by_key(|it| it.1)
+        {
+            self.record_write(WriteId { timestamp, writer }, caller);
+        }
+        Ok(response)
+    }
+
+    fn record_write(&self, id: WriteId, caller: &mut Caller) {
+        caller.written.raise(id.writer, id.timestamp);
+        self.shared.lock().written.raise(id.writer, id.timestamp);
+    }
+
+    async fn execute(
+        &self,
+        operation: &KvsOperation,
+        caller: &mut Caller,
+    ) -> Result<KvsResponse, ServiceError> {
+        let (mut sent, has_backlog) = {
+            let history = self.shared.lock();
+            (history.metadata.clone(), history.has_backlog())
+        };
+        sent.as_of = caller.as_of();
         let mut wait_ms = ATTEMPT_WAIT_MS;
+        // Most requests need neither a waiver nor another node, nor the large future for those.
         if self.is_local_without_waiver(operation, &sent) {
-            let request = self.request(operation, &sent);
-            match unconfirmed.execute(self.handle(), request).await {
+            let mut request = self.request(operation, &sent);
+            if has_backlog {
+                request.wait = Some(Wait::NEVER);
+            }
+            match caller.unconfirmed.execute(self.handle(), request).await {
                 Ok(response) => {
                     self.observe(
                         &sent,
@@ -121,10 +151,8 @@ impl SharedClient {
                 Err(error) => return Err(error),
             }
         }
-        Box::pin(
-            self.retry(async |context| self.kvs_at_any_owner(operation, context, wait_ms).await),
-        )
-        .await
+        let attempt = async |context| self.kvs_at_any_owner(operation, context, wait_ms).await;
+        Box::pin(self.retry(caller.as_of(), attempt)).await
     }
 
     fn is_local_without_waiver(&self, operation: &KvsOperation, metadata: &Metadata) -> bool {
@@ -176,14 +204,37 @@ impl SharedClient {
     }
 
     /// Waits for the disk and for other replicas. After an error, the writes may be lost.
-    pub(crate) async fn confirm(&self, unconfirmed: &mut Unconfirmed) -> Result<(), ServiceError> {
+    pub(crate) async fn confirm(&self, caller: &mut Caller) -> Result<(), ServiceError> {
         let concern = self.router.write_concern(None, None);
-        unconfirmed.confirm(self.handle(), concern).await
+        caller.unconfirmed.confirm(self.handle(), concern).await
+    }
+
+    /// Returns a count of the owners that have the caller's writes.
+    pub(crate) fn replicas_of(&self, caller: &Caller) -> ReplicaCount<'_> {
+        ReplicaCount::new(&self.router, caller.written.clone())
+    }
+
+    /// Waits until the near owners have the writes of all callers.
+    pub(crate) async fn flush(&self) {
+        let written = self.shared.lock().written.clone();
+        if !written.is_empty() {
+            ReplicaCount::new(&self.router, written).flush().await;
+        }
+    }
+
+    /// Returns the sizes of the Redis databases.
+    pub(crate) async fn databases(&self, caller: &Caller) -> Result<DatabaseSizes, ServiceError> {
+        let attempt = async |context| examination::databases(&self.router, context).await;
+        self.retry(caller.as_of(), attempt).await
     }
 
     /// Like [`Router::snapshot`].
-    pub(crate) async fn snapshot(&self, keys: &[Key]) -> Result<Snapshot, ServiceError> {
-        self.retry(async |context| {
+    pub(crate) async fn snapshot(
+        &self,
+        keys: &[Key],
+        caller: &Caller,
+    ) -> Result<Snapshot, ServiceError> {
+        self.retry(caller.as_of(), async |context| {
             let served = self.router.snapshot(keys, &context).await?;
             let read = served.response;
             self.observe(
@@ -198,8 +249,12 @@ impl SharedClient {
     }
 
     /// Like [`Router::list`], in ascending order.
-    pub(crate) async fn list(&self, query: &ListQuery) -> Result<Snapshot, ServiceError> {
-        self.retry(async |context| {
+    pub(crate) async fn list(
+        &self,
+        query: &ListQuery,
+        caller: &Caller,
+    ) -> Result<Snapshot, ServiceError> {
+        self.retry(caller.as_of(), async |context| {
             let served = self
                 .router
                 .list(query, KeyOrder::Ascending, &context)
@@ -217,8 +272,12 @@ impl SharedClient {
     }
 
     /// Like [`Router::count`].
-    pub(crate) async fn count(&self, query: &ListQuery) -> Result<KeyCount, ServiceError> {
-        self.retry(async |context| {
+    pub(crate) async fn count(
+        &self,
+        query: &ListQuery,
+        caller: &Caller,
+    ) -> Result<KeyCount, ServiceError> {
+        self.retry(caller.as_of(), async |context| {
             let served = self.router.count(query, &context).await?;
             let count = served.response;
             self.observe(
@@ -237,6 +296,7 @@ impl SharedClient {
     pub(crate) async fn write_all(
         &self,
         writes: Vec<ClientWrite>,
+        caller: &mut Caller,
         mut on_written: impl FnMut(KeyOutcome),
     ) -> Result<(), ServiceError> {
         let mut batch = Batch {
@@ -244,13 +304,16 @@ impl SharedClient {
             is_ordered: false,
             write_concern: self.router.write_concern(None, None),
         };
-        self.retry(async |context| {
+        self.retry(caller.as_of(), async |context| {
             let sent = context.metadata.clone();
             let served = self.router.write_batch(&batch, context).await?;
             let response = served.response;
             self.observe(&sent, &response.metadata, &served.missing, &response.lost);
             for receipt in response.results.iter().flatten() {
                 on_written(receipt.outcome);
+                if let Some(id) = receipt.id {
+                    self.record_write(id, caller);
+                }
             }
             let mut results = response.results.iter();
             batch
@@ -280,7 +343,7 @@ impl SharedClient {
         let is_whole = parts.iter().all(|part| part.lost.is_empty());
         let checked = token.join(parts.iter().map(|part| &part.metadata));
         if let Some(checked) = checked.filter(|_| is_whole) {
-            self.metadata.lock().merge(&checked);
+            self.shared.lock().metadata.merge(&checked);
         }
         Ok(is_whole)
     }
@@ -312,51 +375,82 @@ impl SharedClient {
     /// Runs `attempt` with the present metadata and its waiver, and again after a transient refusal.
     async fn retry<T>(
         &self,
+        as_of: Option<Timestamp>,
         mut attempt: impl AsyncFnMut(RequestContext) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
         let mut retries = Retries::default();
+        let mut given_up = WriterCaps::new();
         loop {
-            let metadata = self.metadata();
-            let topology = self.handle().topology();
-            if topology.is_removed() {
-                return Err(ClientRefusal::Removed.into());
-            }
-            // Only a refusal shows that the metadata's base needs a waiver.
-            let mut waiver = if retries.end.is_none() && are_writers_up(&metadata, &topology) {
-                Waiver::default()
-            } else {
-                waiver(self.handle(), &metadata).await?
+            let result = match self.context(as_of, &retries, &given_up).await {
+                Ok(context) => attempt(context).await,
+                Err(error) => Err(error),
             };
-            waiver.skip(&retries.skipped, &metadata.deps);
-            let context = RequestContext {
-                metadata,
-                wait_ms: Some(ATTEMPT_WAIT_MS),
-                waiver: Some(waiver),
-                skipped: retries.skipped.clone(),
-            };
-            match attempt(context).await {
+            match result {
                 Err(ServiceError::Refused(ClientRefusal::UnmetDependencies {
                     missing, ..
-                })) if self.skip_overdue(&missing, &mut retries) => {}
+                })) if self.give_up(&missing, &retries, &mut given_up) => {}
                 Err(error) => retries.pause(error).await?,
                 done => return done,
             }
         }
     }
 
-    /// Returns true if the next attempt skips a further writer of `missing`.
-    fn skip_overdue(&self, missing: &Dependencies, retries: &mut Retries) -> bool {
-        let overdue = self.metadata.overdue();
+    /// Returns the metadata and the waiver for the next attempt.
+    async fn context(
+        &self,
+        as_of: Option<Timestamp>,
+        retries: &Retries,
+        given_up: &WriterCaps,
+    ) -> Result<RequestContext, ServiceError> {
+        let topology = self.handle().topology();
+        if topology.is_removed() {
+            return Err(ClientRefusal::Removed.into());
+        }
         let now = self.handle().uptime_ms();
-        let known = retries.skipped.len();
+        if self.shared.lock().needs_backlog(now) {
+            let backlog = self.handle().backlog_caps().await?;
+            self.shared.lock().set_backlog(backlog, now);
+        }
+        let metadata = Metadata {
+            as_of,
+            ..self.metadata()
+        };
+        // Only a refusal shows that the metadata's base needs a waiver.
+        let mut waiver = if retries.is_first() && are_writers_up(&metadata, &topology) {
+            Waiver::default()
+        } else {
+            waiver(self.handle(), &metadata).await?
+        };
+        waiver.skip(given_up, &metadata.deps);
+        let mut history = self.shared.lock();
+        history.give_up(&waiver.missing, now);
+        let mut skipped = history.caps();
+        skipped.extend(given_up);
+        waiver.skip(&skipped, &metadata.deps);
+        Ok(RequestContext {
+            metadata,
+            wait_ms: Some(ATTEMPT_WAIT_MS),
+            waiver: Some(waiver),
+            skipped,
+        })
+    }
+
+    /// Returns true if the next attempt skips a further writer of `missing`.
+    fn give_up(
+        &self,
+        missing: &Dependencies,
+        retries: &Retries,
+        given_up: &mut WriterCaps,
+    ) -> bool {
+        let history = self.shared.lock();
+        let now = self.handle().uptime_ms();
+        let known = given_up.len();
         for (writer, _) in missing.clock.iter() {
-            if (retries.is_last || overdue.contains(writer, now))
-                && !retries.skipped.contains(&writer)
-            {
-                retries.skipped.push(writer);
+            if retries.is_last() || history.overdue.contains(writer, now) {
+                given_up.insert(writer, Timestamp::ZERO);
             }
         }
-        retries.skipped.len() > known
+        given_up.len() > known
     }
 
     fn observe(
@@ -366,50 +460,13 @@ impl SharedClient {
         missing: &Dependencies,
         lost: &LossReport,
     ) {
-        self.metadata.lock().advance(sent, response);
+        self.shared.lock().metadata.advance(sent, response);
         let skipped = &self.handle().metrics().redis_skipped_writes;
         if !missing.is_empty() {
-            self.metadata
-                .overdue()
-                .record(missing, self.handle().uptime_ms());
             skipped.with_label_values(&["missing"]).inc();
         }
         if !lost.is_empty() {
             skipped.with_label_values(&["lost"]).inc();
         }
     }
-}
-
-/// The attempts of one request.
-#[derive(Debug, Default)]
-struct Retries {
-    /// `None` until the first refusal.
-    end: Option<Instant>,
-    /// True once the time is used up.
-    is_last: bool,
-    /// The writers whose writes the request skips although they are up.
-    skipped: Vec<Writer>,
-}
-
-impl Retries {
-    /// Waits for the next attempt, or returns `error` if there is none.
-    async fn pause(&mut self, error: ServiceError) -> Result<(), ServiceError> {
-        let now = Instant::now();
-        match self.end {
-            _ if self.is_last || !is_transient(&error) => return Err(error),
-            None => self.end = Some(now + RETRY_TIME),
-            Some(end) if now + RETRY_PAUSE < end => sleep(RETRY_PAUSE).await,
-            Some(_) => self.is_last = true,
-        }
-        Ok(())
-    }
-}
-
-fn is_transient(error: &ServiceError) -> bool {
-    use ClientRefusal::{Moved, Starting, UnmetDependencies};
-    matches!(
-        error,
-        ServiceError::Refused(UnmetDependencies { .. } | Starting | Moved)
-            | ServiceError::NoSnapshot
-    )
 }

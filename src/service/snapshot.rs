@@ -8,13 +8,13 @@ use tokio::time::Instant;
 use super::error::ServiceError;
 use super::forward::{Deadline, Forwarder, into_error};
 use super::handle::NodeHandle;
+use super::scatter;
 use super::waiver::{Served, waiver};
-use super::{local, scatter};
 use crate::core::compat;
-use crate::core::id::writer::{ShardRange, Writer};
+use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key};
 use crate::core::metadata::Metadata;
-use crate::core::metadata::waiver::Waiver;
+use crate::core::metadata::waiver::{Waiver, WriterCaps};
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
 use crate::core::snapshot::{PartSource, ReadStep, Snapshot, SnapshotRead, preferred_sources};
@@ -38,7 +38,7 @@ pub struct RequestContext {
     /// The waiver for `metadata`, if the client prefers availability.
     pub waiver: Option<Waiver>,
     /// The writers that any further waiver covers although they are up.
-    pub skipped: Vec<Writer>,
+    pub skipped: WriterCaps,
 }
 
 /// The number of existing keys in an interval of a prefix.
@@ -251,12 +251,14 @@ impl<'a> Reader<'a> {
         owner: Address,
         operation: &ForwardedOperation,
     ) -> Result<ForwardResponse, ServiceError> {
-        let wait = self.short_wait();
-        if owner == self.handle.topology().own_address {
-            local::respond(self.handle, operation.with_wait(wait)).await
-        } else {
-            self.forwarder.to_owner(operation, owner, wait).await
-        }
+        scatter::at_owner(
+            self.handle,
+            self.forwarder,
+            operation,
+            owner,
+            self.short_wait(),
+        )
+        .await
     }
 
     /// Returns the short wait, within the time that is left of the request's own.

@@ -13,7 +13,7 @@ use crate::core::wire::forward::{KvsRequest, KvsResponse, WriteConcern};
 
 /// The writes that this node has applied for a caller, and that it must not acknowledge yet.
 #[derive(Debug, Default)]
-pub(crate) struct Unconfirmed {
+pub(super) struct Unconfirmed {
     /// The signal of the latest write. The log is written in order.
     persisted: Option<oneshot::Receiver<()>>,
     /// Empty unless writes wait for other replicas.

@@ -35,8 +35,11 @@ pub async fn waiver(handle: &NodeHandle, metadata: &Metadata) -> Result<Waiver, 
     handle.waiver(metadata.deps.clone()).await
 }
 
-/// True if all writers that `metadata` names are in the view.
+/// True if all writers that `metadata` names are up.
 pub(super) fn are_writers_up(metadata: &Metadata, topology: &Topology) -> bool {
     let mut entries = metadata.deps.clock.iter();
-    entries.all(|(writer, _)| topology.view.contains(&writer.member.address()))
+    entries.all(|(writer, _)| {
+        let address = writer.member.address();
+        topology.view.contains(&address) && !topology.down_since.contains_key(&address)
+    })
 }

@@ -2,7 +2,8 @@
 //!
 //! The estimate assumes that the bytes of a shard are spread evenly over its slots. The new shard
 //! must fit into the store, without its evictable keys. Until the reshard ends, it must also fit
-//! into the memory beside the old shard, and the node can evict only keys of the old one.
+//! into the memory beside the old shard, and the node can evict only keys of the old one. Before a
+//! reshard to fewer shards, the old owners therefore shrink their caches.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use crate::core::id::writer::{Member, ShardRange};
 use crate::core::memory::MemoryPressure;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::store::CacheShare;
 use crate::prose::format_bytes;
 
 /// A node whose store a planned shard map would fill.
@@ -63,8 +65,13 @@ pub(crate) fn copy_shortfall(
     active: &ShardMap,
     planned: &ShardMap,
     reports: &BTreeMap<Address, Gauges>,
+    cache_share: Option<CacheShare>,
 ) -> Option<Shortfall> {
-    let sizes = shard_sizes(active, reports, |it| it.owned_bytes);
+    let sizes = shard_sizes(active, reports, |it| {
+        let limit = cache_share.zip(it.store_limit);
+        let shrunk = limit.map_or(u64::MAX, |(share, limit)| share.of(limit));
+        Some(it.owned_bytes?.min(shrunk).max(it.lasting_bytes()?))
+    });
     worst(planned.nodes().filter_map(|member| {
         let gauges = reports.get(&member.address())?;
         let gained = planned
@@ -84,6 +91,13 @@ pub(crate) fn copy_shortfall(
     }))
 }
 
+/// True if any node holds evictable keys.
+pub(crate) fn has_cache(reports: &BTreeMap<Address, Gauges>) -> bool {
+    reports
+        .values()
+        .any(|it| it.lasting_bytes() < it.owned_bytes)
+}
+
 fn worst(loads: impl Iterator<Item = Shortfall>) -> Option<Shortfall> {
     let full = loads.filter(|it| it.needed_bytes >= it.limit_bytes);
     full.max_by_key(|it| it.needed_bytes - it.limit_bytes)
@@ -93,7 +107,7 @@ fn worst(loads: impl Iterator<Item = Shortfall>) -> Option<Shortfall> {
 fn shard_sizes(
     map: &ShardMap,
     reports: &BTreeMap<Address, Gauges>,
-    size_of: fn(&Gauges) -> Option<u64>,
+    size_of: impl Fn(&Gauges) -> Option<u64>,
 ) -> BTreeMap<ShardRange, u64> {
     let mut sizes = BTreeMap::new();
     for (node, gauges) in reports {
@@ -130,7 +144,7 @@ mod tests {
         let reports = reports.iter().map(|text| Gauges::of_text(text));
         let reports = nodes().map(Member::address).zip(reports).collect();
         shortfall(&active, &planned, &reports)
-            .or_else(|| copy_shortfall(&active, &planned, &reports))
+            .or_else(|| copy_shortfall(&active, &planned, &reports, None))
     }
 
     fn stored(bytes: u64, limit: u64) -> String {

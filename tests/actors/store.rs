@@ -311,5 +311,7 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         handoff_copies: SlotSet::empty(),
         repair_numbers: Vec::new(),
         co_owners: Arc::default(),
+        presumed_expiry: None,
+        cache_share: None,
     }
 }

@@ -28,6 +28,15 @@ use crate::shape::Shape;
 
 const FIXTURES: Fixtures = Fixtures { version: 10 };
 
+/// The variants that later protocols add.
+const APPENDED: &[&str] = &[
+    "ForwardedOperation::ShrinkCache",
+    "ForwardResponse::Shrinking",
+    "OwnerError::Evicting",
+    "Examination::Databases",
+    "Examined::Databases",
+];
+
 /// Returns a PUT and a patch with a large value each.
 fn large_writes() -> [Write; 2] {
     let large = Value::new(&format!("[{}0]", "1234,".repeat(410))).unwrap();
@@ -204,7 +213,7 @@ fn assert_shape<M: DeserializeOwned>(name: &str, versions: &[u8]) {
         .iter()
         .flat_map(|&version| Fixtures { version }.messages(name))
         .collect::<Vec<_>>();
-    let shape = Shape::of::<M>(messages.iter().map(|it| &it[1..]));
+    let shape = Shape::without::<M>(messages.iter().map(|it| &it[1..]), APPENDED);
     assert!(shape.gaps.is_empty(), "{name}.hex: {:#?}", shape.gaps);
     let changes = shape.changes_since(&FIXTURES.read(&format!("{name}.shape")));
     assert!(changes.is_empty(), "{name}.shape: {changes:#?}");

@@ -28,7 +28,13 @@ const FIXTURES: Fixtures = Fixtures { version: 9 };
 const PREVIOUS: Fixtures = Fixtures { version: 8 };
 
 /// The variants that later protocols have appended.
-const APPENDED: &[&str] = &["ForwardedOperation::Examine", "ForwardResponse::Examined"];
+const APPENDED: &[&str] = &[
+    "ForwardedOperation::Examine",
+    "ForwardResponse::Examined",
+    "ForwardedOperation::ShrinkCache",
+    "ForwardResponse::Shrinking",
+    "OwnerError::Evicting",
+];
 
 fn writes_with_options() -> Vec<ClientWrite> {
     let with = |write, options| ClientWrite { options, ..write };

@@ -234,6 +234,7 @@ impl Node {
     pub(crate) fn set_cluster(&mut self, cluster: ClusterState, up: BTreeSet<Member>, now: Millis) {
         let shard_peers = cluster.shard_peers(self.member()).into_iter();
         let membership = MembershipSnapshot {
+            unreached: Vec::new(),
             generation: self.generation,
             shard_peers: shard_peers.map(Member::address).collect(),
             cluster: Arc::new(cluster),

@@ -250,12 +250,17 @@ fn a_refusal_for_lack_of_room_needs_a_full_disk_or_a_full_store() {
 #[test]
 fn expired_values_may_fill_only_a_node_that_started_without_a_majority() {
     let script = |crash| {
-        let mut script = Script::new(3)
-            .inject([CutOff(vec![0]), crash, Start(0)])
-            .wait(4_000);
+        let mut script = Script::new(3).disks(Durability::Always);
         script.plan.cluster.outages.store_max_bytes = Some(4_000);
-        let put = |script: Script, key| script.put_expiring(0, key, 100);
-        (0..9).fold(script, put).wait(12_000).put(0, [9])
+        let put = |script: Script, key| script.put_expiring(0, key, 30_000);
+        (0..9)
+            .fold(script, put)
+            .wait(2_000)
+            .inject([CutOff(vec![0]), crash])
+            .wait(45_000)
+            .inject([Start(0)])
+            .wait(4_000)
+            .put(0, [9])
     };
     script(Crash(0)).passes_with("refusals for lack of room");
     script(bug(Crash(0))).fails_with("refused despite room");

@@ -1,4 +1,4 @@
-//! A full store takes the writes that need no more room.
+//! A full store takes the writes that need no more room, and new deadlines.
 
 use actix_web::test::TestRequest;
 use serde_json::{Value, json};
@@ -50,7 +50,6 @@ fn a_write_is_refused_only_if_its_key_would_grow() {
         for (key, body) in [
             ("new", text(0)),
             ("page", text(200)),
-            ("page", json!({"expire": 60})),
             ("login", json!({"fields": {"seen": "much later"}})),
             ("login", json!({"fields": {"cart": 1}})),
             ("counter", json!({"increment": 1, "id": "b"})),
@@ -58,6 +57,10 @@ fn a_write_is_refused_only_if_its_key_would_grow() {
         ] {
             assert_eq!(status(&cluster, 0, key, &body).await, 507, "{key}: {body}");
         }
+        assert_eq!(
+            status(&cluster, 0, "page", &json!({"expire": 60})).await,
+            200
+        );
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         assert_eq!(status(&cluster, 1, "login", &repeated[0].1).await, 200);
         assert_eq!(status(&cluster, 1, "filler", &text(1)).await, 200);

@@ -2,8 +2,12 @@
 
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
+
+use rand::SeedableRng;
+use rand::distr::{Alphabetic, SampleString};
+use rand::rngs::ChaCha8Rng;
 
 use super::endpoint::Stream;
 use super::proxy::Proxy;
@@ -14,8 +18,13 @@ pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/"), ("redis-l
 
 /// Prepares a node whose Redis port follows its HTTP port.
 pub(crate) fn node(settings: &[(&str, &str)]) -> ReplicaBuilder {
+    node_at(Ipv4Addr::LOCALHOST, settings)
+}
+
+/// Like [`node`], for one with this address.
+pub(crate) fn node_at(ip: Ipv4Addr, settings: &[(&str, &str)]) -> ReplicaBuilder {
     let first = ports::take_range(2).start;
-    let builder = ReplicaBuilder::fixed(ports::loopback(first));
+    let builder = ReplicaBuilder::fixed((ip, first).into());
     builder
         .settings(&[("redis-port", &(first + 1).to_string())])
         .settings(settings)
@@ -218,6 +227,36 @@ impl Client {
         );
     }
 
+    /// Sends all commands before it reads their replies.
+    #[track_caller]
+    pub(crate) fn pipeline(
+        &mut self,
+        commands: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Vec<Reply> {
+        let encoded = |command: &str| encode(&command.split(' ').collect::<Vec<_>>());
+        let requests: Vec<_> = commands
+            .into_iter()
+            .map(|it| encoded(it.as_ref()))
+            .collect();
+        self.send(requests.concat()).unwrap();
+        requests.iter().map(|_| self.receive().unwrap()).collect()
+    }
+
+    /// Runs a pipeline in which no command may fail.
+    #[track_caller]
+    pub(crate) fn run_all(&mut self, commands: impl IntoIterator<Item = impl AsRef<str>>) {
+        let replies = self.pipeline(commands);
+        assert_eq!(replies.iter().find(|it| it.code().is_some()), None);
+    }
+
+    /// Writes `count` values of this size, whose keys begin with `prefix`.
+    #[track_caller]
+    pub(crate) fn fill(&mut self, prefix: &str, count: usize, bytes: usize) {
+        // Random letters keep a link between zones from compressing the values away.
+        let value = Alphabetic.sample_string(&mut ChaCha8Rng::seed_from_u64(1), bytes);
+        self.run_all((0..count).map(|it| format!("SET {prefix}{it} {value}")));
+    }
+
     pub(crate) fn receive(&mut self) -> io::Result<Reply> {
         let mut line = Vec::new();
         self.0.read_until(b'\n', &mut line)?;
@@ -248,10 +287,6 @@ impl Client {
     }
 
     /// True if bytes or the end of the connection have arrived.
-    #[allow(
-        dead_code,
-        reason = "only the drill keeps connections to nodes that it kills"
-    )]
     pub(crate) fn has_input(&mut self) -> bool {
         self.0.get_ref().socket.set_nonblocking(true).unwrap();
         let is_idle = self

@@ -11,8 +11,8 @@ use crate::core::request::ClientRefusal;
 use crate::core::wire::detached::SharedCompression;
 use crate::core::write::PushedWrite;
 use crate::messages::causality::{
-    ClientChannel, ClientRequest, EvictKeys, NodeStatus, PersistTick, ReadStatus, ReadWaiver,
-    StoreLimitCrossed, StoreUsageChanged,
+    ClientChannel, ClientRequest, EvictKeys, NodeStatus, PersistTick, PinTime, ReadBacklog,
+    ReadStatus, ReadWaiver, StoreLimitCrossed, StoreUsageChanged,
 };
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
@@ -171,7 +171,7 @@ fn label_of(refusal: &ClientRefusal) -> &'static str {
         ClientRefusal::Paused => "paused",
         ClientRefusal::Moved => "moved",
         ClientRefusal::ClockSkew { .. } => "clock_skew",
-        ClientRefusal::StoreFull => "store_full",
+        ClientRefusal::StoreFull | ClientRefusal::Evicting => "store_full",
         ClientRefusal::DiskHung => "disk_hung",
         ClientRefusal::LevelBlocked(_) => "level",
         ClientRefusal::Overloaded | ClientRefusal::ValuesTooLarge(_) => "overloaded",
@@ -235,6 +235,28 @@ impl Handler<Mail<ReadWaiver>> for Causality {
     fn handle(&mut self, mail: Mail<ReadWaiver>, _: &mut Context<Self>) {
         let ReadWaiver { deps, reply } = mail.open();
         let _ = reply.send(self.replica.waiver(&deps, self.now()));
+    }
+}
+
+impl Handler<Mail<ReadBacklog>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadBacklog>, _: &mut Context<Self>) {
+        let now = self.now();
+        let _ = mail.open().reply.send(self.replica.backlog_caps(now));
+    }
+}
+
+impl Handler<Mail<PinTime>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<PinTime>, _: &mut Context<Self>) {
+        let PinTime { metadata, reply } = mail.open();
+        let now = self.now();
+        let _ = reply.send(
+            self.replica
+                .pin_time(&metadata, self.parts.wall.now_ms(), now),
+        );
     }
 }
 

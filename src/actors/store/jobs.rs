@@ -14,7 +14,9 @@ use crate::messages::causality::{DigestComputed, DigestReport, EvictKeys};
 use crate::messages::lifecycle::MemoryMeasured;
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
 use crate::messages::peers::ShareReads;
-use crate::messages::store::{CollectGarbage, ComputeDigest, Examine, ReadSummary, ReadsShared};
+use crate::messages::store::{
+    CollectGarbage, ComputeDigest, Examine, ReadSummary, ReadsShared, ShrinkCache,
+};
 use crate::messages::turn;
 use crate::messages::write_tap::TapEvent;
 use crate::metrics::as_gauge;
@@ -194,6 +196,16 @@ impl Handler<Mail<MemoryMeasured>> for Store {
     fn handle(&mut self, mail: Mail<MemoryMeasured>, ctx: &mut Context<Self>) {
         self.jobs.note_memory(&mut self.versions, mail.open().0);
         self.report_sizes();
+        self.end_message(ctx);
+    }
+}
+
+impl Handler<Mail<ShrinkCache>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ShrinkCache>, ctx: &mut Context<Self>) {
+        let ShrinkCache { share, reply } = mail.open();
+        let _ = reply.send(self.jobs.shrink_cache(&self.versions, share));
         self.end_message(ctx);
     }
 }

@@ -46,10 +46,6 @@ pub(super) fn log(event: MembershipEvent) {
 fn log_forget_blocked(blocker: ForgetBlocker) {
     let reason = match blocker {
         ForgetBlocker::NoMemberDown => "the member that blocks garbage collection is not down",
-        ForgetBlocker::NeverSeen(address) => &format!(
-            "{address} is a member but has never responded; if no node will run there, run \
-             `causet forget {address}`"
-        ),
         ForgetBlocker::Minority => {
             "this node may be on the minority side of a partition; an operator can decide with \
              `causet forget`"

@@ -6,7 +6,7 @@
 //! Invariant: a write is made only while the reservations are below the free bytes. The writes of
 //! this node's clients therefore take the store beyond its limit by one write at most. The write
 //! of an evictable key must fit as a whole if it would take more than half of the cache.
-//! A write that does not enlarge its key is made even without room.
+//! A write that does not enlarge its key is made even without room, and a touch has a reserve.
 
 use crate::core::id::Key;
 use crate::core::request::ClientRefusal;
@@ -26,6 +26,8 @@ pub struct RoomReport {
 pub(super) struct Room {
     free_bytes: FreeBytes,
     reserved_bytes: u64,
+    /// The bytes that touches have taken since the store last had room.
+    used_reserve: u64,
     evictable: KeyPrefixes,
 }
 
@@ -34,23 +36,41 @@ impl Room {
         Self {
             free_bytes: FreeBytes::of(u64::MAX),
             reserved_bytes: 0,
+            used_reserve: 0,
             evictable,
         }
     }
 
     /// Returns the refusal for a write that may add `bytes` to `key`, unless there is room for it.
     pub(super) fn refusal(&self, key: &Key, bytes: u64) -> Option<ClientRefusal> {
-        let (free, needed) = if self.evictable.contains(key) {
-            // An entry may be larger than the room above the threshold, and displaces others then.
-            let can_displace = bytes <= self.free_bytes.lasting / 2;
-            (
-                self.free_bytes.evictable,
-                if can_displace { 1 } else { bytes },
-            )
+        let free = self.free_bytes;
+        if bytes == 0 {
+            None
+        } else if !self.evictable.contains(key) {
+            self.refusal_within(free.lasting, 1)
+        } else if bytes > free.lasting / 2 {
+            self.refusal_within(free.evictable, bytes)
+        } else if free.evictable == 0 && free.can_evict {
+            Some(ClientRefusal::Evicting)
         } else {
-            (self.free_bytes.lasting, bytes.min(1))
-        };
-        if bytes == 0 || self.reserved_bytes + needed <= free {
+            // An entry may be larger than the room above the threshold, and displaces others then.
+            self.refusal_within(free.evictable, 1)
+        }
+    }
+
+    /// Like [`Self::refusal`], for a write that only moves a deadline. Without other room, it takes
+    /// `bytes` from the reserve.
+    pub(super) fn admit_touch(&mut self, bytes: u64) -> Option<ClientRefusal> {
+        let refusal = self.refusal_within(self.free_bytes.lasting, 1)?;
+        if self.used_reserve >= self.free_bytes.reserve {
+            return Some(refusal);
+        }
+        self.used_reserve += bytes;
+        None
+    }
+
+    fn refusal_within(&self, free: u64, needed: u64) -> Option<ClientRefusal> {
+        if self.reserved_bytes + needed <= free {
             None
         } else if needed > free {
             Some(ClientRefusal::StoreFull)
@@ -66,12 +86,19 @@ impl Room {
             || self.free_bytes.evictable == 0 && self.evictable.contains(key)
     }
 
+    pub(super) fn can_evict(&self) -> bool {
+        self.free_bytes.can_evict
+    }
+
     pub(super) fn reserve(&mut self, bytes: u64) {
         self.reserved_bytes += bytes;
     }
 
     pub(super) fn update(&mut self, report: RoomReport) {
         self.free_bytes = report.free_bytes;
+        if report.free_bytes.lasting > 0 {
+            self.used_reserve = 0;
+        }
         self.reserved_bytes = self.reserved_bytes.saturating_sub(report.released_bytes);
     }
 }
@@ -99,6 +126,7 @@ impl RoomReporter {
         self.reported_free_bytes.is_none_or(|reported| {
             is_off(reported.lasting, free_bytes.lasting)
                 || is_off(reported.evictable, free_bytes.evictable)
+                || reported.can_evict != free_bytes.can_evict
         })
     }
 
@@ -147,13 +175,28 @@ mod tests {
     }
 
     #[test]
+    fn touches_use_up_the_reserve_until_the_store_has_had_room_again() {
+        let mut room = Room::new(KeyPrefixes::default());
+        let mut reporter = RoomReporter::default();
+        for _ in 0..2 {
+            room.update(reporter.report(FreeBytes {
+                reserve: 200,
+                ..FreeBytes::of(0)
+            }));
+            let refusals = [100; 3].map(|bytes| room.admit_touch(bytes));
+            assert_eq!(refusals, [None, None, Some(ClientRefusal::StoreFull)]);
+            room.update(reporter.report(FreeBytes::of(1)));
+        }
+    }
+
+    #[test]
     fn an_evictable_key_displaces_others_unless_it_needs_over_half_of_the_cache() {
         let [page, login] = ["page/1", "login/1"].map(|it| Key::new(it).unwrap());
         let mut room = Room::new(KeyPrefixes::new(["page/"]));
         let mut reporter = RoomReporter::default();
         let free = |evictable| FreeBytes {
-            lasting: 1_000,
             evictable,
+            ..FreeBytes::of(1_000)
         };
         room.update(reporter.report(free(100)));
         assert_eq!(room.refusal(&page, 500), None);

@@ -177,6 +177,10 @@ impl<C: ReplyChannel> Writing<C> {
         self.room.update(report);
     }
 
+    pub(super) fn can_evict(&self) -> bool {
+        self.room.can_evict()
+    }
+
     /// Returns the number of patches whose turn has not begun.
     pub(super) fn waiting(&self) -> usize {
         self.turns.waiting()
@@ -265,10 +269,11 @@ impl<C: ReplyChannel> Writing<C> {
                 .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let refusal = self
-            .room
-            .refusal(&write.key, reserved_bytes)
-            .filter(|_| !plan.fits_in_place);
+        let refusal = match write.change {
+            _ if plan.fits_in_place => None,
+            Change::Touch => self.room.admit_touch(reserved_bytes),
+            _ => self.room.refusal(&write.key, reserved_bytes),
+        };
         if let Some(refusal) = refusal.or_else(|| claim_disk_for_copy(&plan.patch, context.node)) {
             return context.effects.refuse(reply, refusal);
         }

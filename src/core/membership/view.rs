@@ -421,10 +421,12 @@ impl Membership {
             let shard_peers = shard_peers.into_iter().map(Member::address);
             (Arc::new(self.cluster.clone()), shard_peers.collect())
         };
+        let unreached = self.known_peers().filter(|(_, peer)| peer.is_unreached());
         MembershipSnapshot {
             generation: self.generation,
             cluster,
             view: self.view(),
+            unreached: unreached.map(|(address, _)| address).collect(),
             removed: self.is_removed(),
             links: links.collect(),
             shard_peers,

@@ -2,18 +2,51 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
 
+/// From protocol 11 on, this bit marks a `read_token` that holds [`Metadata::as_of`] instead. No
+/// owner reads the token of a request, so an earlier release runs the request at its present time.
+const AS_OF: u64 = 1 << 63;
+
 /// Serializes a field with `#[serde(with = "MetadataFields")]`. Clients get a different, JSON form.
 /// `Metadata` itself does not implement serde's traits, so code cannot mix up the two forms.
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "Metadata")]
 pub(in crate::core) struct MetadataFields {
     timestamp: Timestamp,
     deps: Arc<Dependencies>,
     read_token: u64,
+}
+
+impl MetadataFields {
+    pub(in crate::core) fn serialize<S: Serializer>(
+        metadata: &Metadata,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let fields = Self {
+            timestamp: metadata.timestamp,
+            deps: metadata.deps.clone(),
+            read_token: match metadata.as_of {
+                Some(time) => time.as_u64() | AS_OF,
+                None => metadata.read_token & !AS_OF,
+            },
+        };
+        Serialize::serialize(&fields, serializer)
+    }
+
+    pub(in crate::core) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Metadata, D::Error> {
+        let fields: Self = Deserialize::deserialize(deserializer)?;
+        let time = fields.read_token.checked_sub(AS_OF);
+        Ok(Metadata {
+            timestamp: fields.timestamp,
+            deps: fields.deps,
+            read_token: if time.is_some() { 0 } else { fields.read_token },
+            as_of: time.and_then(|it| Timestamp::try_from(it).ok()),
+        })
+    }
 }

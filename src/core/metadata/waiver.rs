@@ -4,12 +4,16 @@
 //! missing writes. The response's metadata gets the original entries back, so the client's
 //! guarantee resumes when those writes return. `stamp` stays, so a new write wins over them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
 use crate::core::write::Dependencies;
+
+/// For some writers, the last write for which a request waits. Zero stands for none.
+pub type WriterCaps = BTreeMap<Writer, Timestamp>;
 
 /// The dependencies of a request that no reachable owner can satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -31,11 +35,26 @@ impl Waiver {
         }
     }
 
-    /// Also waives the entries of `deps` for these writers, whether or not they are down.
-    pub fn skip(&mut self, writers: &[Writer], deps: &Dependencies) {
-        for (writer, timestamp) in deps.clock.iter().filter(|(it, _)| writers.contains(it)) {
-            self.missing.clock.raise(writer, timestamp);
-            self.available.clock.retain(|it, _| *it != writer);
+    /// Also waives the entries of `deps` beyond their caps, whether or not their writers are down.
+    /// The base goes too, because it may stand for such writes.
+    pub fn skip(&mut self, caps: &WriterCaps, deps: &Dependencies) {
+        for (&writer, &cap) in caps {
+            let timestamp = deps.clock.get(&writer);
+            let is_waived = self.missing.clock.get(&writer) > Timestamp::ZERO;
+            let awaited = if is_waived {
+                self.available.clock.get(&writer)
+            } else {
+                timestamp
+            };
+            if awaited > cap {
+                self.missing.clock.raise(writer, timestamp);
+                self.available.clock.retain(|it, _| *it != writer);
+                self.available.clock.raise(writer, cap);
+            }
+        }
+        if !caps.is_empty() {
+            self.missing.base = deps.base;
+            self.available.base = Timestamp::ZERO;
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) fn waiver(
     for (writer, timestamp) in deps.clock.iter() {
         // No owner waits for a write behind the stable watermark: it is there, or lost.
         let is_decided = peers.has_passed(stable, &WriteId { timestamp, writer });
-        if is_decided || peers.is_up(writer.member) {
+        if is_decided || peers.may_exchange_writes(writer.member) {
             continue;
         }
         let available = last_available(peers, slots, stable_clocks, writer, now);
@@ -54,7 +54,8 @@ fn is_base_out_of_reach(peers: &Peers, slots: &HeldSlots, base: Timestamp, now: 
             .chain(slots.assigned().iter())
             .filter(|it| it.bootstrapped)
     };
-    (peers.held_back_by().is_some() || peers.cluster().away_members().next().is_some())
+    (peers.others().any(|it| !peers.may_exchange_writes(it))
+        || peers.cluster().away_members().next().is_some())
         && states().any(|it| it.coverage.watermark.highest() < base)
         && states().all(|it| it.gc_horizon.highest() < base)
 }

@@ -1,11 +1,13 @@
-//! The *checked time*: a wall time that no wrong clock of a minority can move (protocol §15).
+//! The two times by which a node removes expired values (protocol §15, ADR 45).
 //!
-//! While a majority of the members is reachable, it is the slowest of their clocks. Without one, it
-//! advances with the monotonic clock. Members that are away count towards the size of the cluster,
-//! or a group would become a majority by forgetting the others.
+//! No wrong clock of a minority can move the *checked time*. While a majority of the members is
+//! reachable, it is the slowest of their clocks. Without one, it advances with the monotonic clock.
+//! Members that are away count towards the size of the cluster, or a group would become a majority
+//! by forgetting the others.
 //!
-//! A restart leaves the checked time behind by the time for which the node was down. While members
-//! are away, that lag would delay all garbage collection, so the time recovers at double speed.
+//! A start without a majority leaves the checked time behind, or at zero. The *presumed time* then
+//! continues from the wall time of that start. It may be wrong, so it justifies only the removal of
+//! a value whose whole time to live has passed since the start.
 
 use super::peers::Peers;
 use super::stability::PeerReports;
@@ -22,80 +24,68 @@ impl Reading {
     fn at(self, now: Millis) -> u64 {
         self.ms + (now - self.taken_at)
     }
-
-    fn at_double_speed(self, now: Millis) -> u64 {
-        self.ms + 2 * (now - self.taken_at)
-    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct CheckedTime {
     /// `None` until other members have checked a time.
-    latest: Option<Reading>,
-    /// The first wall time of this run. Later jumps of the clock do not affect it.
-    start: Option<Reading>,
+    checked: Option<Reading>,
+    /// `None` until the node has a wall time. Later jumps of its clock have no effect.
+    presumed: Option<Reading>,
 }
 
 impl CheckedTime {
     /// Continues from `ms`. Zero stands for no checked time.
     pub(super) fn set(&mut self, ms: u64, now: Millis) {
-        self.latest = (ms > 0).then_some(Reading { ms, taken_at: now });
+        self.checked = (ms > 0).then_some(Reading { ms, taken_at: now });
     }
 
-    /// Returns the result of the latest [`Self::advance`], or zero.
+    /// Returns the checked time as of the latest [`Self::advance`], or zero.
     pub(super) fn latest_ms(&self) -> u64 {
-        self.latest.map_or(0, |it| it.ms)
+        self.checked.map_or(0, |it| it.ms)
+    }
+
+    /// Returns the presumed time, which is at least the checked time.
+    pub(super) fn presumed_ms(&self, now: Millis) -> u64 {
+        let readings = self.presumed.into_iter().chain(self.checked);
+        readings.map(|it| it.at(now)).max().unwrap_or(0)
     }
 
     /// Returns the limit for the closed timestamp, if the members' clocks are no sufficient one. A
     /// member that is only down limits it by its last report.
     pub(super) fn closable_ms(&self, peers: &Peers, now: Millis) -> Option<u64> {
-        (has_away_members(peers) && !has_majority(peers, now)).then(|| self.ms_at(now))
+        (has_away_members(peers) && !has_majority(peers, now)).then(|| self.presumed_ms(now))
     }
 
-    /// Brings the time up to date, and returns it. All members have passed `agreed_ms`.
-    pub(super) fn advance(
-        &mut self,
-        peers: &Peers,
-        agreed_ms: u64,
-        now: Millis,
-        wall_ms: u64,
-    ) -> u64 {
-        let start = *self.start.get_or_insert(Reading {
-            ms: wall_ms,
-            taken_at: now,
-        });
-        let ms = if has_majority(peers, now) {
-            // A peer counts as reachable for some time after its last report. That lag must not
-            // enter the checked time, where it would last for a whole outage.
-            let aged = |peer: &PeerReports| {
-                let age_ms = now - peer.received_at;
-                peer.latest.report.wall_ms.saturating_add(age_ms)
-            };
-            peers.reachable(now).map(aged).fold(wall_ms, u64::min)
-        } else {
-            let recovered_ms = self.recovered_ms(peers, start, now, wall_ms);
-            self.ms_at(now).max(agreed_ms).max(recovered_ms)
+    /// Brings both times up to date.
+    pub(super) fn advance(&mut self, peers: &Peers, now: Millis, wall_ms: u64) {
+        // A peer counts as reachable for some time after its last report. That lag must not enter
+        // either time, where it would last for a whole outage.
+        let slowest = |own_ms, clock_of: fn(&PeerReports) -> u64| {
+            let aged = |peer: &PeerReports| clock_of(peer).saturating_add(now - peer.received_at);
+            peers.reachable(now).map(aged).fold(own_ms, u64::min)
         };
-        self.set(ms, now);
-        ms
+        let ms = if has_majority(peers, now) {
+            self.set(slowest(wall_ms, |it| it.latest.report.wall_ms), now);
+            self.latest_ms()
+        } else {
+            let checked_ms = self.checked.map_or(0, |it| it.at(now));
+            self.set(checked_ms.max(passed_by_all_ms(peers, wall_ms)), now);
+            // The keys of a peer whose clock is slower may be younger than they seem.
+            let own_ms = self.presumed.map_or(wall_ms, |it| it.at(now));
+            slowest(own_ms, |it| it.latest.raw_wall_ms)
+        };
+        self.presumed = Some(Reading { ms, taken_at: now });
     }
+}
 
-    /// Returns the time to which a lagging node may move, or zero unless members are away.
-    fn recovered_ms(&self, peers: &Peers, start: Reading, now: Millis, wall_ms: u64) -> u64 {
-        if !has_away_members(peers) {
-            return 0;
-        }
-        // A node that has never had a checked time trusts its start, or it would collect nothing.
-        let doubled_ms = self.latest.map_or(u64::MAX, |it| it.at_double_speed(now));
-        let reports = peers.reachable(now).map(|it| &it.latest.report);
-        let closed = reports.map(|it| it.closed_timestamp.ms());
-        let target_ms = closed.fold(doubled_ms.min(start.at(now)), u64::max);
-        target_ms.min(peers.slowest_reachable_clock_ms(wall_ms, now))
-    }
-
-    fn ms_at(&self, now: Millis) -> u64 {
-        self.latest.map_or(0, |it| it.at(now))
+/// Returns a time that the clocks of all members have passed, even if their reports are old.
+fn passed_by_all_ms(peers: &Peers, wall_ms: u64) -> u64 {
+    let is_known = peers.have_all_reported() && !has_away_members(peers);
+    if is_known {
+        peers.slowest_clock_ms(wall_ms)
+    } else {
+        0
     }
 }
 

@@ -144,7 +144,7 @@ impl Replica {
     /// Builds the heartbeat to send to all peers. If the node has a data directory, the heartbeat
     /// reports only the state that is already on disk.
     pub fn heartbeat(&self, status: ServingStatus, wall: WallTime) -> Heartbeat {
-        let wall_ms = wall.ms;
+        let wall_ms = self.time.held_ms(wall);
         let report = match &self.persisted_report {
             Some(persisted) => ProgressReport {
                 status,

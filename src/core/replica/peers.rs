@@ -24,6 +24,8 @@ pub(super) struct Peers {
     cluster: Arc<ClusterState>,
     /// The members that the failure detector considers up.
     up: BTreeSet<Member>,
+    /// Those of them that no dial has reached since the start.
+    unreached: BTreeSet<Member>,
     /// The latest status of the link to each peer.
     links: BTreeMap<Member, LinkStatus>,
     /// For each peer whose pushes are delayed on its link, the first delayed write.
@@ -39,6 +41,7 @@ impl Peers {
             own,
             cluster,
             up: BTreeSet::new(),
+            unreached: BTreeSet::new(),
             links: BTreeMap::new(),
             arriving: BTreeMap::new(),
             stability: StabilityTracker::default(),
@@ -58,6 +61,10 @@ impl Peers {
 
     pub(super) fn set_up(&mut self, up: BTreeSet<Member>) {
         self.up = up;
+    }
+
+    pub(super) fn set_unreached(&mut self, unreached: BTreeSet<Member>) {
+        self.unreached = unreached;
     }
 
     /// Adopts a membership state. Earlier reports no longer raise the watermarks if they were made
@@ -168,6 +175,11 @@ impl Peers {
 
     pub(super) fn is_up(&self, member: Member) -> bool {
         self.up.contains(&member)
+    }
+
+    /// Like [`Peers::is_up`], but the grace period of the start-up ends with a failed dial.
+    pub(super) fn may_exchange_writes(&self, member: Member) -> bool {
+        self.is_up(member) && !self.unreached.contains(&member)
     }
 
     /// True if `peer` is still a member in this generation. The response of an ended generation may

@@ -148,10 +148,15 @@ impl Replica {
     /// Returns the time at which to evaluate a request. Values that expire by then are hidden, and
     /// new TTLs count from then. It is normally no earlier than the client's timestamp or the
     /// replica's closed timestamp. A client that saw a value expire therefore does not see it
-    /// again.
+    /// again. A transaction states its own time.
     pub(in crate::core) fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
-        let seen = [self.watermarks.closed_timestamp(), metadata.timestamp];
-        self.time.latest_plausible(seen, wall)
+        let closed = self.watermarks.closed_timestamp();
+        let present = self
+            .time
+            .latest_plausible([closed, metadata.timestamp], wall);
+        metadata.as_of.map_or(present, |as_of| {
+            self.time.pinned_time(as_of, present, closed)
+        })
     }
 
     /// Returns the time that decides which values have expired, for a read without metadata. It is

@@ -62,8 +62,12 @@ impl Retention {
         self.last_in_view
             .retain(|it, _| cluster.is_member(*it) || cluster.is_away(*it));
         let bound = Timestamp::from_ms(latest.ms() + CUT_MARGIN_MS);
-        let up = cluster.members().filter(|it| peers.is_up(*it));
-        self.last_in_view.extend(up.map(|it| (it, bound)));
+        for member in cluster.members().filter(|it| peers.is_up(*it)) {
+            let received = self.last_in_view.entry(member).or_insert(bound);
+            if peers.may_exchange_writes(member) {
+                *received = bound;
+            }
+        }
         for (member, decision) in cluster.forget_decisions().filter(|it| !it.1.by_operator) {
             let seen = self
                 .last_in_view

@@ -10,12 +10,14 @@
 
 use super::checked_time::CheckedTime;
 use super::peers::Peers;
+use super::time_pins::{TimePin, TimePins};
 use crate::core::Millis;
 use crate::core::clock::wall_time::{ClockVote, TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::metadata::Metadata;
+use crate::core::store::PresumedExpiry;
 use crate::core::wire::Heartbeat;
 use crate::core::write::Write;
 
@@ -33,6 +35,10 @@ pub(super) struct Timekeeper {
     /// The limit for `plausible_write`, from the latest reading of the wall time.
     plausible_upto: Timestamp,
     checked: CheckedTime,
+    pins: TimePins,
+    /// The time up to which the latest tick has let the store remove values.
+    removable_upto: Timestamp,
+    started_at: Millis,
     max_drift_ms: u64,
 }
 
@@ -49,6 +55,9 @@ impl Timekeeper {
             plausible_write: Timestamp::ZERO,
             plausible_upto: Timestamp::ZERO,
             checked: CheckedTime::default(),
+            pins: TimePins::default(),
+            removable_upto: Timestamp::ZERO,
+            started_at: now,
             max_drift_ms,
         }
     }
@@ -125,11 +134,33 @@ impl Timekeeper {
         self.checked.latest_ms()
     }
 
+    pub(super) fn pin(&mut self, time: Timestamp, now: Millis) -> TimePin {
+        self.pins.add(time, now)
+    }
+
+    /// Returns the wall time that this node reports, which its transactions hold back.
+    pub(super) fn held_ms(&self, wall: WallTime) -> u64 {
+        self.pins.hold(wall.ms)
+    }
+
+    /// Returns the time for a request that asks for `as_of`, and would otherwise run at `present`.
+    /// It is later than `as_of` only if the pin has failed to hold this replica back.
+    pub(super) fn pinned_time(
+        &self,
+        as_of: Timestamp,
+        present: Timestamp,
+        closed: Timestamp,
+    ) -> Timestamp {
+        let earliest = closed.max(self.removable_upto).min(present);
+        let latest = Timestamp::from_ms(present.ms().saturating_add(self.max_drift_ms));
+        as_of.min(latest).max(earliest)
+    }
+
     /// Returns the wall time up to which the closed timestamp may advance.
     pub(super) fn closable(&self, peers: &Peers, now: Millis, wall: WallTime) -> WallTime {
         let limit_ms = self.checked.closable_ms(peers, now).unwrap_or(u64::MAX);
         WallTime {
-            ms: wall.ms.min(limit_ms),
+            ms: self.held_ms(wall).min(limit_ms),
             ..wall
         }
     }
@@ -165,29 +196,27 @@ impl Timekeeper {
         metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
-    /// Returns the time up to which this node may remove expired values; zero while the wall time
-    /// is pending.
-    ///
-    /// That is the checked time, but never past a reachable wall clock. The stable watermark is a
-    /// checked time too.
+    /// Returns the time up to which this node may remove all expired values, and the rule for later
+    /// ones if the checked time lags. Neither passes a reachable wall clock.
     pub(super) fn expired_upto(
         &mut self,
         peers: &Peers,
-        stable_upto: Timestamp,
-        gc_horizon: Timestamp,
         now: Millis,
         wall: WallTime,
-    ) -> Timestamp {
+    ) -> (Timestamp, Option<PresumedExpiry>) {
+        self.pins.prune(now);
         if wall.support == TimeSupport::Pending {
-            return Timestamp::ZERO;
+            return (Timestamp::ZERO, None);
         }
-        let slowest_ms = peers.slowest_reachable_clock_ms(wall.ms, now);
-        // The watermark stays ahead after the clock of a whole cluster has been corrected.
-        let watermark = stable_upto.min(Timestamp::from_ms(wall.ms));
-        // A node that has started empty knows a stable watermark only from its copy.
-        let agreed_ms = watermark.max(gc_horizon).ms().min(wall.ms);
-        let checked_ms = self.checked.advance(peers, agreed_ms, now, wall.ms);
-        watermark.max(Timestamp::from_ms(checked_ms.min(slowest_ms)))
+        self.checked.advance(peers, now, wall.ms);
+        let slowest_ms = peers.slowest_reachable_clock_ms(self.held_ms(wall), now);
+        let checked = Timestamp::from_ms(self.checked.latest_ms().min(slowest_ms));
+        self.removable_upto = Timestamp::from_ms(self.checked.presumed_ms(now).min(slowest_ms));
+        let presumed = PresumedExpiry {
+            upto: self.removable_upto,
+            ttl_max_ms: now - self.started_at,
+        };
+        (checked, (presumed.upto > checked).then_some(presumed))
     }
 }
 
@@ -234,10 +263,7 @@ mod tests {
         let mut peers = bootstrapped(1, &[2, 3]).peers;
         peers.record_heartbeat(heartbeat(&bootstrapped(2, &[1, 3]), 1_000), true, 0);
         let mut time = Timekeeper::new(100, 3, 0);
-        let mut expired_ms = |now, wall_ms| {
-            time.expired_upto(&peers, Timestamp::ZERO, Timestamp::ZERO, now, wall(wall_ms))
-                .ms()
-        };
+        let mut expired_ms = |now, wall_ms| time.expired_upto(&peers, now, wall(wall_ms)).0.ms();
         assert_eq!(expired_ms(0, 9_000), 1_000);
         assert_eq!(expired_ms(50, 9_050), 1_050);
     }

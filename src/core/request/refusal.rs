@@ -43,6 +43,9 @@ pub enum ClientRefusal {
     /// writes that add data.
     #[error("the store is full")]
     StoreFull,
+    /// Like `StoreFull`, while evictions are about to make room.
+    #[error("the store is full, and its evictions are behind")]
+    Evicting,
     /// The node's disk does not complete its work. This refusal applies only to writes.
     #[error("the disk hangs")]
     DiskHung,

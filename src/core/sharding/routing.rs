@@ -28,7 +28,8 @@ pub struct Topology {
     /// The last known zone of each member, also of those that are down or away.
     pub zones: BTreeMap<Address, Zone>,
     /// For each member that is down or away, this node's uptime when it went down, or 0 if this
-    /// node has no record of that.
+    /// node has no record of that. A member whose dials have failed since the start counts as down,
+    /// although its grace period keeps it in the view.
     pub down_since: BTreeMap<Address, Millis>,
 }
 
@@ -45,6 +46,10 @@ impl Distance {
     /// Round trips on a loaded local network differ by up to this much from noise alone.
     const NOISE_MS: u64 = 10;
 
+    pub(in crate::core) fn of(round_trip_ms: u64) -> Self {
+        Self { round_trip_ms }
+    }
+
     /// Extends a time limit for one exchange on a fast network, so that it suits this distance.
     pub fn extend(self, limit_ms: u64) -> u64 {
         let allowance_ms = Self::ROUND_TRIPS_PER_EXCHANGE.saturating_mul(self.round_trip_ms);
@@ -52,7 +57,7 @@ impl Distance {
     }
 
     /// True if this distance exceeds `nearest` by no more than noise and a quarter for jitter.
-    fn is_about(self, nearest: Self) -> bool {
+    pub(in crate::core) fn is_about(self, nearest: Self) -> bool {
         let excess_ms = self.round_trip_ms.saturating_sub(nearest.round_trip_ms);
         excess_ms <= Self::NOISE_MS + nearest.round_trip_ms / 4
     }
@@ -137,6 +142,16 @@ impl Topology {
     pub fn distance_to(&self, node: Address) -> Distance {
         let round_trip_ms = self.round_trips_ms.get(&node).copied().unwrap_or(0);
         Distance { round_trip_ms }
+    }
+
+    /// True if `node` is about as near as the nearest reachable peer.
+    pub fn is_near(&self, node: Address) -> bool {
+        let peers = self
+            .round_trips_ms
+            .keys()
+            .filter(|it| self.is_reachable(**it));
+        let nearest = peers.map(|it| self.distance_to(*it)).min();
+        self.distance_to(node).is_about(nearest.unwrap_or_default())
     }
 
     /// Returns the protocol version of the link to `node`, or `None` without a link.

@@ -250,6 +250,26 @@ impl KeyCells {
         self.parts.as_ref().map_or(&[], |parts| parts.groups())
     }
 
+    /// Returns the longest time to live that any part which expires by `upto` was given.
+    pub(super) fn longest_ttl_ms(&self, upto: Timestamp) -> u64 {
+        let version = self
+            .lives
+            .version_life()
+            .zip(Some(self.lives.term().live_until()));
+        let groups = self.groups().iter().filter(|it| !it.key.follows_version);
+        let ends = groups
+            .map(|it| (it.key.life, it.live_until()))
+            .chain(version);
+        let ttls = ends.filter(|(_, end)| *end <= upto).map(|(life, end)| {
+            let given_at = self
+                .lives
+                .lease(life)
+                .map_or(life.began(), |it| it.id.timestamp);
+            end.ms().saturating_sub(given_at.ms())
+        });
+        ttls.max().unwrap_or(0)
+    }
+
     /// Returns the time from which the key is absent.
     pub(super) fn live_until(&self) -> Timestamp {
         self.ends().max().unwrap_or_default()

@@ -48,6 +48,8 @@ pub(super) struct Eviction {
     hot_bytes: u64,
     /// The revolutions that have ended since the last victim or tick.
     idle_revolutions: u32,
+    /// The part of the store that a reshard keeps free. Tombstones may use it meanwhile.
+    pub(super) spare_bytes: u64,
 }
 
 impl Eviction {
@@ -78,7 +80,9 @@ impl Eviction {
         if contents.recent_use.is_none() {
             return false;
         }
-        let bytes = store.usage().bytes_after_collection(limits);
+        let bytes = store
+            .usage()
+            .bytes_after_collection(limits, self.spare_bytes);
         let threshold = limits.eviction_threshold();
         if bytes <= threshold {
             self.ticks_above = 0;
@@ -100,7 +104,7 @@ impl Eviction {
         let contents = store.contents();
         let usage = store.usage();
         let excess = usage
-            .bytes_after_collection(limits)
+            .bytes_after_collection(limits, self.spare_bytes)
             .saturating_sub(limits.eviction_target());
         let has_work =
             excess > 0 && contents.listing().is_some() && usage.owned_summary().evictable_keys > 0;

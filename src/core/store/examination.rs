@@ -8,11 +8,14 @@ use serde::{Deserialize, Serialize};
 use super::Store;
 use super::cells::PatchedForm;
 use super::contents::Contents;
+use super::databases::DatabaseSizes;
+use super::expiry::slots_expiring_by;
 use super::table::KeyHash;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::sharding::slots::SlotSet;
 use crate::core::usage::{UsageFigures, UsageTally};
 
 /// A question to the store of one shard.
@@ -22,6 +25,8 @@ pub enum Examination {
     Usage(Arc<str>, Range<Slot>),
     /// The forms of these keys.
     Forms(Vec<Key>),
+    /// The sizes of the Redis databases, in the first slots from this one on.
+    Databases(Slot),
 }
 
 /// The answer to an [`Examination`].
@@ -31,6 +36,8 @@ pub enum Examined {
     Usage(Box<UsageTally>, Slot),
     /// Those of the keys whose values depend on patches.
     Forms(Vec<(Key, PatchedForm)>),
+    /// The sizes in the requested slots that are below this one.
+    Databases(DatabaseSizes, Slot),
 }
 
 impl Examination {
@@ -48,6 +55,7 @@ impl Examination {
                 }
                 Examined::Usage(tally, slots.end)
             }
+            Self::Databases(first) => count_databases(contents, range, *first, now),
             Self::Forms(keys) => {
                 contents.meter.count_keys(keys.len());
                 let form = |key: &Key| {
@@ -60,6 +68,37 @@ impl Examination {
             }
         }
     }
+}
+
+/// Reads only the slots in which keys have expired and are not removed yet.
+fn count_databases(
+    contents: &Contents,
+    range: ShardRange,
+    first: Slot,
+    now: Timestamp,
+) -> Examined {
+    let mut due: Vec<Slot> = slots_expiring_by(contents, now).collect();
+    due.retain(|slot| *slot >= first && range.contains(*slot));
+    due.sort_unstable();
+    let mut hidden = Vec::new();
+    let mut end = SLOTS;
+    for slot in due {
+        let before = hidden.len();
+        hidden.extend(contents.scan(slot).hidden_keys(now));
+        contents.meter.count_scan(4 * (hidden.len() - before));
+        if contents.meter.is_spent() {
+            end = slot + 1;
+            break;
+        }
+    }
+    let mut slots: Vec<Slot> = SlotSet::of_range(range).iter().collect();
+    slots.retain(|slot| (first..end).contains(slot));
+    contents.meter.count_scan(slots.len());
+    let mut sizes = contents.ledger.databases.sum(&slots);
+    for key in hidden {
+        sizes.hide(key);
+    }
+    Examined::Databases(sizes, end)
 }
 
 fn tally_slot(

@@ -32,7 +32,10 @@ pub(super) fn expire(keyspace: &mut Keyspace, upto: Timestamp) {
 }
 
 /// Returns the slots that may have a value or a cell with a deadline of at most `upto`.
-fn slots_expiring_by(contents: &Contents, upto: Timestamp) -> impl Iterator<Item = Slot> {
+pub(super) fn slots_expiring_by(
+    contents: &Contents,
+    upto: Timestamp,
+) -> impl Iterator<Item = Slot> {
     let due = contents.ledger.queues[Cleanup::Expire].due(upto);
     due.map(|(_, slot)| slot)
 }
@@ -93,7 +96,7 @@ impl KeyCensus {
             && let Some(slot) = self.remaining.pop()
         {
             let data = store.contents().scan(slot);
-            let hidden = data.hidden_count(self.now);
+            let hidden = data.hidden_keys(self.now).count();
             // Only in a slot with cells does the count read each hidden key.
             if !data.cells.is_empty() {
                 store.meter().count_keys(hidden);

@@ -2,7 +2,7 @@
 //!
 //! When values change their size, the allocator keeps pages that are nearly empty. A pass that
 //! copies every value fills some of those pages, and frees the others. Evicting frees few of them,
-//! so the store first stops growing, and shrinks only slowly.
+//! so the store first stops growing, and shrinks only slowly until writes have to wait.
 
 use super::keyspace::Keyspace;
 use crate::core::memory::{MemoryPressure, MemoryUse};
@@ -12,6 +12,7 @@ use crate::core::sharding::placement::{SLOTS, Slot};
 pub(super) struct Footprint {
     /// The store's bytes, with the copies of a reshard, above which it evicts for lack of memory.
     bytes_max: Option<u64>,
+    is_short: bool,
     /// The next slot to copy; `None` between passes.
     next_slot: Option<Slot>,
     /// The least resident memory beyond the store's account since the last pass.
@@ -23,6 +24,7 @@ impl Footprint {
     pub(super) fn measure(&mut self, memory: MemoryUse, store_bytes: u64) -> bool {
         let is_evicting = memory.pressure >= MemoryPressure::Evict;
         self.bytes_max = is_evicting.then(|| self.bytes_max.unwrap_or(store_bytes));
+        self.is_short = memory.pressure >= MemoryPressure::RefuseGrowth;
         let overhead = memory.resident.saturating_sub(store_bytes);
         if memory.pressure >= MemoryPressure::Defragment
             && overhead > self.least_overhead + memory.limit / 32
@@ -37,7 +39,8 @@ impl Footprint {
 
     /// Lowers the bound a little, because the pressure has lasted.
     pub(super) fn tick(&mut self) {
-        self.bytes_max = self.bytes_max.map(|bytes| bytes - bytes / 64);
+        let divisor = if self.is_short { 16 } else { 64 };
+        self.bytes_max = self.bytes_max.map(|bytes| bytes - bytes / divisor);
     }
 
     pub(super) fn bytes_max(&self) -> Option<u64> {

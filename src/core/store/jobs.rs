@@ -12,9 +12,10 @@ use std::sync::Arc;
 use super::Store;
 use super::eviction::{Eviction, EvictionTrigger};
 use super::footprint::Footprint;
-use super::limits::StoreLimits;
+use super::limits::{CacheShare, StoreLimits};
 use super::meter::{JobPace, WorkMeter};
 use super::page::RepairPage;
+use super::presumed_expiry::{PresumedExpiry, PresumedPass};
 use super::tombstones::{Collection, DeleteRetention};
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
@@ -26,6 +27,9 @@ use crate::core::sharding::slots::SlotSet;
 
 /// A write later needs up to this many times its own work from the jobs.
 const JOB_WORK_PER_WRITE: u64 = 4;
+
+/// A request to shrink the cache holds for this many ticks, in case its reshard never begins.
+const SHRINK_TICKS: u32 = 40;
 
 /// Work that grows with the store, and therefore runs in steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +68,8 @@ impl Job {
 pub struct GarbageBounds {
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
+    /// The later values that can be removed too; `None` unless the checked time lags.
+    pub presumed_expiry: Option<PresumedExpiry>,
     /// The writers whose latest collected tombstone the store must remember.
     pub recent_writers: BTreeSet<Writer>,
     /// Tombstones at or below this timestamp can be collected. It never falls.
@@ -85,6 +91,8 @@ pub struct GarbageBounds {
     pub repair_numbers: Vec<u64>,
     /// The other owners, whose evictions must spare the keys that are read here.
     pub co_owners: Arc<BTreeSet<Address>>,
+    /// `None` unless a pending shard map has fewer shards.
+    pub cache_share: Option<CacheShare>,
 }
 
 /// The part of a job's turn that the caller performs, before it asks for the next turn.
@@ -112,7 +120,10 @@ pub(crate) struct Jobs {
     /// `None` before the first tick.
     garbage: Option<GarbageBounds>,
     digest_cutoff: Timestamp,
+    presumed_pass: PresumedPass,
     eviction: Eviction,
+    /// The share that a coming reshard has asked for, and the ticks for which that still holds.
+    requested_share: Option<(CacheShare, u32)>,
     footprint: Footprint,
     /// True from a [`JobEffect::Evict`] until its response.
     awaits_evictions: bool,
@@ -130,7 +141,9 @@ impl Jobs {
             work_at_step: 0,
             garbage: None,
             digest_cutoff: Timestamp::ZERO,
+            presumed_pass: PresumedPass::default(),
             eviction: Eviction::default(),
+            requested_share: None,
             footprint: Footprint::default(),
             awaits_evictions: false,
         }
@@ -149,6 +162,16 @@ impl Jobs {
         store.keyspace.set_owned_slots(&bounds.owned_slots);
         store.keyspace.pack_busy_keys(0);
         store.is_collection_held_back = bounds.is_held_back;
+        if let Some(rule) = bounds.presumed_expiry {
+            self.presumed_pass.tick(store.contents(), rule);
+        }
+        let has_resharded = self
+            .garbage
+            .as_ref()
+            .is_some_and(|it| it.owned_slots != bounds.owned_slots);
+        let requested = self.requested_share.filter(|_| !has_resharded);
+        self.requested_share =
+            requested.and_then(|(share, ticks)| Some((share, ticks.checked_sub(1)?)));
         self.garbage = Some(bounds);
         for job in [Job::Expire, Job::Collect, Job::Prune] {
             self.add(job);
@@ -165,10 +188,32 @@ impl Jobs {
         }
     }
 
+    /// Evicts down to `share` of the limit. Returns the bytes that have yet to go.
+    pub(crate) fn shrink_cache(&mut self, store: &Store, share: CacheShare) -> u64 {
+        self.requested_share = Some((share, SHRINK_TICKS));
+        self.review_eviction(store, EvictionTrigger::ClientWrite);
+        let usage = store.usage();
+        let excess = usage
+            .owned_bytes()
+            .saturating_sub(self.shared_limits().bytes);
+        excess.min(usage.reclaimable_bytes())
+    }
+
+    /// Returns the limits under the share of any reshard.
+    fn shared_limits(&self) -> StoreLimits {
+        let pending = self.garbage.as_ref().and_then(|it| it.cache_share);
+        let share = pending.or(self.requested_share.map(|(share, _)| share));
+        StoreLimits {
+            bytes: share.map_or(self.limits.bytes, |it| it.of(self.limits.bytes)),
+            ..self.limits
+        }
+    }
+
     fn eviction_limits(&self, store: &Store) -> StoreLimits {
-        self.footprint.bytes_max().map_or(self.limits, |bytes| {
+        let limits = self.shared_limits();
+        self.footprint.bytes_max().map_or(limits, |bytes| {
             let copies = store.contents().ledger.exempt_summary.bytes;
-            self.limits.evicting_above(bytes.saturating_sub(copies))
+            limits.evicting_above(bytes.saturating_sub(copies))
         })
     }
 
@@ -187,6 +232,7 @@ impl Jobs {
     /// Starts the job of eviction if the store needs it after this event.
     pub(crate) fn review_eviction(&mut self, store: &Store, trigger: EvictionTrigger) {
         let limits = self.eviction_limits(store);
+        self.eviction.spare_bytes = self.limits.bytes - self.shared_limits().bytes;
         if self.eviction.review(store, trigger, limits) && !self.awaits_evictions {
             self.add(Job::Evict);
         }
@@ -273,7 +319,13 @@ impl Jobs {
         removable_upto: Timestamp,
     ) -> Option<JobEffect> {
         match job {
-            Job::Expire => store.expire(self.garbage.as_ref()?.expire_upto.min(removable_upto)),
+            Job::Expire => {
+                let bounds = self.garbage.as_ref()?;
+                store.expire(bounds.expire_upto.min(removable_upto));
+                let mut rule = bounds.presumed_expiry?;
+                rule.upto = rule.upto.min(removable_upto);
+                self.presumed_pass.run(&mut store.keyspace, rule);
+            }
             Job::Collect => return self.collect(store),
             Job::Prune => {
                 let bounds = self.garbage.as_ref()?;

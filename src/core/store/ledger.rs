@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use super::databases::DatabaseCounts;
 use super::patched_key::PatchedKey;
 use super::prefixes::KeyPrefixes;
 use super::schedule::{ByCleanup, Cleanup, SlotQueue};
 use super::slot::SlotData;
 use super::summary::StoreSummary;
-use super::table::{KeyHash, Position, VersionTable};
+use super::table::{KeyHash, Position, Row, VersionTable};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::{SLOTS, Slot};
@@ -76,6 +77,7 @@ pub(super) struct Ledger {
     pub(super) queues: ByCleanup<SlotQueue>,
     pub(super) cutoff: DigestCutoff,
     pub(super) evictable: KeyPrefixes,
+    pub(super) databases: DatabaseCounts,
 }
 
 impl Ledger {
@@ -105,10 +107,29 @@ impl Ledger {
         change: impl FnOnce(&mut PatchedKey) -> T,
     ) -> T {
         patched.unpack();
-        self.subtract(slot, summary, self.summary_of_cells(slot, patched));
+        let before = self.summary_of_cells(slot, patched);
+        self.subtract(slot, summary, before);
+        self.count_cells(slot, patched, &before, -1);
         let result = change(patched);
-        self.add(slot, summary, self.summary_of_cells(slot, patched));
+        let after = self.summary_of_cells(slot, patched);
+        self.add(slot, summary, after);
+        self.count_cells(slot, patched, &after, 1);
         result
+    }
+
+    fn count_cells(&mut self, slot: Slot, patched: &PatchedKey, sizes: &StoreSummary, change: i32) {
+        if sizes.keys > 0 {
+            let has_deadline = patched.live_until() < Timestamp::MAX;
+            self.databases
+                .count(slot, patched.key(), has_deadline, change);
+        }
+    }
+
+    fn count_version(&mut self, slot: Slot, row: Row, change: i32) {
+        if row.value().is_some() {
+            self.databases
+                .count(slot, row.key(), row.cleanup().is_some(), change);
+        }
     }
 
     /// Returns the bytes of the values and tombstones that count against the limit.
@@ -127,6 +148,7 @@ impl Ledger {
     /// previous version must have been untracked.
     fn track(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
         let row = data.versions.row(position);
+        self.count_version(hash.slot(), row, 1);
         if let Some(cleanup) = row.cleanup() {
             self.queues[cleanup].lower(hash.slot(), row.due_at());
         }
@@ -136,6 +158,7 @@ impl Ledger {
 
     /// Takes a version out of the summaries, before it is replaced or removed.
     fn untrack(&mut self, hash: KeyHash, data: &mut SlotData, position: Position) {
+        self.count_version(hash.slot(), data.versions.row(position), -1);
         let sizes = self.summary_of_version(hash, data, position);
         self.subtract(hash.slot(), &mut data.summary, sizes);
     }
@@ -240,6 +263,7 @@ impl Ledger {
 
     /// Takes a whole slot out of the totals and the queues.
     pub(super) fn release(&mut self, slot: Slot, mut summary: StoreSummary) {
+        self.databases.release(slot);
         let sizes = summary;
         self.subtract(slot, &mut summary, sizes);
         for cleanup in Cleanup::ALL {
@@ -252,6 +276,7 @@ impl Ledger {
         debug_assert!(self.exempt.is_empty() && other.exempt.is_empty());
         debug_assert_eq!(self.cutoff, other.cutoff);
         self.summary.add(other.summary);
+        self.databases.absorb(&other.databases);
         for cleanup in Cleanup::ALL {
             self.queues[cleanup].absorb(&other.queues[cleanup]);
         }

@@ -10,6 +10,8 @@
 //! tombstones count only while they cannot be collected. A heal, which unites two full caches,
 //! therefore refuses no other write.
 
+use serde::{Deserialize, Serialize};
+
 use super::kept::TombstoneSizes;
 use super::ledger::Ledger;
 use super::summary::StoreSummary;
@@ -17,6 +19,29 @@ use super::summary::StoreSummary;
 /// A round ends a 256th of the limit below the threshold, so that not every write starts one. The
 /// bound keeps the writes of one round from filling a peer's outbox.
 const SLACK_MAX_BYTES: u64 = 256 << 10;
+
+/// An entry is *tiny* if it takes less than so many of its tombstones.
+const TINY_TOMBSTONES: u64 = 3;
+
+/// The part of its limit to which a store evicts, because a reshard unites it with others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CacheShare {
+    thousandths: u32,
+}
+
+impl CacheShare {
+    /// Returns the share for a change of the shard count, or `None` unless that falls.
+    pub fn of_reshard(before: u32, after: u32) -> Option<Self> {
+        (after < before).then(|| Self {
+            thousandths: after.saturating_mul(1_000) / before,
+        })
+    }
+
+    /// Returns this share of `bytes`.
+    pub fn of(self, bytes: u64) -> u64 {
+        bytes / 1_000 * u64::from(self.thousandths.min(1_000))
+    }
+}
 
 /// The settings that bound a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,14 +59,21 @@ pub struct FreeBytes {
     pub lasting: u64,
     /// The room for evictable keys; unlimited if the store has no such prefixes.
     pub evictable: u64,
+    /// The bytes that touches may add once the store is full. Without its deadline, a key would
+    /// keep the store full.
+    pub reserve: u64,
+    /// True if evictions will restore the room for evictable keys whenever it is used up.
+    pub can_evict: bool,
 }
 
 impl FreeBytes {
-    /// Returns this room for a store without evictable prefixes.
+    /// Returns this room for a store without evictable prefixes or a reserve.
     pub const fn of(lasting: u64) -> Self {
         Self {
             lasting,
             evictable: u64::MAX,
+            reserve: 0,
+            can_evict: false,
         }
     }
 }
@@ -66,6 +98,11 @@ impl StoreLimits {
     /// While lasting values exceed this size, the oldest of the kept expired keys go.
     pub(super) fn keeping_threshold(self) -> u64 {
         self.bytes - self.bytes / 4
+    }
+
+    /// New deadlines, and the tombstones of tiny entries, may exceed the limit by this much.
+    fn reserve(self) -> u64 {
+        self.bytes / 10
     }
 
     /// The writes of evictable keys take a store up to this size.
@@ -110,12 +147,34 @@ impl StoreUsage<'_> {
     }
 
     /// Returns the owned bytes without the evictable tombstones that are about to be collected.
-    /// Evicting a tiny entry frees little until then, so a round would otherwise empty the cache.
-    /// At least half of the room above the threshold stays free for writes.
-    pub(super) fn bytes_after_collection(&self, limits: StoreLimits) -> u64 {
-        let collectable = self.reclaimable_bytes() - self.evictable_value_bytes();
+    ///
+    /// Tombstones that take over half of the room above the threshold count all the same, so that
+    /// further evictions keep that room free. `spare` bytes of the store lie beyond `limits`.
+    pub(super) fn bytes_after_collection(&self, limits: StoreLimits, spare: u64) -> u64 {
         let headroom = limits.evictable_ceiling() - limits.eviction_threshold();
-        self.owned_bytes() - collectable.min(headroom / 2)
+        let uncounted = self.collectable_bytes().min(spare + headroom / 2);
+        self.owned_bytes() - uncounted.max(self.tiny_tombstone_bytes())
+    }
+
+    fn collectable_bytes(&self) -> u64 {
+        self.reclaimable_bytes() - self.evictable_value_bytes()
+    }
+
+    /// Returns the collectable bytes if the average entry is tiny, and otherwise zero. Evicting
+    /// such entries to make room for their tombstones would empty the cache.
+    fn tiny_tombstone_bytes(&self) -> u64 {
+        let all = &self.ledger.summary;
+        let tombstone = all.tombstone_bytes / all.tombstones.max(1);
+        let values = all.evictable_bytes - all.evictable_tombstone_bytes;
+        if values
+            < all
+                .evictable_keys
+                .saturating_mul(TINY_TOMBSTONES * tombstone)
+        {
+            self.collectable_bytes()
+        } else {
+            0
+        }
     }
 
     fn evictable_value_bytes(&self) -> u64 {
@@ -125,28 +184,36 @@ impl StoreUsage<'_> {
 
     /// Returns the room that is left for writes.
     pub fn free_bytes(&self, limits: StoreLimits) -> FreeBytes {
+        let reclaimable = self.reclaimable_bytes();
+        let fixed = self.owned_bytes() - reclaimable;
+        let mut free = FreeBytes::of(limits.bytes.saturating_sub(fixed));
+        free.reserve = limits.reserve();
+        if !self.ledger.evictable.is_empty() {
+            let ceiling = self.evictable_ceiling(limits);
+            let uncounted = self.tiny_tombstone_bytes().min(limits.reserve());
+            free.evictable = ceiling.saturating_sub(self.owned_bytes() - uncounted);
+            free.can_evict = fixed < ceiling;
+        }
         if self.is_memory_short {
-            return FreeBytes {
-                lasting: 0,
-                evictable: 0,
-            };
+            free.evictable = 0;
+            // The cache gives way before any other key is refused.
+            if reclaimable < limits.bytes / 16 {
+                free.lasting = 0;
+                free.can_evict = false;
+            }
         }
-        let owned = self.owned_bytes();
-        if self.ledger.evictable.is_empty() {
-            return FreeBytes::of(limits.bytes.saturating_sub(owned));
-        }
+        free
+    }
+
+    fn evictable_ceiling(&self, limits: StoreLimits) -> u64 {
         // Each further evictable key would become a tombstone that takes the room of other keys.
         // The margin above the budget covers the seconds that the cluster takes to forget.
         let is_clogged = self.is_collection_held_back
             && self.budgeted().bytes >= self.tombstone_bytes_max(limits) / 2 * 3;
-        let ceiling = if is_clogged {
+        if is_clogged {
             0
         } else {
             limits.evictable_ceiling()
-        };
-        FreeBytes {
-            lasting: (limits.bytes).saturating_sub(owned - self.reclaimable_bytes()),
-            evictable: ceiling.saturating_sub(owned),
         }
     }
 

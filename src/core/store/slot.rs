@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::patched_keys::PatchedKeys;
 use super::schedule::Cleanup;
 use super::summary::StoreSummary;
-use super::table::VersionTable;
+use super::table::{Row, VersionTable};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Write;
@@ -50,12 +50,14 @@ impl SlotData {
             .flat_map(|(_, patched)| patched.to_writes())
     }
 
-    /// Returns the number of keys that have expired by `now` but are not removed yet.
-    pub(super) fn hidden_count(&self, now: Timestamp) -> usize {
-        let rows = self.versions.due(Cleanup::Expire, now);
-        let plain = rows.filter(|row| self.cells.get(row.key()).is_none());
-        let keys = self.cells.due(Cleanup::Expire, now);
-        plain.count() + keys.filter(|(_, cells)| cells.live_until() <= now).count()
+    /// Returns the keys that have expired by `now` but are not removed yet.
+    pub(super) fn hidden_keys(&self, now: Timestamp) -> impl Iterator<Item = &Key> {
+        let versions = self.versions.due(Cleanup::Expire, now).map(Row::key);
+        let plain = versions.filter(|key| self.is_plain(key));
+        let patched = self.cells.due(Cleanup::Expire, now);
+        plain.chain(
+            patched.filter_map(move |(key, cells)| (cells.live_until() <= now).then_some(key)),
+        )
     }
 }
 

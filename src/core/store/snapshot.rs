@@ -70,7 +70,7 @@ impl StoreSnapshot {
             let mut entries = 0;
             while let Some(data) = slot_data.next_if(|_| entries < entries_max) {
                 entries += data.summary.entries();
-                part.keys += data.summary.keys - data.hidden_count(self.now) as u64;
+                part.keys += data.summary.keys - data.hidden_keys(self.now).count() as u64;
                 for deps in data.versions.unpruned() {
                     part.dependencies.merge(&deps.restore());
                 }

@@ -27,7 +27,7 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::{MapId, ShardMap};
-use crate::core::store::{Examination, Examined, ListQuery};
+use crate::core::store::{CacheShare, Examination, Examined, ListQuery};
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::write::{Dependencies, Value};
 
@@ -59,11 +59,13 @@ pub enum ForwardedOperation {
     WriteRun(WriteRun),
     /// Asks how keys are stored.
     Examine(ExamineRequest),
+    /// Evicts down to a share of the store limit, ahead of a reshard.
+    ShrinkCache(ShardRange, CacheShare),
 }
 
 impl ForwardedOperation {
-    /// True if the operation only reads. The sender can then safely retry it, even if an earlier
-    /// attempt may have been executed.
+    /// True if the operation has no write of a client. The sender can then safely retry it, even if
+    /// an earlier attempt may have been executed.
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Kvs(request) => !request.operation.is_write(),
@@ -71,6 +73,7 @@ impl ForwardedOperation {
             | Self::List(_)
             | Self::OpenFeed(_)
             | Self::ReadPart(_)
+            | Self::ShrinkCache(..)
             | Self::Examine(_) => true,
             Self::WriteRun(_) => false,
         }
@@ -122,6 +125,7 @@ impl ForwardedOperation {
             Self::List(ListRequest { shard_range, .. })
             | Self::OpenFeed(FeedRequest { shard_range, .. })
             | Self::Examine(ExamineRequest { shard_range, .. })
+            | Self::ShrinkCache(shard_range, _)
             | Self::WriteRun(WriteRun { shard_range, .. }) => Some(*shard_range),
             Self::ReadPart(request) => Some(request.query.shard_range),
             Self::Kvs(_) | Self::KeyCount(_) => None,
@@ -137,7 +141,7 @@ impl ForwardedOperation {
             | Self::WriteRun(WriteRun { wait, .. })
             | Self::Examine(ExamineRequest { wait, .. })
             | Self::OpenFeed(FeedRequest { wait, .. }) => wait.map_or(0, Wait::limit_ms),
-            Self::KeyCount(_) => 0,
+            Self::KeyCount(_) | Self::ShrinkCache(..) => 0,
         }
     }
 
@@ -154,7 +158,7 @@ impl ForwardedOperation {
             | Self::OpenFeed(FeedRequest { wait, .. }) => {
                 *wait = Some(allowed);
             }
-            Self::KeyCount(_) => {}
+            Self::KeyCount(_) | Self::ShrinkCache(..) => {}
         }
         copy
     }
@@ -281,6 +285,8 @@ pub enum ForwardResponse {
     Run(RunResponse),
     /// The result of [`ForwardedOperation::Examine`].
     Examined(Examined),
+    /// The result of [`ForwardedOperation::ShrinkCache`]: the bytes that have yet to go.
+    Shrinking(u64),
 }
 
 impl ForwardResponse {
@@ -297,6 +303,7 @@ impl ForwardResponse {
             ClientRefusal::Paused => OwnerError::Paused,
             ClientRefusal::ClockSkew { ahead_ms } => OwnerError::ClockSkew { ahead_ms },
             ClientRefusal::StoreFull => OwnerError::StoreFull,
+            ClientRefusal::Evicting => OwnerError::Evicting,
             ClientRefusal::Overloaded => OwnerError::Overloaded,
             ClientRefusal::ValuesTooLarge(limit) => OwnerError::ValuesTooLarge(limit),
             ClientRefusal::LevelBlocked(members) => OwnerError::LevelBlocked(members),
@@ -359,6 +366,8 @@ pub enum OwnerError {
     ValuesTooLarge(usize),
     /// The owner cannot raise the level, because it has no link in a new version to these members.
     LevelBlocked(Vec<Address>),
+    /// The owner's store is full, and evictions are about to make room.
+    Evicting,
 }
 
 impl TryFrom<OwnerError> for ClientRefusal {
@@ -377,6 +386,7 @@ impl TryFrom<OwnerError> for ClientRefusal {
             OwnerError::Paused => Self::Paused,
             OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
             OwnerError::StoreFull => Self::StoreFull,
+            OwnerError::Evicting => Self::Evicting,
             OwnerError::Overloaded => Self::Overloaded,
             OwnerError::ValuesTooLarge(limit) => Self::ValuesTooLarge(limit),
             OwnerError::LevelBlocked(members) => Self::LevelBlocked(members),
@@ -391,6 +401,7 @@ impl OwnerError {
             | Self::Paused
             | Self::ClockSkew { .. }
             | Self::StoreFull
+            | Self::Evicting
             | Self::LevelBlocked(_)
             | Self::Overloaded => true,
             Self::Invalid(_) | Self::ValuesTooLarge(_) => false,

@@ -68,7 +68,9 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
     let write = parsed.operation.as_write();
     let is_evictable = write.is_some_and(|it| request.shared().evictable.contains(&it.key));
     let mut served = match execute(request, parsed).await {
-        Err(ServiceError::Refused(ClientRefusal::StoreFull)) if is_evictable => {
+        Err(ServiceError::Refused(ClientRefusal::StoreFull | ClientRefusal::Evicting))
+            if is_evictable =>
+        {
             return Err(ApiError::NoRoomForEvictable);
         }
         result => result?,

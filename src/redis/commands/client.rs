@@ -1,9 +1,11 @@
 //! The commands that set up a connection, and those that carry causality between nodes.
 
+use std::time::Duration;
+
 use super::server::REDIS_VERSION;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
-use crate::redis::call::{Call, Context};
+use crate::redis::call::{Call, Context, ReplicaWait};
 use crate::redis::error::{CommandError, CommandResult, SYNTAX, shown};
 use crate::redis::names::Database;
 use crate::redis::output::Aggregate;
@@ -162,17 +164,41 @@ pub(in crate::redis) async fn await_token(
     let token = token.ok_or(CommandError::invalid(
         "expected a reply of CAUSET.TOKEN, or causal metadata",
     ))?;
-    let wait_ms = u64::try_from(call.integer(2)?)
-        .map_err(|_| CommandError::invalid("timeout is negative"))?;
+    let wait_ms = timeout_ms(call.integer(2)?)?;
     let wait_ms = if context.is_in_transaction {
         0
     } else {
         wait_ms
     };
+    let _blocked = context.port.statistics.blocked.hold();
     let now = Timestamp::from_ms(SystemClock.now_ms());
     if !context.store.adopt(token, wait_ms, now).await? {
         return Err(CommandError::LostWrites);
     }
     context.out.ok();
     Ok(())
+}
+
+pub(in crate::redis) async fn wait(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    context.client.check_any_grant()?;
+    let wanted = usize::try_from(call.integer(1)?).unwrap_or(0);
+    let malformed = CommandError::invalid("timeout is not an integer or out of range");
+    let limit_ms = timeout_ms(integer(call.argument(2)).ok_or(malformed)?)?;
+    if wanted == 0 || context.is_in_transaction {
+        let mut count = context.store.replicas_of(&context.caller);
+        count.poll().await;
+        context.out.integer(count.replicas());
+    } else {
+        let limit = if limit_ms == 0 {
+            Duration::MAX
+        } else {
+            Duration::from_millis(limit_ms)
+        };
+        context.replica_wait = Some(ReplicaWait { wanted, limit });
+    }
+    Ok(())
+}
+
+fn timeout_ms(number: i64) -> CommandResult<u64> {
+    u64::try_from(number).map_err(|_| CommandError::invalid("timeout is negative"))
 }

@@ -45,6 +45,7 @@ pub(in crate::redis) async fn type_of(context: &mut Context<'_>, call: Call<'_>)
 /// Copies by one PUT, so that a refusal leaves the target as it was.
 pub(in crate::redis) async fn rename(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let target = &call.keys[1];
+    context.pin_time().await?;
     let state = context.read(call.key()).await?;
     let mut value = state.value.ok_or(CommandError::invalid("no such key"))?;
     if target != call.key() {

@@ -1,6 +1,7 @@
 //! The times to live that commands state.
 
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientWrite, Expire};
 use crate::redis::call::{Call, deletion};
 use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
@@ -63,7 +64,10 @@ impl TimeUnit {
 
     /// Converts the time of an expiry command. It is cut to the longest time to live.
     pub(super) fn lifetime(self, number: i64, call: Call) -> CommandResult<Lifetime> {
-        let now = i64::try_from(SystemClock.now_ms()).unwrap_or(i64::MAX);
+        let now_ms = call
+            .as_of
+            .map_or_else(|| SystemClock.now_ms(), Timestamp::ms);
+        let now = i64::try_from(now_ms).unwrap_or(i64::MAX);
         let deadline = match self {
             Self::Seconds => number.checked_mul(1_000).and_then(|ms| ms.checked_add(now)),
             Self::Millis => number.checked_add(now),

@@ -7,13 +7,15 @@ use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::store::{ListQuery, PartEntry};
 use crate::redis::call::{Call, Context, WriteProgress, deletion};
-use crate::redis::error::{CommandResult, INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::cursors;
+use crate::redis::error::{CommandError, CommandResult, INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX};
 use crate::redis::glob::Pattern;
 use crate::redis::names::{Database, key_name};
 use crate::redis::output::Aggregate;
 use crate::redis::request::{integer, is_word};
 use crate::redis::signature::Usage;
 use crate::redis::stored::RedisType;
+use crate::service::ServiceError;
 
 const COUNT_DEFAULT: usize = 10;
 
@@ -109,7 +111,7 @@ async fn write_names(
 }
 
 pub(in crate::redis) async fn scan(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let cursor = parse_cursor(call.argument(1))?;
+    let mut cursor = parse_cursor(call.argument(1))?;
     let options = ScanOptions::parse(call)?;
     let prefix = context
         .client
@@ -121,9 +123,9 @@ pub(in crate::redis) async fn scan(context: &mut Context<'_>, call: Call<'_>) ->
     let position = context.port.cursors().position(cursor);
     let position = position.filter(|key| key.as_str().starts_with(&query.prefix));
     if cursor != 0 && !turn_page(&mut query, position) {
-        return Err(INVALID_CURSOR);
+        cursor = cursors::restarted(cursor).ok_or(CommandError::EndlessScan)?;
     }
-    let mut page = context.store.list(&query).await?;
+    let mut page = context.store.list(&query, &context.caller).await?;
     page.entries.retain(|entry| options.has_type_of(entry));
     let next = context.port.cursors().advance(cursor, page.after);
     context.out.begin(Aggregate::Array, 2);
@@ -140,9 +142,7 @@ pub(in crate::redis) async fn scan_parts(
     call: Call<'_>,
     kind: RedisType,
 ) -> CommandResult {
-    if parse_cursor(call.argument(2))? != 0 {
-        return Err(INVALID_CURSOR);
-    }
+    parse_cursor(call.argument(2))?;
     let value = collections::read(context, call.key(), kind).await?;
     let pattern = match value {
         Some(_) => ScanOptions::parse(call)?.pattern,
@@ -167,7 +167,7 @@ pub(in crate::redis) async fn keys(context: &mut Context<'_>, call: Call<'_>) ->
     let start = context.out.mark();
     let mut count = 0;
     loop {
-        let page = context.store.list(&query).await?;
+        let page = context.store.list(&query, &context.caller).await?;
         count += write_names(context, &page.entries, &pattern).await?;
         if !turn_page(&mut query, page.after) {
             context.out.enclose(start, Aggregate::Array, count);
@@ -177,14 +177,24 @@ pub(in crate::redis) async fn keys(context: &mut Context<'_>, call: Call<'_>) ->
 }
 
 pub(in crate::redis) async fn dbsize(context: &mut Context<'_>, _: Call<'_>) -> CommandResult {
-    let mut query = first_page(context, context.client.database.prefix(b""), Usage::Read)?;
+    let database = context.client.database;
+    let query = first_page(context, database.prefix(b""), Usage::Read)?;
+    let count = match context.store.databases(&context.caller).await {
+        Err(ServiceError::OutdatedOwners(_)) => count_by_listing(context, query).await?,
+        sizes => sizes?.0[database.number()].keys,
+    };
+    context.out.integer(count);
+    Ok(())
+}
+
+/// Counts the keys at owners of release 0.4.0 or earlier, which keep no counts.
+async fn count_by_listing(context: &Context<'_>, mut query: ListQuery) -> CommandResult<u64> {
     let mut count = 0;
     loop {
-        let part = context.store.count(&query).await?;
+        let part = context.store.count(&query, &context.caller).await?;
         count += part.count;
         if !turn_page(&mut query, part.after) {
-            context.out.integer(count);
-            return Ok(());
+            return Ok(count);
         }
     }
 }
@@ -212,7 +222,7 @@ async fn flush(
     let mut progress = WriteProgress::default();
     for mut query in queries.collect::<CommandResult<Vec<_>>>()? {
         loop {
-            let page = context.store.list(&query).await;
+            let page = context.store.list(&query, &context.caller).await;
             let page = page.map_err(|error| progress.explain(error.into()))?;
             let deletions = page.entries.iter().map(|entry| deletion(&entry.key));
             context.write_all(deletions, &mut progress).await?;

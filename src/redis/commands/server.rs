@@ -1,7 +1,5 @@
 //! The commands with which clients learn about their server. None tells anything about keys.
 
-use std::fmt::Write;
-
 use crate::redis::call::{Call, Context};
 use crate::redis::error::{CommandError, CommandResult};
 use crate::redis::glob::Pattern;
@@ -22,7 +20,7 @@ pub(in crate::redis) fn time(context: &mut Context, _: Call) -> CommandResult {
 }
 
 /// Returns Redis' name for the eviction in the selected database.
-fn eviction_policy(context: &Context) -> &'static str {
+pub(super) fn eviction_policy(context: &Context) -> &'static str {
     let database = context.client.database.prefix(b"");
     let overlaps = |prefix: &str| database.starts_with(prefix) || prefix.starts_with(&database);
     if context.port.evictable.iter().any(overlaps) {
@@ -32,48 +30,11 @@ fn eviction_policy(context: &Context) -> &'static str {
     }
 }
 
-pub(in crate::redis) fn info(context: &mut Context, call: Call) -> CommandResult {
-    let uptime_s = (context.port.uptime.now() / 1_000).to_string();
-    let limit = context.port.limits.store_max_bytes.to_string();
-    let server = [
-        ("redis_version", REDIS_VERSION),
-        ("redis_mode", "standalone"),
-        ("server_name", "causet"),
-        ("causet_version", env!("CARGO_PKG_VERSION")),
-        ("uptime_in_seconds", &uptime_s),
-    ];
-    let sections: [(&str, &[(&str, &str)]); 5] = [
-        ("Server", &server),
-        (
-            "Memory",
-            &[
-                ("maxmemory", &limit),
-                ("maxmemory_policy", eviction_policy(context)),
-            ],
-        ),
-        ("Persistence", &[("loading", "0")]),
-        (
-            "Replication",
-            &[("role", "master"), ("connected_slaves", "0")],
-        ),
-        ("Cluster", &[("cluster_enabled", "0")]),
-    ];
-    let is_named = |name| call.request.arguments(1).any(|it| is_word(it, name));
-    let wants_all =
-        call.request.count() == 1 || ["all", "default", "everything"].into_iter().any(is_named);
-    let mut texts = Vec::new();
-    for (title, lines) in sections
-        .iter()
-        .filter(|(title, _)| wants_all || is_named(title))
-    {
-        let mut text = format!("# {title}\r\n");
-        for (name, value) in *lines {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{name}:{value}\r\n");
-        }
-        texts.push(text);
-    }
-    context.out.verbatim(&texts.join("\r\n"))
+/// Clients that detect the kind of their server look for the text of this error.
+pub(in crate::redis) fn cluster(_: &mut Context, _: Call) -> CommandResult {
+    Err(CommandError::invalid(
+        "This instance has cluster support disabled",
+    ))
 }
 
 pub(in crate::redis) async fn config(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
@@ -89,6 +50,7 @@ pub(in crate::redis) async fn config(context: &mut Context<'_>, call: Call<'_>) 
     let settings = [
         ("appendonly", if port.has_directory { "yes" } else { "no" }),
         ("databases", &Database::COUNT.to_string()),
+        ("maxclients", &port.limits.connections_max.to_string()),
         ("maxmemory", &port.limits.store_max_bytes.to_string()),
         ("maxmemory-policy", eviction_policy(context)),
         ("notify-keyspace-events", ""),

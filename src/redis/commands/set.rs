@@ -79,6 +79,9 @@ impl<'a> Assignment<'a> {
     /// Returns false if NX or XX has prevented the write.
     async fn run(self, context: &mut Context<'_>) -> CommandResult<bool> {
         let port = context.port;
+        if self.lifetime.is_none() {
+            context.pin_time().await?;
+        }
         let mut state = KeyState::default();
         if self.is_conditional() || self.lifetime.is_some_and(|it| self.keeps_key(it, port)) {
             state = context.read(self.key).await?;

@@ -12,11 +12,11 @@ use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, Key};
 use crate::core::link::outbox::AnnouncedWrite;
 use crate::core::metadata::Metadata;
-use crate::core::metadata::waiver::Waiver;
-use crate::core::replica::{CatchUpStatus, MemberProgress};
+use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::replica::{CatchUpStatus, MemberProgress, TimePin};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::ShardMap;
-use crate::core::store::{Examination, Examined, StoreSnapshot};
+use crate::core::store::{CacheShare, Examination, Examined, StoreSnapshot};
 use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::link::LinkRequest;
@@ -26,12 +26,12 @@ use crate::core::wire::{
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClusterCondition, DigestReport,
-    ExportSnapshot, NodeStatus, RaiseLevel, ReadCatchUp, ReadDigest, ReadMemberProgress,
-    ReadRepair, ReadStatus, ReadWaiver,
+    ExportSnapshot, NodeStatus, PinTime, RaiseLevel, ReadBacklog, ReadCatchUp, ReadDigest,
+    ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
-use crate::messages::store::{Examine, PollFeeds};
+use crate::messages::store::{Examine, PollFeeds, ShrinkCache};
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
     RemoveOutcome,
@@ -172,6 +172,28 @@ impl NodeHandle {
     ) -> Result<Waiver, ServiceError> {
         let message = |reply| ReadWaiver { deps, reply };
         self.ask(&self.parts.edges.read_waiver, message).await
+    }
+
+    pub(in crate::service) async fn backlog_caps(&self) -> Result<WriterCaps, ServiceError> {
+        let message = |reply| ReadBacklog { reply };
+        self.ask(&self.parts.edges.read_backlog, message).await
+    }
+
+    pub(in crate::service) async fn pin_time(
+        &self,
+        metadata: Metadata,
+    ) -> Result<TimePin, ServiceError> {
+        let message = |reply| PinTime { metadata, reply };
+        let pin = self.ask(&self.parts.edges.pin_time, message).await?;
+        pin.ok_or(ClientRefusal::Starting.into())
+    }
+
+    pub(in crate::service) async fn shrink_cache(
+        &self,
+        share: CacheShare,
+    ) -> Result<u64, ServiceError> {
+        let message = |reply| ShrinkCache { share, reply };
+        self.ask(&self.parts.edges.shrink_cache, message).await
     }
 
     /// Creates a new shard map by applying `change`. Returns before other nodes learn of the new

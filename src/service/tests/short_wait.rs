@@ -18,7 +18,7 @@ fn last_wait(node: &Fixture) -> Option<Wait> {
         ForwardedOperation::ReadPart(request) => request.wait,
         ForwardedOperation::WriteRun(run) => run.wait,
         ForwardedOperation::Examine(request) => request.wait,
-        ForwardedOperation::KeyCount(_) => None,
+        ForwardedOperation::KeyCount(_) | ForwardedOperation::ShrinkCache(..) => None,
     }
 }
 

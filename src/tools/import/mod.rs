@@ -110,6 +110,12 @@ async fn run_passes(
     if options.merges && plan.exported_ms == 0 {
         return Err("--merge needs the time of the export, which --output and --directory record since 0.3.0; use --missing".to_owned());
     }
+    if options.only_missing {
+        KeyCounter::overwrite(
+            "note: keys that were deleted since the export return, which can undo logouts; \
+             --prefix selects the keys to restore",
+        );
+    }
     if options.only_missing && layout.is_some() {
         check_owners(target, options).await?;
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use causet::core::id::writer::WriteId;
 use causet::core::metadata::waiver::Waiver;
 use causet::core::write::Dependencies;
-use causet::messages::causality::ReadWaiver;
+use causet::messages::causality::{ReadBacklog, ReadWaiver};
 
 use super::fixtures::{id, write};
 use super::harness::Harness;
-use crate::support::in_virtual_time;
+use crate::support::{in_virtual_time, pass};
 
 fn deps(writes: &[WriteId]) -> Dependencies {
     Dependencies {
@@ -41,5 +41,22 @@ fn only_writes_of_a_member_that_is_down_are_waived_down_to_what_an_owner_has() {
         node.hear(2, &[id(3, 2)]).await;
         assert_eq!(waiver(&node, &sent).await, lowered_to(id(3, 2)));
         assert_eq!(waiver(&node, &[id(3, 2)]).await, Waiver::default());
+    });
+}
+
+#[test]
+fn a_writer_is_capped_once_every_owner_has_lacked_some_write_for_long() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let caps = async || node.actor.ask(|reply| ReadBacklog { reply }).await;
+        node.push(write(id(3, 1), &[])).await;
+        assert!(caps().await.is_empty());
+        let [near, far] = [id(2, 90_000), id(3, 90_000)];
+        for _ in 0..12 {
+            pass(250).await;
+            node.hear(2, &[near]).await;
+            node.hear(3, &[far]).await;
+        }
+        assert_eq!(caps().await[&far.writer], id(3, 1).timestamp);
     });
 }

@@ -1,10 +1,12 @@
 //! The writes that delete keys for room, and the admission of evictable keys.
 
 use causet::core::gate::{Operation, RoomReport};
+use causet::core::memory::MemoryUse;
 use causet::core::request::{ClientRefusal, ClientWrite};
 use causet::core::store::FreeBytes;
 use causet::core::write::{Content, Write};
 use causet::messages::causality::{EvictKeys, StoreUsageChanged};
+use causet::messages::lifecycle::MemoryMeasured;
 
 use super::fixtures::only;
 use super::harness::{Harness, Setup, ToBroadcaster, ToStore};
@@ -51,8 +53,8 @@ fn an_evictable_key_is_refused_while_other_keys_have_room() {
         let node = Harness::serving().await;
         let room = RoomReport {
             free_bytes: FreeBytes {
-                lasting: 100,
                 evictable: 10,
+                ..FreeBytes::of(100)
             },
             released_bytes: 0,
         };
@@ -60,5 +62,29 @@ fn an_evictable_key_is_refused_while_other_keys_have_room() {
         let put = Operation::Write(ClientWrite::put(key("cache/1"), value()));
         assert_eq!(node.refused(put, &[]).await, ClientRefusal::StoreFull);
         node.put(&[]).await;
+    });
+}
+
+#[test]
+fn a_lack_of_memory_passes_while_a_cache_can_give_way() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.send(MemoryMeasured(MemoryUse::under(1_000).at(950)))
+            .await;
+        for (can_evict, refusal) in [
+            (true, ClientRefusal::Evicting),
+            (false, ClientRefusal::StoreFull),
+        ] {
+            let room = RoomReport {
+                free_bytes: FreeBytes {
+                    can_evict,
+                    ..FreeBytes::of(100)
+                },
+                released_bytes: 0,
+            };
+            node.send(StoreUsageChanged { room, entries: 0 }).await;
+            let put = Operation::Write(ClientWrite::put(key("login"), value()));
+            assert_eq!(node.refused(put, &[]).await, refusal);
+        }
     });
 }

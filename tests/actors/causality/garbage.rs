@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::cluster::ForgetDecision;
+use causet::core::metadata::Metadata;
+use causet::messages::causality::PinTime;
 use causet::messages::causality::TombstoneLimitCrossed;
 use causet::messages::store::CollectGarbage;
 
@@ -129,5 +131,29 @@ fn view_is_asked_to_forget_a_member_while_a_down_member_holds_back_too_many_tomb
         pass(500).await;
         assert!(node.view.borrow().is_empty());
         assert_eq!(node.metrics.tombstones_at_limit.get(), 0);
+    });
+}
+
+#[test]
+fn no_value_is_removed_beyond_a_pinned_time() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let removable_later = async || {
+            pass(1_000).await;
+            node.hear(2, &[]).await;
+            node.hear(3, &[]).await;
+            pass(250).await;
+            last_collection(&node).expire_upto
+        };
+        let metadata = Metadata::default();
+        let pin = node
+            .actor
+            .ask(|reply| PinTime { metadata, reply })
+            .await
+            .unwrap();
+        let time = pin.time();
+        assert!(removable_later().await <= time);
+        drop(pin);
+        assert!(removable_later().await > time);
     });
 }

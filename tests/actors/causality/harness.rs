@@ -362,6 +362,7 @@ impl Harness {
     pub(super) fn membership(&self) -> MembershipSnapshot {
         let peers = self.cluster.shard_peers(member(1));
         MembershipSnapshot {
+            unreached: Vec::new(),
             generation: self.cluster.generation(member(1)),
             cluster: Arc::new(self.cluster.clone()),
             view: self.cluster.members().map(Member::address).collect(),

@@ -1,9 +1,10 @@
 //! The choice of keys to evict, and the room that evictable keys leave.
 
 use causet::core::memory::MemoryUse;
+use causet::core::store::CacheShare;
 use causet::core::write::{Content, Value};
 use causet::messages::lifecycle::MemoryMeasured;
-use causet::messages::store::{ApplyEvictions, ReadsShared};
+use causet::messages::store::{ApplyEvictions, ReadsShared, ShrinkCache};
 
 use super::*;
 use crate::builders::write_by;
@@ -127,8 +128,31 @@ fn short_memory_makes_a_store_evict_below_its_limit_and_then_count_as_full() {
         assert_eq!(store.take_victims().await, ["c2"]);
         assert_eq!(store.store_full_reports().await, [false; 0]);
         measure(870_000);
+        assert_eq!(store.store_full_reports().await, [false; 0]);
+        (2..10).for_each(|n| store.evict(&format!("c{n}"), 20));
         measure(500_000);
         assert_eq!(store.store_full_reports().await, [true, false]);
         assert_eq!(store.read("a").await, Outcome::Found(1));
+    });
+}
+
+#[test]
+fn a_request_to_shrink_evicts_down_to_its_share_and_lapses() {
+    in_virtual_time(async {
+        let store = nearly_full().await;
+        let share = CacheShare::of_reshard(2, 1).unwrap();
+        let shrink = async || store.actor.ask(|reply| ShrinkCache { share, reply }).await;
+        assert!(shrink().await > 30_000);
+        let victims = store.take_victims().await;
+        assert_eq!(victims.len(), 5);
+        let eviction = |name: &String| write_by(1, name, 20, Content::Expired(at(20)));
+        let writes = victims.iter().map(eviction).collect();
+        store.actor.tell(ApplyEvictions { writes });
+        assert_eq!(shrink().await, 0);
+
+        (0..50).for_each(|_| store.actor.tell(collect_upto(0)));
+        store.write(page("ca", 30)).await;
+        store.write(page("cb", 31)).await;
+        assert_eq!(store.take_victims().await, [""; 0]);
     });
 }

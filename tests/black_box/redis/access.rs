@@ -26,7 +26,8 @@ const FOR_KEYS: &[(&str, &str)] = &[
 ];
 
 const WITHOUT_KEYS: &str = "HELLO 2; SELECT 0; PING; ECHO x; CLIENT ID; TIME; INFO; COMMAND COUNT; \
-                            CONFIG GET *; MULTI; EXEC; DISCARD; UNWATCH; CAUSET.TOKEN; CAUSET.AWAIT null 0";
+                            CONFIG GET *; MULTI; EXEC; DISCARD; UNWATCH; CAUSET.TOKEN; CAUSET.AWAIT null 0; \
+                            WAIT 0 0; CLUSTER INFO; READONLY; READWRITE; ASKING";
 
 fn secured(credentials: &Credentials) -> Replica {
     redis::node(&credentials.settings())
@@ -52,7 +53,10 @@ fn no_listed_command_works_before_auth() {
         let is_tested = commands
             .iter()
             .any(|it| it.split(' ').next() == Some(&name));
-        assert!(is_tested || name == "AUTH" || name == "QUIT", "{name}");
+        assert!(
+            is_tested || ["AUTH", "QUIT", "RESET"].contains(&name.as_str()),
+            "{name}"
+        );
     }
 
     let mut client = anonymous(&node);

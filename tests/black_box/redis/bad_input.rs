@@ -80,11 +80,14 @@ fn a_command_beyond_a_limit_is_refused_and_its_connection_goes_on() {
         format!("DEL{}", " k".repeat(100_000)),
         format!("SADD set{}", " m".repeat(10_001)),
         format!("KEYS {}", "?".repeat(5_000)),
-        format!("SSCAN set 0 MATCH *{}b", "a".repeat(1_000)),
         format!("MGET{}", " large".repeat(10)),
     ] {
         client.expect(&command, "-UNSUPPORTED");
     }
+    Client::of(&node).expect(
+        &format!("SSCAN set 0 MATCH *{}b", "a".repeat(1_000)),
+        "-UNSUPPORTED",
+    );
     assert_eq!(
         client.call("MGET large large").items()[1].bytes().len(),
         90_000
@@ -172,15 +175,13 @@ fn redis_clients_leave_connection_slots_to_http() {
 }
 
 #[test]
-fn any_connection_continues_a_scan_and_an_unknown_cursor_is_an_error() {
+fn any_connection_continues_a_scan_and_an_unknown_cursor_restarts_it() {
     let node = redis::node(&[]).start();
     let mut client = Client::of(&node);
     client.expect("MSET a 1 b 2 c 3", "OK");
     let cursor = client.call("SCAN 0 COUNT 2").items()[0].number().unwrap();
     Client::of(&node).expect(&format!("SCAN {cursor}"), "[0 [c]]");
     client.expect(&format!("SCAN {cursor}"), "[0 [c]]");
-    client.expect(&format!("SCAN {}", cursor + 1), "-ERR invalid cursor");
-    client
-        .select(1)
-        .expect(&format!("SCAN {cursor}"), "-ERR invalid cursor");
+    client.expect(&format!("SCAN {}", cursor + 1), "[0 [a b c]]");
+    client.select(1).expect(&format!("SCAN {cursor}"), "[0 []]");
 }

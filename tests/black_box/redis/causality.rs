@@ -8,19 +8,9 @@ use causet::checker::{self, Absence, Action, History, Operation, Outcome};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use super::name_in;
 use crate::support::redis::{self, Client, DATABASES, Reply, TwoSites};
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, requests, slots, timeouts, until};
-
-/// Returns a name in database 2 that belongs to `shard`.
-fn name_in(node: &Replica, shard: &str, stem: &str) -> String {
-    let mut names = (0..).map(|number| format!("{stem}{number}"));
-    let shard_of = |name: &str| {
-        node.get(&format!("redis%2F2%2F{name}"), &Metadata::none())
-            .json()["shard-id"]
-            .take()
-    };
-    names.find(|name| shard_of(name) == shard).unwrap()
-}
 
 /// Runs random commands on a pool of connections. Each depends on the one before.
 fn record(node: &Replica, seed: u64, history: &Mutex<History>) {

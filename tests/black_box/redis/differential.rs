@@ -76,7 +76,10 @@ impl Pair {
             self.history.join("\n")
         );
         self.replies += 1;
-        if own.code().is_none() {
+        // Only the errors of these can match: this Redis has neither a cluster nor a replica.
+        let has_only_errors =
+            ["cluster", "readonly", "readwrite", "asking", "wait"].contains(&name.as_str());
+        if own.code().is_none() || has_only_errors {
             if name == "flushall" {
                 self.history.clear();
             }
@@ -215,7 +218,10 @@ fn compare_in(protocol: u64) {
             names.insert(own[0].to_string());
         }
     }
-    pair.compare(&[generator.fill("QUIT")]);
+    let reset = "SELECT 1; SET k v; CLIENT SETNAME n; MULTI; RESET; GET k; CLIENT GETNAME; QUIT";
+    for command in reset.split("; ") {
+        pair.compare(&[generator.fill(command)]);
+    }
     assert!(pair.causet.gets_closed());
     assert_eq!(pair.covered, names);
     println!("{} replies match in RESP {protocol}", pair.replies);

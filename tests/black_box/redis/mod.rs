@@ -2,8 +2,25 @@
 
 mod access;
 mod bad_input;
+mod caches;
 mod causality;
+mod clients;
 mod differential;
 mod format;
 mod operation;
+mod outages;
 mod rules;
+mod transactions;
+
+use crate::support::{Metadata, Replica};
+
+/// Returns a name in database 2 that belongs to `shard`.
+fn name_in(node: &Replica, shard: &str, stem: &str) -> String {
+    let mut names = (0..).map(|number| format!("{stem}{number}"));
+    let shard_of = |name: &str| {
+        node.get(&format!("redis%2F2%2F{name}"), &Metadata::none())
+            .json()["shard-id"]
+            .take()
+    };
+    names.find(|name| shard_of(name) == shard).unwrap()
+}

@@ -102,7 +102,10 @@ pub(crate) fn requests() -> Vec<ForwardRequest> {
         ForwardedOperation::List(list),
         ForwardedOperation::OpenFeed(feed),
     ]);
-    let operations = every_variant_before(operations, &["ReadPart", "WriteRun", "Examine"]);
+    let operations = every_variant_before(
+        operations,
+        &["ReadPart", "WriteRun", "Examine", "ShrinkCache"],
+    );
     operations.map(request).collect()
 }
 
@@ -173,7 +176,7 @@ fn owner_errors() -> impl Iterator<Item = OwnerError> {
         OwnerError::StoreFull,
         OwnerError::Overloaded,
     ]);
-    every_variant_before(errors, &["ValuesTooLarge", "LevelBlocked"])
+    every_variant_before(errors, &["ValuesTooLarge", "LevelBlocked", "Evicting"])
 }
 
 pub(crate) fn responses() -> Vec<ForwardResponse> {
@@ -200,5 +203,5 @@ pub(crate) fn responses() -> Vec<ForwardResponse> {
     responses.extend(every_variant(openings).map(ForwardResponse::Feed));
     responses.extend(kvs_responses().map(ForwardResponse::Kvs));
     responses.extend(owner_errors().map(ForwardResponse::Failed));
-    every_variant_before(responses, &["Part", "Run", "Examined"]).collect()
+    every_variant_before(responses, &["Part", "Run", "Examined", "Shrinking"]).collect()
 }

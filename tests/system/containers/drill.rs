@@ -21,13 +21,14 @@ use causet_simulator::site::Incident::{
 };
 use causet_simulator::site::Region::{East, West};
 use causet_simulator::site::{
-    Connections, Incident, Load, Operator, Region, Site, Situation, Timer,
+    Connections, Incident, Load, Machines, Operator, Region, Site, Situation, Timer,
 };
 use causet_simulator::violation::Violation;
 use futures::executor::block_on;
 
 use self::machines::Containers;
 use super::{chosen_memory_mib, number_from};
+use crate::support::{TIMEOUT, until};
 
 /// The allocator's caches make a node's memory vary by less than this.
 const MEMORY_SLACK_MIB: u64 = 12;
@@ -35,12 +36,15 @@ const MEMORY_SLACK_MIB: u64 = 12;
 /// The size of a drill.
 struct Form {
     sites: u64,
+    /// The bandwidth of each node during the slow heal.
+    megabits: u32,
     load: Load,
     variables: &'static [(&'static str, &'static str)],
 }
 
 const LONG: Form = Form {
     sites: 4,
+    megabits: 20,
     load: Load {
         users: 150,
         login_ttl_ms: 30_000,
@@ -54,6 +58,7 @@ const LONG: Form = Form {
 
 const SHORT: Form = Form {
     sites: 2,
+    megabits: 2,
     load: Load {
         users: 20,
         login_ttl_ms: 12_000,
@@ -91,6 +96,7 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
             patience_ms: 600_000,
         },
         alone_ms: (duration_ms / 5).max(6_000),
+        megabits: form.megabits,
     };
     if chosen_memory_mib().is_some() {
         drill.perform(&[Settle]);
@@ -98,6 +104,11 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
     }
     thread::scope(|scope| {
         let _guard = EndOnDrop(situation);
+        for node in 0..4 {
+            until(4 * TIMEOUT, "the node serves", || {
+                block_on(drill.operator.machines.has_caught_up(node))
+            });
+        }
         serve(scope, &mut sites, situation);
         serve(scope, &mut redis_site, situation);
         drill.perform(&[Settle]);
@@ -142,17 +153,33 @@ struct Drill<'a> {
     operator: Operator<'a, Containers>,
     /// The time for which a region runs alone, after it has forgotten the other.
     alone_ms: u64,
+    megabits: u32,
 }
 
 impl Drill<'_> {
     fn run_incidents(&mut self) {
-        self.perform(&[Cut, Wait(3_000), Heal, Settle]);
+        self.heal_slowly();
         self.perform(&[Cut, AwaitForgetting(East), AwaitForgetting(West)]);
         self.perform(&[Wait(self.alone_ms / 2), Heal, Settle]);
         self.run_alone(West);
         self.perform(&[Reboot(West), Wait(self.alone_ms / 2), Restore(East), Settle]);
         self.run_alone(East);
         self.perform(&[Restore(West), Roll(East), Roll(West)]);
+    }
+
+    /// Heals a short cut over a link that needs many seconds for the missed writes.
+    fn heal_slowly(&mut self) {
+        self.perform(&[Cut, Wait(2_000)]);
+        let machines = &self.operator.machines;
+        for region in Region::BOTH {
+            let entries = 40 * self.megabits as usize;
+            machines
+                .redis_connections()
+                .write_backlog(region.nodes()[0], entries);
+        }
+        machines.set_bandwidth(Some(self.megabits));
+        self.perform(&[Heal, Settle]);
+        self.operator.machines.set_bandwidth(None);
     }
 
     /// Kills the other region, and asserts that the memory of the survivor stays flat.

@@ -9,6 +9,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::cluster::{A, ContainerCluster, await_check};
 use super::memory::Loader;
 use super::number_from;
@@ -162,8 +164,7 @@ fn a_small_container_survives_commands_at_the_limits() {
     let Some(cluster) = ContainerCluster::start_small(1, &variables, "redis") else {
         return;
     };
-    let mut to = Endpoint::from(cluster.address(A).parse::<SocketAddr>().unwrap());
-    to.address.set_port(6379);
+    let to = redis_port(&cluster);
     let mut user = Client::open(&to, TIMEOUT).unwrap();
     user.expect("SETEX login 9000 ada", "OK");
     let seconds = number_from("CAUSET_REDIS_SECONDS");
@@ -191,4 +192,44 @@ fn a_small_container_survives_commands_at_the_limits() {
         (held < 1.0).then_some(()).ok_or(held.to_string())
     });
     user.expect("INCR after", "1");
+}
+
+#[test]
+fn a_cache_whose_values_shrink_gives_way_to_logins() {
+    let variables = [
+        ("CAUSET_REDIS_PORT", "6379"),
+        ("CAUSET_EVICT", "redis/1/"),
+        ("CAUSET_STORE_MAX_BYTES", "201326592"),
+    ];
+    let Some(cluster) = ContainerCluster::start_small(1, &variables, "shrinking") else {
+        return;
+    };
+    let to = redis_port(&cluster);
+    let serve = |worker: usize| {
+        let mut sessions = Client::open(&to, TIMEOUT).unwrap();
+        let mut cache = Client::open(&to, TIMEOUT).unwrap().select(1);
+        for bytes in [20_000, 10_000, 5_000] {
+            for round in 0..120 {
+                // Keys in no order scatter the victims over the allocator's pages.
+                let name = format!(
+                    "{:x}:",
+                    xxh3_64(format!("{worker}:{bytes}:{round}").as_bytes())
+                );
+                let value = "x".repeat(bytes);
+                cache.run_all(
+                    (0..200_000 / bytes).map(|it| format!("SET {}{name}{it} {value}", it % 10)),
+                );
+                sessions.expect(&format!("SETEX {name} 900 ada"), "OK");
+            }
+        }
+    };
+    thread::scope(|scope| (0..8).for_each(|worker| drop(scope.spawn(move || serve(worker)))));
+    cluster.print_peaks(&[A]);
+    cluster.assert_alive(&[A]);
+}
+
+fn redis_port(cluster: &ContainerCluster) -> Endpoint {
+    let mut address: SocketAddr = cluster.address(A).parse().unwrap();
+    address.set_port(6379);
+    address.into()
 }

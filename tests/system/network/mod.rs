@@ -4,5 +4,7 @@ mod commands;
 mod copies;
 mod deletes;
 mod distance;
+mod haproxy;
+mod redis_heal;
 mod status;
 mod two_sites;

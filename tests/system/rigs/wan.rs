@@ -25,7 +25,7 @@ use self::namespace::Namespace;
 pub(crate) use self::path::Path;
 use self::relay::Relay;
 use crate::support::process::{causet, launched_by};
-use crate::support::{Replica, ReplicaBuilder, slots, timeouts, tools};
+use crate::support::{Replica, ReplicaBuilder, redis, slots, timeouts, tools};
 
 /// Regions, numbered from 0, and the paths between them.
 #[derive(Debug)]
@@ -78,6 +78,11 @@ impl Wan {
     pub(crate) fn replica(&self, region: usize) -> ReplicaBuilder {
         let builder = Replica::builder().at(ip(region).octets(), None);
         builder.launcher(self.regions[region].launcher())
+    }
+
+    /// Like [`Wan::replica`], with a Redis port.
+    pub(crate) fn redis_node(&self, region: usize) -> ReplicaBuilder {
+        redis::node_at(ip(region), &[]).launcher(self.regions[region].launcher())
     }
 
     /// Returns a `causet` command that runs in `region`.

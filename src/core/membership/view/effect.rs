@@ -67,9 +67,6 @@ pub enum ForgetBlocker {
     /// No member is down, so there is none to forget. Tombstone collection is waiting for a member
     /// that is up.
     NoMemberDown,
-    /// The member at this address has never responded. Only an operator can know whether it will
-    /// still start, so this node does not forget it automatically.
-    NeverSeen(Address),
     /// This node may not forget members automatically. It is on the smaller side of a partition, or
     /// it is itself removed, forgotten, leaving or still copying its initial data.
     Minority,
@@ -106,6 +103,8 @@ pub struct MembershipSnapshot {
     pub cluster: Arc<ClusterState>,
     /// The nodes in the view, sorted. Includes this node unless it is removed.
     pub view: Vec<Address>,
+    /// The nodes that only the grace period of the start-up keeps in the view, after a failed dial.
+    pub unreached: Vec<Address>,
     /// True if an operator has removed this node, which then serves no clients.
     pub removed: bool,
     /// The peers to send heartbeats to, sorted by address. The `bool` is true if an operator has

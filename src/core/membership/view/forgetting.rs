@@ -76,7 +76,9 @@ impl Membership {
             return Vec::new();
         }
         let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
-        let overdue = self.down_for(deadline_ms, now);
+        let mut overdue = self.down_for(deadline_ms, now);
+        // Only a lack of room justifies forgetting a member that may yet have to be set up.
+        overdue.retain(|address| self.generation_of(*address) != Generation::UNKNOWN);
         if overdue.is_empty() {
             return Vec::new();
         }
@@ -104,10 +106,7 @@ impl Membership {
             ))]
         };
         let Some((since, _)) = self.down_members().min() else {
-            let blocker = self
-                .never_seen_member()
-                .map_or(ForgetBlocker::NoMemberDown, ForgetBlocker::NeverSeen);
-            return log_blocked(blocker);
+            return log_blocked(ForgetBlocker::NoMemberDown);
         };
         if !self.may_forget() {
             return log_blocked(ForgetBlocker::Minority);
@@ -169,12 +168,12 @@ impl Membership {
         peer.is_some_and(PeerRecord::is_up)
     }
 
-    /// Returns the members that are down, each with the time at which it went down. Omits members
-    /// that have never responded: they may be running, with this node cut off from them.
+    /// Returns the members that are down, each with the time at which it went down.
     fn down_members(&self) -> impl Iterator<Item = (Millis, Address)> {
-        let members = self.peers.iter().filter(|(address, peer)| {
-            peer.generation != Generation::UNKNOWN && self.cluster.is_member(Member::new(**address))
-        });
+        let members = self
+            .peers
+            .iter()
+            .filter(|(address, _)| self.cluster.is_member(Member::new(**address)));
         members.filter_map(|(address, peer)| Some((peer.down_since()?, *address)))
     }
 
@@ -183,16 +182,6 @@ impl Membership {
             .down_members()
             .filter(|(since, _)| now - since >= duration_ms);
         overdue.map(|(_, address)| address).collect()
-    }
-
-    /// Returns a member that has never responded and whose time to do so has run out, if any.
-    fn never_seen_member(&self) -> Option<Address> {
-        let mut members = self.peers.iter();
-        let never_seen = members.find(|(address, peer)| {
-            let unknown = peer.generation == Generation::UNKNOWN && !peer.is_up_or_awaited();
-            unknown && self.cluster.is_member(Member::new(**address))
-        });
-        never_seen.map(|(address, _)| *address)
     }
 
     fn record_forget_decision(

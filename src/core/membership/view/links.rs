@@ -83,7 +83,7 @@ impl Membership {
         let away = self.cluster.away_members().map(Member::address);
         let away = away.filter(|it| !view.contains(it)).map(|it| (it, 0));
         let down = self.known_peers();
-        let down = down.filter_map(|(at, peer)| Some((at, peer.down_since()?)));
+        let down = down.filter_map(|(at, peer)| Some((at, peer.unreached_since()?)));
         Topology {
             down_since: away.chain(down).collect(),
             own_address: self.own_address,

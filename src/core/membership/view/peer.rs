@@ -259,6 +259,17 @@ impl PeerRecord {
         self.down_since.filter(|_| !self.is_awaited())
     }
 
+    /// True if the peer is within the grace period of the start-up, and a dial of it has failed.
+    pub(super) fn is_unreached(&self) -> bool {
+        matches!(self.liveness, Liveness::Configured { .. }) && self.contact() == Contact::Absent
+    }
+
+    /// Like [`Self::down_since`], but an [unreached](Self::is_unreached) peer counts as down.
+    pub(super) fn unreached_since(&self) -> Option<Millis> {
+        self.down_since
+            .filter(|_| self.is_unreached() || !self.is_awaited())
+    }
+
     pub(super) fn is_up(&self) -> bool {
         matches!(self.liveness, Liveness::Up | Liveness::Suspected { .. })
     }

@@ -26,6 +26,8 @@ impl<R: Replies> Step<'_, R> {
     pub(super) fn adopt_cluster(&mut self, membership: MembershipSnapshot) {
         let has_changed = *membership.cluster != **self.replica.cluster();
         let previous_map = self.replica.cluster().active_map().id();
+        let unreached = membership.unreached.into_iter().map(Member::new);
+        self.replica.peers.set_unreached(unreached.collect());
         let up = membership.view.into_iter().map(Member::new).collect();
         self.replica
             .set_cluster(membership.cluster, up, self.clocks.now());

@@ -6,7 +6,7 @@ use crate::core::id::writer::Member;
 use crate::core::replica::catch_up::{CatchUp, CatchUpStatus};
 use crate::core::replica::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 use crate::core::replica::event::{Remainder, Replies};
-use crate::core::store::GarbageBounds;
+use crate::core::store::{CacheShare, GarbageBounds};
 use crate::core::wire::{Level, ServingStatus};
 
 impl<R: Replies> Step<'_, R> {
@@ -28,6 +28,7 @@ impl<R: Replies> Step<'_, R> {
         let cut = self.replica.retention.cut().filter(|_| has_touches);
         self.emit(ReplicaEffect::CollectGarbage(Box::new(GarbageBounds {
             expire_upto: due.expire_upto,
+            presumed_expiry: due.presumed_expiry,
             recent_writers: due.recent_writers,
             gc_horizon,
             delete_retention: due.delete_retention,
@@ -38,6 +39,10 @@ impl<R: Replies> Step<'_, R> {
             handoff_copies: due.handoff_copies,
             repair_numbers: self.replica.requests.numbers(),
             co_owners: recipients.clone(),
+            cache_share: CacheShare::of_reshard(
+                self.replica.cluster().active_map().shard_count(),
+                self.replica.cluster().newest_map().shard_count(),
+            ),
         })));
         if let Some((scope, slots)) = due.digest {
             self.emit(ReplicaEffect::ComputeDigest(scope, Box::new(slots)));

@@ -114,25 +114,56 @@ fn a_half_that_has_forgotten_the_other_neither_removes_nor_closes_by_its_own_clo
 }
 
 #[test]
-fn after_a_restart_the_checked_time_runs_at_double_speed_until_it_has_recovered() {
+fn after_a_restart_only_the_presumed_time_follows_the_wall_clock_and_none_follows_a_jump() {
     let mut node = restarted_half();
-    let ticks = [
-        (0, 9_000),
-        (1_000, 10_000),
-        (6_000, 15_000),
-        (7_000, DAY_MS),
-    ];
-    let times = ticks.map(|(now, ms)| node.tick(now, wall(ms)).expire_upto.ms());
-    assert_eq!(times, [5_000, 7_000, 15_000, 16_000]);
+    let times = [(0, 9_000), (1_000, 10_000), (7_000, DAY_MS)].map(|(now, ms)| {
+        let due = node.tick(now, wall(ms));
+        let presumed = due.presumed_expiry.unwrap();
+        [
+            due.expire_upto.ms(),
+            presumed.upto.ms(),
+            presumed.ttl_max_ms,
+        ]
+    });
+    assert_eq!(
+        times,
+        [
+            [5_000, 9_000, 0],
+            [6_000, 10_000, 1_000],
+            [12_000, 16_000, 7_000]
+        ]
+    );
+    assert_eq!(node.closed_timestamp().ms(), 16_000);
 }
 
 #[test]
-fn after_a_restart_the_checked_time_adopts_the_closed_timestamp_of_a_peer() {
-    let mut peer = half(2);
-    peer.tick(8_000, wall(8_000));
+fn a_slower_peer_lowers_the_presumed_time_for_good() {
     let mut node = restarted_half();
-    node.receive_heartbeat(heartbeat(&peer, 9_000), 0);
-    assert_eq!(node.tick(0, wall(9_000)).expire_upto.ms(), 8_000);
+    node.receive_heartbeat(heartbeat(&half(2), 9_000), 0);
+    node.tick(0, wall(DAY_MS));
+    let due = node.tick(60_000, wall(DAY_MS + 60_000));
+    assert_eq!(due.presumed_expiry.unwrap().upto.ms(), 69_000);
+}
+
+#[test]
+fn a_pin_holds_back_the_removals_and_the_closed_timestamps_of_all_members() {
+    let mut node = bootstrapped(1, &[2]);
+    let mut peer = bootstrapped(2, &[1]);
+    let pin = node.time.pin(Timestamp::from_ms(100), 20);
+    let pinned = Metadata {
+        as_of: Some(pin.time()),
+        ..Metadata::default()
+    };
+    peer.receive_heartbeat(heartbeat(&node, 5_000), 30);
+    node.receive_heartbeat(heartbeat(&peer, 5_000), 30);
+    for replica in [&mut node, &mut peer] {
+        assert_eq!(replica.tick(30, wall(5_000)).expire_upto, pin.time());
+        assert_eq!(replica.closed_timestamp(), pin.time());
+        assert_eq!(replica.time_for(&pinned, wall(5_000)), pin.time());
+    }
+    drop(pin);
+    assert_eq!(node.tick(30, wall(5_000)).expire_upto.ms(), 5_000);
+    assert_eq!(node.time_for(&pinned, wall(5_000)).ms(), 5_000);
 }
 
 #[test]

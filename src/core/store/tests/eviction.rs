@@ -185,6 +185,8 @@ fn two_full_caches_leave_room_for_other_keys_and_none_for_evictable_ones() {
     let expected = FreeBytes {
         lasting,
         evictable: 0,
+        reserve: 10_000,
+        can_evict: true,
     };
     assert_eq!(cache.store.usage().free_bytes(LIMITS), expected);
     cache.evict(EvictionTrigger::OtherWrites);
@@ -259,4 +261,18 @@ fn the_count_of_evictable_keys_is_the_same_whenever_the_prefixes_are_declared() 
     let summary = store.summary();
     assert_eq!(summary.evictable_bytes, summary.bytes);
     assert_eq!(summary.evictable_tombstone_bytes, summary.tombstone_bytes);
+}
+
+#[test]
+fn short_memory_refuses_other_keys_only_once_the_cache_has_given_way() {
+    let mut cache = Cache::new();
+    cache.store.is_memory_short = true;
+    for (bytes, has_room) in [(2_000, false), (50_000, true)] {
+        cache.fill_to(bytes, "c/");
+        let free = cache.store.usage().free_bytes(LIMITS);
+        assert_eq!(
+            (free.lasting > 0, free.can_evict, free.evictable),
+            (has_room, has_room, 0)
+        );
+    }
 }

@@ -70,7 +70,7 @@ fn service_errors() -> impl IntoIterator<Item = ServiceError> {
 fn client_refusals() -> impl IntoIterator<Item = ClientRefusal> {
     every![ClientRefusal:
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
-        Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull,
+        Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull, Evicting,
         DiskHung, ValuesTooLarge(1), LevelBlocked(Vec::new()), Overloaded,
     ]
 }

@@ -51,6 +51,7 @@ fn shard_prefix_and_missing_combine_and_a_dry_run_counts_what_is_overwritten() {
     assert_eq!(contents(node).len(), 1);
 
     let output = import(node, &flags[..5], &input).expect_code(0);
+    assert_says(&output, "deleted since the export return");
     let [created, others] = [chosen.len() - 1, keys.len() - chosen.len()];
     let totals = format!(
         "{created} keys created, 0 replaced, 0 lines refused, 1 exist and are kept, {others} not \

@@ -31,7 +31,8 @@ SMEMBERS $m; SCARD $m; SISMEMBER $m $name; SMISMEMBER $m $name $name; SSCAN $m 0
 const OTHERS: &str = "\
 PING; PING $value; PING a b; ECHO $value; TIME; INFO; COMMAND COUNT; CONFIG GET databases|data*|nothing
 SELECT 0|0|1|16|-1|x; UNWATCH; CLIENT ID|GETNAME; CLIENT SETNAME $name; AUTH default any; AUTH a b c
-HELLO; HELLO 4|x; FLUSHDB now; SCAN x; SCAN 0 COUNT 0|x; SCAN 0 MATCH";
+HELLO; HELLO 4|x; FLUSHDB now; SCAN x; SCAN 0 COUNT 0|x; SCAN 0 MATCH
+CLUSTER INFO|NODES; READONLY; READWRITE; ASKING; WAIT x 0; WAIT 1 x|-1";
 
 const STRING_KEYS: &[&[u8]] = &[b"a", b"ab/c", b"\xc3\xa9", b"\xc3", b"s\r\n\0"];
 const HASH_KEYS: &[&[u8]] = &[b"h:1", b"h\xff", b"h\xee\xbf\xbf"];

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use causet::core::id::Key;
 use causet::core::metadata::Metadata;
+use causet::core::metadata::waiver::WriterCaps;
 use causet::core::request::ClientRefusal;
 use causet::core::store::{KeyOrder, ListQuery, Selection};
 use causet::core::wire::forward::WriteConcern;
@@ -105,7 +106,7 @@ impl Exchange {
         let waiver = waiver_for(prefers_available, router, sent.metadata()).await;
         self.clients.borrow_mut().waive(sent, &waiver);
         RequestContext {
-            skipped: Vec::new(),
+            skipped: WriterCaps::new(),
             metadata: sent.metadata().clone(),
             wait_ms: self.planned.wait_s.map(|seconds| seconds * 1_000),
             waiver: prefers_available.then_some(waiver),
@@ -124,8 +125,13 @@ impl Exchange {
         let (map, result) = self.connection.call(execute).await?;
         let now_ms = self.connection.now_ms();
         (self.clients.borrow_mut()).record_response(&sent, &key, &result, now_ms);
-        (result == Err(ServiceError::Refused(ClientRefusal::StoreFull)))
-            .then_some(Claim::StoreFull { key, map, sent_ms })
+        matches!(
+            result,
+            Err(ServiceError::Refused(
+                ClientRefusal::StoreFull | ClientRefusal::Evicting
+            ))
+        )
+        .then_some(Claim::StoreFull { key, map, sent_ms })
     }
 
     async fn write_many(&self, mut sent: Sent, is_ordered: bool) {

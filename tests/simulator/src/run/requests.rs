@@ -6,6 +6,7 @@ use std::rc::Rc;
 use causet::core::id::Address;
 use causet::core::metadata::Metadata;
 use causet::core::metadata::waiver::Waiver;
+use causet::core::metadata::waiver::WriterCaps;
 use causet::core::request::ClientRefusal;
 use causet::core::store::Selection;
 use causet::service::{RequestContext, Router, ServiceError, availability};
@@ -94,11 +95,13 @@ impl ClientConnection {
                 replicas: response.replicas?,
                 write: written_id(&response)?,
             }),
-            Err(ServiceError::Refused(ClientRefusal::StoreFull)) => Some(Claim::StoreFull {
-                key: sent.request.operation.key()?.clone(),
-                map: topology.map.clone(),
-                sent_ms,
-            }),
+            Err(ServiceError::Refused(ClientRefusal::StoreFull | ClientRefusal::Evicting)) => {
+                Some(Claim::StoreFull {
+                    key: sent.request.operation.key()?.clone(),
+                    map: topology.map.clone(),
+                    sent_ms,
+                })
+            }
             Err(_) => None,
         }
     }
@@ -147,7 +150,7 @@ async fn context_for(
 ) -> RequestContext {
     let waiver = waiver_for(planned.prefers_available, router, metadata).await;
     RequestContext {
-        skipped: Vec::new(),
+        skipped: WriterCaps::new(),
         metadata: metadata.clone(),
         wait_ms: planned.wait_s.map(|seconds| seconds * 1_000),
         waiver: planned.prefers_available.then_some(waiver),

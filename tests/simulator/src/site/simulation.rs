@@ -254,7 +254,9 @@ impl Connections for Routers {
                 metadata: served.response.metadata.to_json(),
                 is_flagged: !served.missing.is_empty() || !served.response.lost.is_empty(),
             }),
-            Err(ServiceError::Refused(ClientRefusal::StoreFull)) => Err(Failure::Full),
+            Err(ServiceError::Refused(ClientRefusal::StoreFull | ClientRefusal::Evicting)) => {
+                Err(Failure::Full)
+            }
             Err(error) if error.may_have_applied() => Err(Failure::Unknown(format!("{error:?}"))),
             Err(error) => Err(Failure::Refused(format!("{error:?}"))),
         }

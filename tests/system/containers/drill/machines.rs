@@ -1,7 +1,8 @@
 //! The drill's four containers, and the network between them.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
+use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,10 +11,10 @@ use causet_simulator::site::{CACHE_PREFIX, Machines, Region, Timer};
 use super::super::memory::Loader;
 use super::super::project::Project;
 use super::super::{docker, memory_options};
-use super::connections::Https;
-use super::redis::{self, Resp};
+use super::connections::{CONNECT_TIMEOUT, Https};
+use super::redis::{self, Crashes, Resp};
 use crate::support::waiting::{now, sleep};
-use crate::support::{Endpoint, Request, http};
+use crate::support::{Endpoint, Request, TIMEOUT, http, until};
 
 const SERVICES: [&str; 4] = ["east-1", "east-2", "west-1", "west-2"];
 /// No interface has this hardware address, so frames for it vanish without an error.
@@ -24,6 +25,7 @@ pub(super) struct Containers {
     ips: [Ipv4Addr; 4],
     endpoints: [Endpoint; 4],
     should_run: [bool; 4],
+    crashes: Crashes,
     started: Instant,
 }
 
@@ -66,6 +68,7 @@ impl Containers {
             ips,
             endpoints: ips.map(endpoint),
             should_run: [true; 4],
+            crashes: Crashes::default(),
             started: now(),
         })
     }
@@ -79,7 +82,7 @@ impl Containers {
     }
 
     pub(super) fn redis_connections(&self) -> Resp {
-        Resp::new(self.endpoints.clone(), self.started)
+        Resp::new(self.endpoints.clone(), self.crashes.clone(), self.started)
     }
 
     /// Asserts that no node has ended by itself, or was killed for its memory.
@@ -99,21 +102,53 @@ impl Containers {
         self.project.container(SERVICES[node])
     }
 
-    /// Drops or passes the packets that a node sends to a region, in the node's own namespace.
+    /// Limits what each node sends to the other region, or ends that limit.
+    pub(super) fn set_bandwidth(&self, megabits: Option<u32>) {
+        for region in Region::BOTH {
+            let commands =
+                megabits.map_or(vec!["tc qdisc delete dev eth0 root".to_owned()], |rate| {
+                    let filter = "tc filter add dev eth0 parent 1: protocol ip u32 match ip dst";
+                    let peers = region.other().nodes();
+                    let filters =
+                        peers.map(|peer| format!("{filter} {} flowid 1:1", self.ips[peer]));
+                    let queue = [
+                        "tc qdisc add dev eth0 root handle 1: htb".to_owned(),
+                        format!("tc class add dev eth0 parent 1: classid 1:1 htb rate {rate}mbit"),
+                        // Unlike a plain queue, this one splits the large packets of a virtual
+                        // device.
+format!("tc qdisc add dev eth0 parent 1:1 tbf rate {rate}mbit burst 10k latency 100ms"
+                        ),
+                    ];
+                    [&queue[..], &filters].concat()
+                });
+            for node in region.nodes() {
+                self.configure_network(node, &commands);
+            }
+        }
+    }
+
+    /// Drops or passes the packets that a node sends to a region.
     fn set_blocked(&self, node: usize, region: Region, is_blocked: bool) {
+        let commands = region.nodes().map(|peer| self.ips[peer]).map(|ip| {
+            if is_blocked {
+                format!("ip neighbour replace {ip} lladdr {NOWHERE} nud permanent dev eth0")
+            } else {
+                format!("ip neighbour delete {ip} dev eth0")
+            }
+        });
+        self.configure_network(node, &commands);
+    }
+
+    /// Runs commands in the node's own network namespace.
+    fn configure_network(&self, node: usize, commands: &[String]) {
         let pid = docker::run(&[
             "inspect",
             "--format",
             "{{.State.Pid}}",
             &self.container(node),
         ]);
-        for ip in region.nodes().map(|peer| self.ips[peer]) {
-            let change = if is_blocked {
-                format!("replace {ip} lladdr {NOWHERE} nud permanent")
-            } else {
-                format!("delete {ip}")
-            };
-            let arguments = format!("--target {pid} --net ip neighbour {change} dev eth0");
+        for command in commands {
+            let arguments = format!("--target {pid} --net {command}");
             let status = Command::new("nsenter").args(arguments.split(' ')).status();
             assert!(status.unwrap().success(), "nsenter {arguments}");
         }
@@ -140,6 +175,7 @@ impl Machines for Containers {
     }
 
     fn kill(&mut self, node: usize) {
+        self.crashes[node].fetch_add(1, SeqCst);
         // The command fails if the node has ended before.
         docker::run(&["kill", &self.container(node)]);
         self.should_run[node] = false;
@@ -154,6 +190,13 @@ impl Machines for Containers {
     fn start(&mut self, node: usize) {
         docker::run(&["start", &self.container(node)]);
         self.should_run[node] = true;
+        if self.crashes[node].load(SeqCst) % 2 == 1 {
+            let port = SocketAddr::from((self.ips[node], redis::PORT));
+            until(TIMEOUT, "the node listens", || {
+                TcpStream::connect_timeout(&port, CONNECT_TIMEOUT).is_ok()
+            });
+            self.crashes[node].fetch_add(1, SeqCst);
+        }
     }
 
     async fn has_caught_up(&self, node: usize) -> bool {

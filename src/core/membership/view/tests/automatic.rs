@@ -78,12 +78,14 @@ fn a_configured_time_of_zero_disables_forgetting_by_age() {
 }
 
 #[test]
-fn a_member_that_was_never_seen_is_not_forgotten_automatically() {
+fn a_member_that_was_never_seen_is_forgotten_for_room_but_not_by_age() {
     let mut node = after_outage(&[2], &[2]);
     let mut theirs = cluster(2, 2_000);
     theirs.record_generation(Member::new(address(3)), Generation::UNKNOWN);
     merge(&mut node, identity(2, 2_000), &theirs, 20_000, 20_000);
-    assert_blocked(&mut node, ForgetBlocker::NeverSeen(address(3)));
+    assert_eq!(forgets_by_age(&mut node, 1_000_000), []);
+    node.forget_down_members(1_000_000, 1_000_000, 1_000_000);
+    assert_eq!(members(&node), view(&[1, 2]));
 }
 
 #[test]

@@ -1,0 +1,80 @@
+//! Ends the port before the node stops serving, so that no command gets an error (ADR 44).
+//!
+//! A client that is sent away goes to another node at once, and must find its writes there:
+//!
+//! 1. The writes so far reach the near owners. From now on, so does a pipeline before its last
+//!    reply.
+//! 2. The port refuses new connections, which a load balancer takes elsewhere.
+//! 3. Each connection closes between two pipelines, so a client can safely repeat what is
+//!    unanswered.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::statistics::{Count, Counted};
+use crate::service::SharedClient;
+
+/// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
+const FLUSH_TIME: Duration = Duration::from_millis(100);
+
+/// A connection stays open up to this age, because it may belong to one running page view.
+const YOUTH: Duration = Duration::from_secs(1);
+
+/// A pipeline has ended if its client has sent nothing for this long. With Nagle's algorithm, all
+/// but its first command wait for the delayed acknowledgement, which takes 40 ms on Linux.
+pub(super) const QUIET_TIME: Duration = Duration::from_millis(60);
+
+/// A connection has this long to end its pipeline or transaction.
+pub(super) const PIPELINE_TIME: Duration = Duration::from_secs(2);
+
+/// The node stops after this time, even if commands are still running.
+const CLOSING_TIME: Duration = Duration::from_secs(3);
+
+/// An accepted connection has this long for its first command.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(super) struct Shutdown {
+    has_begun: AtomicBool,
+    is_closing: watch::Sender<bool>,
+    serving: Count,
+}
+
+impl Shutdown {
+    pub(super) async fn run(&self, store: &SharedClient, refuse_connections: impl FnOnce()) {
+        self.has_begun.store(true, Ordering::SeqCst);
+        flush(store).await;
+        refuse_connections();
+        self.is_closing.send_replace(true);
+        let deadline = Instant::now() + CLOSING_TIME;
+        sleep(POLL_INTERVAL).await;
+        while self.serving.get() > 0 && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::SeqCst)
+    }
+
+    /// Makes the shutdown wait until the result is dropped.
+    pub(super) fn delay(&self) -> Counted<'_> {
+        self.serving.hold()
+    }
+
+    /// Ends when a connection that opens now must begin to close.
+    pub(super) async fn closing(&self) {
+        let grown_at = Instant::now() + YOUTH;
+        // The sender outlives this borrow, so the wait cannot fail.
+        let _ = self.is_closing.subscribe().wait_for(|it| *it).await;
+        sleep_until(grown_at).await;
+    }
+}
+
+/// Waits briefly until the near owners have the port's writes.
+pub(super) async fn flush(store: &SharedClient) {
+    let _ = timeout(FLUSH_TIME, store.flush()).await;
+}
