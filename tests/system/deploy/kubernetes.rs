@@ -28,6 +28,7 @@ fn an_api_server_accepts_the_manifests_and_their_pods_as_restricted() {
         Variant::Secure,
         Variant::Zoned,
         Variant::Redis,
+        Variant::RedisCache,
     ] {
         let manifests = Manifests::render(variant).unwrap();
         server.admit(manifests.objects()).unwrap();
@@ -95,6 +96,39 @@ fn the_redis_service_leads_to_the_port_that_the_pods_open() {
         "env",
         json!({"name": "CAUSET_REDIS_PORT", "value": "6379"})
     ));
+}
+
+#[test]
+fn only_the_overlays_with_a_cache_make_keys_evictable() {
+    for (variant, compose) in [
+        (
+            Variant::Redis,
+            include_str!("../../../deploy/compose/redis.yaml"),
+        ),
+        (
+            Variant::RedisCache,
+            include_str!("../../../deploy/compose/redis-cache.yaml"),
+        ),
+    ] {
+        let Some(pod) = Manifests::render(variant).map(|it| it.pod()) else {
+            return;
+        };
+        let cache = (variant == Variant::RedisCache).then_some("redis/1/");
+        for (name, expected) in [
+            ("CAUSET_REDIS_PORT", Some("6379")),
+            ("CAUSET_EVICT", cache),
+            ("CAUSET_REDIS_LOCAL", cache),
+        ] {
+            let mut variables = manifests::items(&pod["spec"]["containers"][0]["env"]);
+            let in_pod = variables.find(|it| it["name"] == name && it["value"] != "");
+            assert_eq!(in_pod.and_then(|it| it["value"].as_str()), expected);
+            let in_compose = compose.lines().find_map(|it| it.trim().strip_prefix(name));
+            assert_eq!(
+                in_compose.map(|it| it.trim_matches([':', ' ', '"'])),
+                expected
+            );
+        }
+    }
 }
 
 /// Replaces each pod, from the highest number down, as soon as the previous one is ready.

@@ -21,6 +21,8 @@ pub(super) enum Variant {
     Zoned,
     /// The base, with the Redis port.
     Redis,
+    /// The same with a cache.
+    RedisCache,
 }
 
 /// The rendered objects.
@@ -52,7 +54,8 @@ impl Manifests {
         let backups = guide::code("Backups", "yaml");
         let kustomization = match variant {
             Variant::Base => base + &backups,
-            Variant::Redis => base + &guide::code("The Redis port", "yaml"),
+            Variant::Redis => base + &guide::code("The Redis port", "yaml").replace("-cache", ""),
+            Variant::RedisCache => base + &guide::code("The Redis port", "yaml"),
             Variant::Secure => {
                 base.replace("kubernetes/base", "kubernetes/secure")
                     + &backups.replace("/backup", "/secure-backup")
