@@ -19,9 +19,8 @@ RUN mkdir src clients/rust/src \
  && rm -r src clients/rust/src
 # Copied files keep their modification times, which are older than the build of the empty crates.
 # Without `touch`, cargo would consider that build up to date.
-COPY clients/rust/src clients/rust/src
-COPY clients/js/causet.js clients/js/
-COPY src src
+# .dockerignore selects the files.
+COPY . .
 RUN touch src/main.rs src/lib.rs clients/rust/src/lib.rs \
  && cargo build --release --locked --bin causet
 

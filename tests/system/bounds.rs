@@ -3,6 +3,8 @@
 //! `tests/simulation/bounds.rs` checks the same bounds exactly. These tests show that processes and
 //! sockets add little to them, and fail on a machine that stalls.
 
+mod waiting;
+
 use std::time::{Duration, Instant};
 
 use crate::support::waiting::{now, pause};

@@ -22,5 +22,4 @@ mod rigs;
 )]
 #[path = "../support/mod.rs"]
 mod support;
-mod waiting;
 mod web;

@@ -9,4 +9,4 @@ pub(crate) mod wan;
 use crate::support::slots::Pool;
 
 /// The pool for tests that run containers. One such test runs up to eight containers.
-pub(crate) static CONTAINERS: Pool = Pool::new(3);
+pub(crate) static CONTAINERS: Pool = Pool::new(4);
