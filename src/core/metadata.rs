@@ -21,6 +21,7 @@
 //! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent field.
 
 pub(super) mod binary;
+pub(crate) mod history;
 pub mod json_integer;
 pub(crate) mod overdue;
 pub mod waiver;

@@ -2,17 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::core::Millis;
-use crate::core::clock::Clock;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
-use crate::core::metadata::Metadata;
-use crate::core::metadata::overdue::OverdueWriters;
-use crate::core::metadata::waiver::WriterCaps;
-use crate::core::write::Dependencies;
-
-/// The replica's report on its backlog is used for this long.
-const BACKLOG_VALID_MS: Millis = 100;
+use crate::core::metadata::history::ClientHistory;
 
 /// Clones refer to the same state.
 #[derive(Debug, Clone, Default)]
@@ -21,82 +11,5 @@ pub(crate) struct SharedMetadata(Arc<Mutex<ClientHistory>>);
 impl SharedMetadata {
     pub(super) fn lock(&self) -> MutexGuard<'_, ClientHistory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The writes that the client has seen and made, and those for which it does not wait.
-#[derive(Debug, Default)]
-pub(super) struct ClientHistory {
-    pub(super) metadata: Metadata,
-    /// The client's own writes, apart from those that it has given up.
-    pub(super) written: Clock,
-    pub(super) overdue: OverdueWriters,
-    backlog: WriterCaps,
-    backlog_valid_until: Millis,
-}
-
-impl ClientHistory {
-    /// Records that a request skips `missing`, because its writers are down or overdue.
-    pub(super) fn give_up(&mut self, missing: &Dependencies, now: Millis) {
-        if !missing.is_empty() {
-            self.overdue.record(missing, now);
-            self.written
-                .retain(|writer, own| missing.clock.get(writer) < own);
-        }
-    }
-
-    /// True if the latest report named a shard that is far behind.
-    pub(super) fn has_backlog(&self) -> bool {
-        !self.backlog.is_empty()
-    }
-
-    pub(super) fn needs_backlog(&self, now: Millis) -> bool {
-        now >= self.backlog_valid_until
-    }
-
-    pub(super) fn set_backlog(&mut self, backlog: WriterCaps, now: Millis) {
-        self.backlog = backlog;
-        self.backlog_valid_until = now + BACKLOG_VALID_MS;
-    }
-
-    /// Returns the caps of the backlog. In a shard whose nearest owners lack the client's latest
-    /// write, only that write's writer is awaited, so its node goes on serving the client.
-    pub(super) fn caps(&self) -> WriterCaps {
-        let mut caps = self.backlog.clone();
-        for (writer, cap) in &self.backlog {
-            let in_shard = |it: &(Writer, Timestamp)| it.0.range == writer.range;
-            let latest = self.written.iter().filter(in_shard).max_by_key(|it| it.1);
-            if latest.is_some_and(|it| it.0 == *writer && it.1 > *cap) {
-                let entries = self.metadata.deps.clock.iter().filter(in_shard);
-                caps.extend(entries.map(|(other, _)| (other, Timestamp::ZERO)));
-                caps.remove(writer);
-            }
-        }
-        caps
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::testing::writer;
-
-    #[test]
-    fn the_client_stays_with_the_owner_that_has_its_latest_write() {
-        let [near, far] = [1, 2].map(writer);
-        let mut history = ClientHistory::default();
-        let backlog = WriterCaps::from([(far, Timestamp::from_ms(1))]);
-        history.set_backlog(backlog.clone(), 0);
-        let mut caps_after = |writer, ms| {
-            let timestamp = Timestamp::from_ms(ms);
-            history.written.raise(writer, timestamp);
-            Arc::make_mut(&mut history.metadata.deps)
-                .clock
-                .raise(writer, timestamp);
-            history.caps()
-        };
-        assert_eq!(caps_after(near, 5), backlog);
-        assert_eq!(caps_after(far, 6), [(near, Timestamp::ZERO)].into());
-        assert_eq!(caps_after(near, 7), backlog);
     }
 }
