@@ -91,6 +91,9 @@ pub(super) struct RepairRequests {
     number: u64,
     /// When each peer last completed a round or failed.
     had_turn: BTreeMap<Member, Millis>,
+    /// The window with which the last full repair ended, until a failure or until no repair is due.
+    /// A merge makes one with each owner, and each would otherwise have to grow its own.
+    compared_with: Option<Window>,
 }
 
 impl RepairRequests {
@@ -100,6 +103,7 @@ impl RepairRequests {
             round: None,
             number,
             had_turn: BTreeMap::new(),
+            compared_with: None,
         }
     }
 
@@ -151,6 +155,7 @@ impl RepairRequests {
     pub(super) fn reset_turns(&mut self) {
         self.round = None;
         self.had_turn.clear();
+        self.compared_with = None;
     }
 
     /// Takes the slots for the next request to `source`. Returns `None` if the requests in flight
@@ -159,6 +164,11 @@ impl RepairRequests {
         if self.is_idle() {
             let unfinished = self.round.take().filter(|round| round.serves(source));
             let initial = Window::initial(round_trip_ms, source.purpose == Purpose::Bootstrap);
+            let learned = self
+                .compared_with
+                .filter(|_| source.purpose == Purpose::Compare);
+            let initial =
+                initial.map(|it| learned.map_or(it, |learned| it.as_parallel_as(learned)));
             let window = unfinished.and_then(|round| round.window).or(initial);
             let rest = source.clone();
             self.round = Some(RepairRound { rest, window });
@@ -259,14 +269,18 @@ impl RepairRequests {
             });
         }
         round.rest.slots = round.rest.slots.union(&rest);
-        if round.rest.slots.is_empty() && self.is_idle() {
+        if round.rest.slots.is_empty() && self.in_flight.is_empty() {
+            let window = round.window.filter(|_| request.purpose == Purpose::Compare);
+            let learned = window.or(self.compared_with);
             self.end_turn(request.peer.member, now);
+            self.compared_with = learned;
         }
     }
 
     /// Ends the round, and lets the other peers come before `peer`.
     pub(super) fn end_turn(&mut self, peer: Member, now: Millis) {
         self.round = None;
+        self.compared_with = None;
         self.had_turn.insert(peer, now);
     }
 
@@ -314,6 +328,40 @@ mod tests {
         }
         assert!(requests.in_flight().len() > 1);
         assert_eq!(requested, SlotSet::all());
+    }
+
+    #[test]
+    fn a_full_repair_starts_with_as_many_requests_as_the_previous_one_ended_with() {
+        let mut requests = RepairRequests::numbered_after(0);
+        let send = |requests: &mut RepairRequests, n| {
+            let purpose = Purpose::Compare;
+            let slots = requests
+                .claim(
+                    &Source {
+                        purpose,
+                        ..source(n)
+                    },
+                    600,
+                )
+                .unwrap();
+            requests
+                .send(replica(n, &[]).identity(), purpose, slots, 0)
+                .number
+        };
+        let mut repaired = SlotSet::between(0, 9);
+        while requests.had_turn.is_empty() {
+            let mut numbers = Vec::new();
+            while requests.room() > 0 {
+                numbers.push(send(&mut requests, 2));
+            }
+            for number in numbers {
+                let request = requests.take(number).unwrap();
+                requests.record_page(&request, &repaired, 600, 600);
+            }
+            repaired = SlotSet::all();
+        }
+        send(&mut requests, 3);
+        assert_eq!(requests.room(), 3);
     }
 
     #[test]

@@ -57,6 +57,15 @@ impl Window {
         })
     }
 
+    /// Takes the number of requests from the window of another link. The bytes must grow anew,
+    /// because this link may be slower.
+    pub(super) fn as_parallel_as(self, other: Self) -> Self {
+        Self {
+            requests: other.requests,
+            ..self
+        }
+    }
+
     /// Fragments follow each other, so each may fill the window. Their cells count with their
     /// memory, which is several times their size on the link.
     pub(super) fn fragment_bytes(self) -> usize {
