@@ -11,7 +11,7 @@ use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{self, Poll, ready};
 use std::time::Duration;
@@ -57,6 +57,9 @@ const LOADING: &[u8] = b"-LOADING the node is loading its data directory\r\n";
 pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin {
     /// Makes the last bytes leave together with the end of the stream, where the system can.
     fn cork(&self);
+
+    /// True if the client has ended its side, even if some of its bytes are still unread.
+    fn has_hung_up(&self) -> bool;
 }
 
 /// Serves the Redis connections of one thread.
@@ -136,6 +139,22 @@ async fn close(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), last: &[u8]) 
         tokio::io::copy(stream, &mut tokio::io::sink()).await
     };
     let _ = timeout(LINGER, exchange).await;
+}
+
+/// Drives a command, unless it waits out a pause of the process during which its client has gone.
+/// That client may since have written through another node, and the command would undo that.
+fn unless_abandoned<T>(
+    mut command: Pin<&mut impl Future<Output = T>>,
+    store: &SharedClient,
+    stream: &impl ClientStream,
+) -> impl Future<Output = io::Result<T>> {
+    let refusals = store.pause_refusals();
+    poll_fn(move |task| match command.as_mut().poll(task) {
+        Poll::Pending if store.pause_refusals() != refusals && stream.has_hung_up() => {
+            Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
+        }
+        progress => progress.map(Ok),
+    })
 }
 
 /// True once [`SEND_INTERVAL`] has passed since the first call. The next call begins a new
@@ -305,7 +324,13 @@ impl<S: ClientStream> Connection<'_, S> {
         {
             self.request_deadline = None;
             let before = self.unsent();
-            self.session.answer(&mut self.input).await;
+            let store = self.session.context.store;
+            unless_abandoned(
+                pin!(self.session.answer(&mut self.input)),
+                store,
+                self.stream,
+            )
+            .await?;
             let replied = self.unsent() - before;
             self.session.context.pace.spend(replied).await;
             if let Some(wait) = self.session.context.replica_wait.take() {
@@ -321,13 +346,17 @@ impl<S: ClientStream> Connection<'_, S> {
         self.confirm().await
     }
 
-    /// Completes an EXEC, even if its client has gone. It never waits for the client, because it
-    /// holds the turn of its keys.
+    /// Completes an EXEC, even if its replies cannot be sent. It never waits for the client, because
+    /// it holds the turn of its keys.
     async fn execute(&mut self, mut execution: Execution<'_>) -> io::Result<()> {
         let mut send_at = None;
-        while execution
-            .step(self.session.executor, &mut self.session.context)
-            .await
+        let executor = self.session.executor;
+        while unless_abandoned(
+            pin!(execution.step(executor, &mut self.session.context)),
+            &executor.store,
+            self.stream,
+        )
+        .await?
         {
             if is_due(&mut send_at) {
                 self.confirm().await?;

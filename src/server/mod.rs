@@ -34,6 +34,7 @@ use actix_web::middleware::Condition;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use socket2::SockRef;
+use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
@@ -266,6 +267,11 @@ impl redis::ClientStream for Stream {
     fn cork(&self) {
         #[cfg(target_os = "linux")]
         let _ = SockRef::from(self.socket()).set_tcp_cork(true);
+    }
+
+    fn has_hung_up(&self) -> bool {
+        let readiness = self.socket().ready(Interest::READABLE).now_or_never();
+        readiness.is_some_and(|it| it.map_or(true, Ready::is_read_closed))
     }
 }
 

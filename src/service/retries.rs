@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::error::ServiceError;
 use crate::core::request::ClientRefusal::{
-    Evicting, Moved, Overloaded, Starting, UnmetDependencies,
+    Evicting, Moved, Overloaded, Paused, Starting, UnmetDependencies,
 };
 
 /// The wait of one attempt for its dependencies. The next attempt may be able to waive them.
@@ -64,7 +64,7 @@ pub(super) fn is_transient(error: &ServiceError) -> bool {
 fn patience(error: &ServiceError) -> Option<Duration> {
     match error {
         ServiceError::Refused(Overloaded | Evicting) => Some(ROOM_TIME),
-        ServiceError::Refused(UnmetDependencies { .. } | Starting | Moved)
+        ServiceError::Refused(UnmetDependencies { .. } | Starting | Moved | Paused)
         | ServiceError::NoSnapshot => Some(RETRY_TIME),
         _ => None,
     }

@@ -12,6 +12,8 @@
 //! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
 //! includes a response before the caller gets that response.
 
+use std::cell::Cell;
+
 use super::batch::Batch;
 use super::error::ServiceError;
 use super::forward::{Deadline, into_error};
@@ -61,12 +63,23 @@ impl Caller {
 pub(crate) struct SharedClient {
     router: Router,
     shared: SharedMetadata,
+    pause_refusals: Cell<u64>,
 }
 
 impl SharedClient {
     pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
         router.forwarder.accepts_any_owner = true;
-        Self { router, shared }
+        Self {
+            router,
+            shared,
+            pause_refusals: Cell::new(0),
+        }
+    }
+
+    /// Counts the writes that were refused after a pause of their owner's process. They are retried,
+    /// so a caller whose own client has given up meanwhile must drop its request.
+    pub(crate) fn pause_refusals(&self) -> u64 {
+        self.pause_refusals.get()
     }
 
     pub(crate) fn handle(&self) -> &NodeHandle {
@@ -385,6 +398,9 @@ impl SharedClient {
                 Ok(context) => attempt(context).await,
                 Err(error) => Err(error),
             };
+            if matches!(result, Err(ServiceError::Refused(ClientRefusal::Paused))) {
+                self.pause_refusals.update(|count| count + 1);
+            }
             match result {
                 Err(ServiceError::Refused(ClientRefusal::UnmetDependencies {
                     missing, ..

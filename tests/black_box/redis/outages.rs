@@ -93,3 +93,19 @@ fn a_restarted_node_waives_the_writes_of_a_member_that_it_cannot_dial() {
     });
     assert_eq!(cluster[0].view(), cluster.names());
 }
+
+#[test]
+fn after_a_pause_of_the_process_only_the_writes_of_clients_that_still_wait_are_made() {
+    let node = redis::node(&[]).start();
+    let [mut patient, mut gone] = [(); 2].map(|()| Client::of(&node));
+    gone.expect("SET abandoned old", "OK");
+    node.freeze();
+    patient.send("SET awaited new\r\n").unwrap();
+    gone.send("SET abandoned new\r\n").unwrap();
+    drop(gone);
+    sleep(Duration::from_secs(2));
+    node.thaw();
+    assert_eq!(patient.receive().unwrap().to_string(), "OK");
+    node.await_gauge("causet_redis_connections", 1);
+    patient.expect("GET abandoned", "old");
+}
