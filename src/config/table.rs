@@ -240,7 +240,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("view", "VIEW", View, "Addresses of all initial members, comma-separated; this replica is added if missing"),
     text!("shard-count", "SHARD_COUNT", ShardCount, "Number of shards of a new cluster, each with at least two nodes of VIEW; leave unset on nodes that join an existing cluster"),
     text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
-    number!("level", "LEVEL", Count("levels"), 1..=3, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, and 3 touches. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
+    number!("level", "LEVEL", Count("levels"), 1..=4, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, 3 touches, and 4 compact Redis strings. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3 and of --key-max-chars to 1024"),
     text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),

@@ -44,7 +44,7 @@ pub use crate::core::store::{RepairPage, RepairPart};
 use crate::core::write::Write;
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
-pub use self::level::{LIVES_VERSION, Level, PATCH_VERSION};
+pub use self::level::{LIVES_VERSION, Level, PATCH_VERSION, STRINGS_VERSION};
 use self::version::VersionRange;
 
 /// The oldest version of the peer protocol that this release speaks.

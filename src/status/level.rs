@@ -8,7 +8,7 @@ use crate::core::wire::Level;
 /// The lowest level, and that of a node whose release reports none.
 pub(crate) const LEVEL_MIN: u64 = 1;
 /// The highest level of this release.
-pub(crate) const LEVEL_MAX: u64 = 3;
+pub(crate) const LEVEL_MAX: u64 = 4;
 
 impl ReplicaSnapshot {
     /// Returns the member's level, or `None` if it has not responded.

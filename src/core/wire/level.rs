@@ -9,6 +9,8 @@ pub const PATCH_VERSION: u8 = 8;
 /// The first protocol version that has lives, and the [options](crate::core::request::WriteOptions)
 /// of a write.
 pub const LIVES_VERSION: u8 = 9;
+/// The first protocol version that has strings.
+pub const STRINGS_VERSION: u8 = 11;
 
 /// The kinds of write in use. It only rises, and the highest level of any node wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -20,11 +22,13 @@ pub enum Level {
     Mergeable,
     /// Also touches and `if-exists`. Every new cell names its life.
     Lives,
+    /// Also the strings of the Redis port, and cells that are named after their life.
+    Strings,
 }
 
 impl Level {
     /// The level of a new cluster.
-    pub const HIGHEST: Self = Self::Lives;
+    pub const HIGHEST: Self = Self::Strings;
 
     /// Returns the number by which operators know the level.
     pub fn number(self) -> u8 {
@@ -32,12 +36,13 @@ impl Level {
             Self::Plain => 1,
             Self::Mergeable => 2,
             Self::Lives => 3,
+            Self::Strings => 4,
         }
     }
 
     /// Returns the level with this number, if there is one.
     pub fn from_number(number: u64) -> Option<Self> {
-        let mut levels = [Self::Plain, Self::Mergeable, Self::Lives].into_iter();
+        let mut levels = [Self::Plain, Self::Mergeable, Self::Lives, Self::Strings].into_iter();
         levels.find(|level| u64::from(level.number()) == number)
     }
 
@@ -47,6 +52,7 @@ impl Level {
             Self::Plain => "0.1.0",
             Self::Mergeable => "0.2.0",
             Self::Lives => "0.3.0",
+            Self::Strings => "0.5.0",
         }
     }
 
@@ -56,6 +62,7 @@ impl Level {
             Self::Plain => PROTOCOL,
             Self::Mergeable => PATCH_VERSION,
             Self::Lives => LIVES_VERSION,
+            Self::Strings => STRINGS_VERSION,
         }
     }
 }
