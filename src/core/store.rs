@@ -178,7 +178,8 @@ impl Store {
     /// # Errors
     /// [`PatchError`] if the key does not take the patch.
     pub fn plan_patch(&self, key: &Key, query: PatchQuery) -> Result<PatchPlan, PatchError> {
-        Ok(self.contents().cells_or_none(key).plan(query)?.0)
+        let cells = self.contents().cells_or_none(key);
+        Ok(cells::Planner::new(&cells, query).plan()?.0)
     }
 
     /// Applies a write that a client has made at this replica. Unless its check has `decided` the

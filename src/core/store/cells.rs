@@ -7,22 +7,32 @@
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
 //!
+//! Each kind of value has a type with its rules: `Counter`, `Object` and `Set`. They see the parts
+//! through `LiveParts`, and know nothing of deadlines. [`Planner`] checks a write, and
+//! [`KeyGarbage`] finds what can be collected.
+//!
 //! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
 //! followed by [`Parts::follow`] or [`Parts::recount`].
 
 mod base;
 mod causes;
 mod codec;
+mod counter;
 mod form;
 mod garbage;
 mod groups;
+mod json_text;
 mod list;
+mod live;
 mod lives;
+mod object;
 mod packed;
 mod parts;
 mod plan;
+mod query;
 mod read;
 mod repair;
+mod set;
 mod stored;
 
 use std::sync::Arc;
@@ -30,13 +40,16 @@ use std::sync::Arc;
 use self::causes::Causes;
 pub use self::form::PatchedForm;
 pub(super) use self::garbage::Garbage;
+use self::garbage::KeyGarbage;
 use self::lives::Lives;
 pub(super) use self::packed::PackedCells;
 use self::parts::Parts;
-pub use self::plan::{PatchContext, PatchQuery};
+pub(super) use self::plan::Planner;
+pub use self::query::{PatchContext, PatchQuery};
 pub use self::read::Detail;
 pub(super) use self::repair::{CellQuery, ListedCells};
 use self::stored::NameRef;
+use super::schedule::{ByCleanup, Cleanup};
 use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
@@ -127,7 +140,7 @@ impl KeyCells {
     /// Removes a cell without leaving a tombstone.
     pub(super) fn remove(&mut self, name: &CellName) {
         if let CellName::Lease(life) = name {
-            let is_used = self.uses(*life);
+            let is_used = self.garbage().uses(*life);
             self.lives.remove_lease(*life);
             if is_used {
                 self.recount();
@@ -158,6 +171,13 @@ impl KeyCells {
     fn recount(&mut self) {
         if let Some(parts) = &mut self.parts {
             Arc::make_mut(parts).recount(&self.lives);
+        }
+    }
+
+    /// Makes the times of the next collections exact, after tombstones have gone.
+    pub(super) fn refresh_collection_times(&mut self) {
+        if let Some(parts) = &mut self.parts {
+            Arc::make_mut(parts).refresh_collection_times();
         }
     }
 
@@ -208,10 +228,8 @@ impl KeyCells {
     }
 
     fn id_of(&self, name: &CellName) -> Option<WriteId> {
-        match name {
-            CellName::Lease(life) => Some(self.lives.lease(*life)?.id),
-            _ => Some(self.parts.as_ref()?.cells().get(name.into())?.id()),
-        }
+        let part = || Some(self.parts.as_ref()?.cells().get(name.into())?.id());
+        self.lives.id_of(name).or_else(part)
     }
 
     /// Returns the largest write ID of any lease, and of any patch that was applied.
@@ -232,6 +250,20 @@ impl KeyCells {
     /// Returns the content of the version as its PUT has written it, if a lease may override that.
     pub(super) fn unleased_content(&self) -> Option<Content> {
         self.lives.unleased_content()
+    }
+
+    pub(super) fn garbage(&self) -> KeyGarbage<'_> {
+        KeyGarbage {
+            lives: &self.lives,
+            parts: self.parts.as_deref(),
+        }
+    }
+
+    /// Returns the first deadline, and the [times](KeyGarbage::collection_times) of the collections.
+    pub(super) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
+        let mut times = self.garbage().collection_times();
+        times[Cleanup::Expire] = self.ends().min().unwrap_or(Timestamp::MAX);
+        times
     }
 
     /// Returns the deadlines of the values that are not removed yet. They may repeat.
@@ -300,7 +332,7 @@ impl KeyCells {
             + self.deps.weight()
             + self.lives.weight();
         let has_value = self.live_until() > Timestamp::ZERO;
-        let mut tombstones = self.tombstone_summary();
+        let mut tombstones = self.garbage().tombstone_summary();
         if !has_value {
             // The collection of a dead key frees all its structures.
             tombstones.tombstone_bytes = bytes as u64;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::cells::{Detail, PatchContext, PatchQuery};
+use super::cells::{Detail, PatchContext, PatchQuery, Planner};
 use super::contents::Contents;
 use super::keyspace::Keyspace;
 use super::{ApplyOutcome, weights};
@@ -86,10 +86,11 @@ pub(super) fn check_write(
             contents
                 .meter
                 .count_keys(patch.map_or(1, Patch::cell_count));
-            let (plan, added_bytes) = cells.plan(query).map_err(rejection)?;
+            let planner = Planner::new(&cells, query);
+            let (plan, added_bytes) = planner.plan().map_err(rejection)?;
             let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
             Ok(WritePlan {
-                fits_in_place: cells.fits_in_place(patch, &plan),
+                fits_in_place: planner.fits_in_place(&plan),
                 patch: plan,
                 added_bytes,
                 outcome: Some(KeyOutcome::Patched { is_created }),

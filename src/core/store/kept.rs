@@ -106,8 +106,12 @@ impl KeptTombstones {
             for (key, patched) in data.cells.due(cleanup, Timestamp::MAX) {
                 let rule = rule.for_key(key, contents);
                 let cells = contents.cells_of(patched);
-                let kept = cells.first_collection(cleanup, |began| rule.keeps(began));
-                let other = cells.first_collection(cleanup, |began| !rule.keeps(began));
+                let kept = cells
+                    .garbage()
+                    .first_collection(cleanup, |began| rule.keeps(began));
+                let other = cells
+                    .garbage()
+                    .first_collection(cleanup, |began| !rule.keeps(began));
                 add_key(key, kept, other);
             }
         }

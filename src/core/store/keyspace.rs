@@ -154,7 +154,7 @@ impl Keyspace {
     /// versions and cells.
     pub(super) fn collect(&mut self, key: Key, garbage: &Garbage, due_at: Timestamp) -> usize {
         let cells = self.contents.patched(&key);
-        let cells = cells.map_or_else(Vec::new, |it| it.cells().cells_of_garbage(garbage));
+        let cells = cells.map_or_else(Vec::new, |it| it.cells().garbage().cells_of(garbage));
         self.discard(key, &cells, *garbage == Garbage::Version, due_at)
     }
 

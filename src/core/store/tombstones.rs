@@ -201,6 +201,7 @@ fn due_patched_keys(
         rule @ KeepRule::BegunBy(_) => {
             contents
                 .cells_of(patched)
+                .garbage()
                 .first_collection(cleanup, |began| !rule.keeps(began))
                 <= upto
         }
@@ -228,8 +229,8 @@ fn oldest_garbage(
         contents
             .meter
             .count_scan(cells.len().div_ceil(CELLS_PER_SCAN));
-        let garbage = cells.garbage(cleanup, upto, count_max);
-        let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.began(it)));
+        let garbage = cells.garbage().due(cleanup, upto, count_max);
+        let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.garbage().began(it)));
         due.extend(garbage.map(|(due_at, garbage)| (due_at, key, garbage)));
     }
     due.sort_by_key(|(due_at, ..)| *due_at);

@@ -17,11 +17,24 @@ pub const KEY_BYTES_MAX: usize = 8 << 20;
 /// The most fields or members in one patch.
 pub const PARTS_MAX: usize = 10_000;
 
-/// The increment with this ID counts only while its key has no live version (ADR 41).
-pub const INITIAL_ID: &str = "$initial";
+/// The increment IDs that have a rule of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReservedId {
+    /// A counter's initial value. It counts only while its key has no live version (ADR 41).
+    Initial,
+    /// The increment by which `causet import --merge` adds a backup's count, and only once.
+    Restored,
+}
 
-/// The ID of the increment by which `causet import --merge` adds a backup's count, and only once.
-pub const RESTORED_ID: &str = "$restored";
+impl ReservedId {
+    /// Returns the ID as clients write it.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Initial => "$initial",
+            Self::Restored => "$restored",
+        }
+    }
+}
 
 /// A change to a part of a key's value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +64,13 @@ pub enum PatchError {
 }
 
 impl Patch {
+    /// Returns the patch that creates a counter with this value. Unlike a PUT, it keeps the
+    /// increments of a concurrent creation.
+    pub fn initial(amount: i64) -> Self {
+        let id = Some(ReservedId::Initial.label().into());
+        Self::Increment { amount, id }
+    }
+
     /// Returns the type of the values to which the patch applies.
     pub fn value_type(&self) -> ValueType {
         match self {

@@ -9,7 +9,7 @@ use super::lifetime::{Lifetime, TimeOption, TimeUnit};
 use crate::core::id::Key;
 use crate::core::request::{Change, ClientWrite, Expire};
 use crate::core::write::Value;
-use crate::core::write::patch::{INITIAL_ID, KEY_BYTES_MAX, Patch};
+use crate::core::write::patch::{KEY_BYTES_MAX, Patch};
 use crate::redis::call::{Call, Context, KeyState, WriteProgress, deletion};
 use crate::redis::error::{CommandError, CommandResult, SYNTAX};
 use crate::redis::port::Port;
@@ -123,14 +123,9 @@ impl<'a> Assignment<'a> {
         }
         let ttl_ms = lifetime.ttl_ms();
         let change = match integer(self.bytes) {
-            // Unlike a PUT, an initial value keeps the increments of a concurrent creation.
-            Some(amount) if self.must_exist == Some(false) => Change::Patch(
-                Patch::Increment {
-                    amount,
-                    id: Some(INITIAL_ID.into()),
-                }
-                .into(),
-            ),
+            Some(amount) if self.must_exist == Some(false) => {
+                Change::Patch(Patch::initial(amount).into())
+            }
             _ => Change::Put(stored::encode_string(self.bytes, ttl_ms.is_some(), limit)?),
         };
         Ok(ClientWrite {

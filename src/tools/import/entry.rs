@@ -10,7 +10,7 @@ use super::members::Members;
 use super::records::Record;
 use crate::core::id::Key;
 use crate::core::write::Value;
-use crate::core::write::patch::INITIAL_ID;
+use crate::core::write::patch::ReservedId;
 use crate::encoding::{EncodingError, check_utf8};
 use crate::tools::export_format::{Marker, WARNINGS_MEMBER};
 
@@ -203,7 +203,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         ids: ids
             .into_iter()
             .flatten()
-            .filter(|(id, _)| id != INITIAL_ID)
+            .filter(|(id, _)| id != ReservedId::Initial.label())
             .collect(),
         unknown,
         export_warnings: export_warnings.unwrap_or_default(),

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::entry::ImportEntry;
 use super::parts::quoted;
-use crate::core::write::patch::{RESTORED_ID, array_strings, object_fields};
+use crate::core::write::patch::{ReservedId, array_strings, object_fields};
 use crate::prose::pluralize;
 
 /// The member `patched` of a batch read's result.
@@ -78,7 +78,7 @@ impl Gap {
             .ids
             .iter()
             .map(|(id, amount)| (id.as_str(), *amount))
-            .filter(|(id, _)| *id != RESTORED_ID);
+            .filter(|(id, _)| *id != ReservedId::Restored.label());
         let amounts = named
             .clone()
             .map(|(_, amount)| amount)
@@ -93,7 +93,10 @@ impl Gap {
         }
         let patch = |(id, amount)| format!(r#""increment":{amount},"id":{}"#, quoted(id));
         Some(Self::Increments(
-            named.chain([(RESTORED_ID, rest)]).map(patch).collect(),
+            named
+                .chain([(ReservedId::Restored.label(), rest)])
+                .map(patch)
+                .collect(),
         ))
     }
 

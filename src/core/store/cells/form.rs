@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::KeyCells;
-use super::stored::{NameRef, StoredCell};
+use super::counter::Counter;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::ValueType;
-use crate::core::write::patch::{INITIAL_ID, RESTORED_ID};
+use crate::core::write::patch::ReservedId;
 
 /// The facts about a value that depends on patches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,44 +17,34 @@ pub struct PatchedForm {
     pub created: Option<Timestamp>,
     /// True if a touch has set the deadline.
     pub is_touched: bool,
-    /// The amount of the increment [`INITIAL_ID`], or 0.
+    /// The amount of the increment [`ReservedId::Initial`], or 0.
     pub initial: i128,
-    /// The amount of the increment [`RESTORED_ID`].
+    /// The amount of the increment [`ReservedId::Restored`].
     pub restored: Option<i128>,
 }
 
 impl KeyCells {
     /// Returns `None` if the key is absent at `now`, or reads exactly as its PUT has written it.
     pub(in crate::core::store) fn form(&self, now: Timestamp) -> Option<PatchedForm> {
-        let parts = self.parts.as_deref()?;
+        let live = self.live_parts(now)?;
         let lead = self.lead(now)?;
-        let value_type = lead.value_type(parts);
-        let groups = parts.groups().iter();
-        let live = groups.filter(|it| it.key.value_type == value_type && now < it.live_until());
-        let began = live.map(|it| it.key.life.began()).min();
-        if began.is_none() && parts.hidden().count == 0 {
+        let value_type = lead.value_type(live.parts);
+        let groups = live.groups().filter(|it| it.key.value_type == value_type);
+        let began = groups.map(|it| it.key.life.began()).min();
+        if began.is_none() && live.parts.hidden().count == 0 {
             return None;
         }
-        let is_live = parts.is_live_at(now, &self.lives);
         let created = match began.filter(|_| lead.cell_type.is_some()) {
             // Below level 3 a life has no beginning, and the oldest cell comes closest.
-            Some(Timestamp::ZERO) => parts
-                .effective_cells()
-                .filter(|it| is_live(it))
-                .map(|it| it.first_id().timestamp)
-                .min(),
+            Some(Timestamp::ZERO) => live.cells().map(|it| it.first_id().timestamp).min(),
             began => began,
-        };
-        let amount = |id: &str| {
-            let cell = parts.cells().get(NameRef::Increment(id.as_bytes()));
-            cell.filter(|it| is_live(it)).map(StoredCell::amount)
         };
         Some(PatchedForm {
             value_type,
             created,
             is_touched: self.lives.lease(lead.life).is_some(),
-            initial: amount(INITIAL_ID).unwrap_or(0),
-            restored: amount(RESTORED_ID),
+            initial: Counter(live).initial().unwrap_or(0),
+            restored: Counter(live).amount_of(ReservedId::Restored.label()),
         })
     }
 }

@@ -251,6 +251,14 @@ impl Lives {
         self.leases.search(life).ok().map(|at| &self.leases()[at])
     }
 
+    /// Returns the write ID of one of these cells.
+    pub(super) fn id_of(&self, name: &CellName) -> Option<WriteId> {
+        match name {
+            CellName::Lease(life) => Some(self.lease(*life)?.id),
+            _ => None,
+        }
+    }
+
     /// Returns the lease that overrides the version's deadline and value.
     fn version_lease(&self) -> Option<&Lease> {
         let lease = self.lease(self.version_life()?);
@@ -263,6 +271,11 @@ impl Lives {
             Some(lease) => lease.held(),
             None => self.version.as_ref()?.value.get(),
         }
+    }
+
+    /// Like [`Lives::value`], unless the value has expired at `now`.
+    pub(super) fn value_at(&self, now: Timestamp) -> Option<&Value> {
+        self.value().filter(|_| now < self.term().deadline)
     }
 
     pub(super) fn term(&self) -> Term {

@@ -340,20 +340,6 @@ impl Parts {
         (self.groups).get(group_key(cell, lives.ruler(cell), hides, lives))
     }
 
-    /// Returns a test of whether one of these cells has a value at `now`.
-    pub(super) fn is_live_at<'a>(
-        &'a self,
-        now: Timestamp,
-        lives: &'a Lives,
-    ) -> impl Fn(&StoredCell) -> bool + 'a {
-        let is_live = move |group: &Group| now < group.live_until();
-        let are_all_live = self.groups().iter().all(is_live);
-        move |cell| {
-            !cell.is_tombstone()
-                && (are_all_live || self.group_of(cell, lives).is_some_and(is_live))
-        }
-    }
-
     /// Returns all cells but the tombstones that hide no part of the version's value.
     pub(super) fn effective_cells(&self) -> impl Iterator<Item = &StoredCell> {
         self.cells.effective(None, None, &self.base)

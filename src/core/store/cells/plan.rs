@@ -3,82 +3,49 @@
 use std::borrow::Cow;
 
 use super::KeyCells;
+use super::counter::Counter;
+use super::live::LiveParts;
+use super::lives::Lives;
 use super::parts::Parts;
+use super::query::PatchQuery;
 use super::read::Lead;
-use super::stored::{NameRef, StoredCell};
+use super::stored::NameRef;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
-use crate::core::request::{Expire, WriteOptions};
+use crate::core::request::Expire;
 use crate::core::store::weights;
-use crate::core::write::cell::{CellContent, CellName, ValueType};
+use crate::core::write::cell::{CellContent, CellName};
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
-use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
+use crate::core::write::plan::{PatchPlan, PlannedLife};
 use crate::core::write::{Value, Write};
 
 /// Below level 3, a patch that would grow a key with its tombstones beyond this size is refused. A
 /// node of protocol 8 takes no larger page in a repair.
 const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 
-/// The state of a replica, as far as its patches depend on it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PatchContext {
-    /// The replica's writer. No other may overwrite its totals.
-    pub writer: Writer,
-    /// Another replica may have erased the totals that began at or below this timestamp.
-    pub totals_ended_upto: Timestamp,
-    /// While an owner is silent, a total takes increments for only this many milliseconds.
-    pub window_ms: Option<u64>,
-    /// All owners have the writes up to this timestamp.
-    pub gc_horizon: Timestamp,
-    /// True from level 3 on.
-    pub has_lives: bool,
+/// The check of one patch or touch against its key.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::core::store) struct Planner<'a> {
+    cells: &'a KeyCells,
+    lives: &'a Lives,
+    query: PatchQuery<'a>,
 }
 
-impl PatchContext {
-    /// Returns the context of a writer at level 2 that has had no fault, and has no GC horizon yet.
-    pub fn of(writer: Writer) -> Self {
+impl<'a> Planner<'a> {
+    pub(in crate::core::store) fn new(cells: &'a KeyCells, query: PatchQuery<'a>) -> Self {
         Self {
-            writer,
-            totals_ended_upto: Timestamp::ZERO,
-            window_ms: None,
-            gc_horizon: Timestamp::ZERO,
-            has_lives: false,
+            cells,
+            lives: &cells.lives,
+            query,
         }
     }
 
-    /// True if a plan that was made in `earlier` is still right. A later window or horizon only
-    /// affects later plans.
-    pub fn continues(self, earlier: Self) -> bool {
-        let key = |it: Self| (it.writer, it.totals_ended_upto, it.has_lives);
-        key(self) == key(earlier)
-    }
-}
-
-/// A patch or a touch, and the circumstances in which a replica would write it.
-#[derive(Debug, Clone, Copy)]
-pub struct PatchQuery<'a> {
-    /// The client's patch; `None` for a touch alone.
-    pub patch: Option<&'a Patch>,
-    /// The time to live if the patch creates the key, in milliseconds.
-    pub ttl_ms: Option<u64>,
-    /// The other options of the request.
-    pub options: WriteOptions,
-    /// The time of the request.
-    pub now: Timestamp,
-    /// The state of the replica.
-    pub context: PatchContext,
-}
-
-impl KeyCells {
     /// Returns the plan, and the most that its write adds to the store or takes on its way there.
     /// If the request requires the key, the key must exist.
-    pub(in crate::core::store) fn plan(
-        &self,
-        query: PatchQuery,
-    ) -> Result<(PatchPlan, usize), PatchError> {
+    pub(in crate::core::store) fn plan(&self) -> Result<(PatchPlan, usize), PatchError> {
+        let query = self.query;
         let PatchQuery { now, options, .. } = query;
-        let lead = self.lead(now);
+        let lead = self.cells.lead(now);
         let after = |ms: u64| Timestamp::from_ms(now.ms().saturating_add(ms));
         let mut plan = PatchPlan {
             deadline: match (options.expire, lead) {
@@ -90,30 +57,26 @@ impl KeyCells {
             ..PatchPlan::default()
         };
         if query.context.has_lives {
-            self.plan_life(query, lead, &mut plan);
+            self.plan_life(lead, &mut plan);
         }
         let mut room = room_for_leases(&plan);
         if let Some(patch) = query.patch {
-            let parts = (self.parts.as_deref())
-                .map_or_else(|| Cow::Owned(Parts::over(&self.lives)), Cow::Borrowed);
+            let parts = (self.cells.parts.as_deref())
+                .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed);
             if lead.is_some_and(|lead| lead.value_type(&parts) != patch.value_type()) {
                 return Err(PatchError::WrongType);
             }
-            self.plan_patch(patch, query, &parts, &mut plan)?;
+            self.plan_patch(patch, LiveParts::at(now, &parts, self.lives), &mut plan)?;
             room += self.room_for(patch, &parts);
         }
-        let key = usize::from(room > 0 && self.len() == 0) * weights::KEY_CELLS;
+        let key = usize::from(room > 0 && self.cells.len() == 0) * weights::KEY_CELLS;
         Ok((plan, room + key))
     }
 
     /// True if the write of `plan` only replaces cells, each with one that is no larger.
-    pub(in crate::core::store) fn fits_in_place(
-        &self,
-        patch: Option<&Patch>,
-        plan: &PatchPlan,
-    ) -> bool {
+    pub(in crate::core::store) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
         let replaces = |(name, content): (CellName, CellContent)| {
-            self.parts.as_ref().is_some_and(|parts| {
+            self.cells.parts.as_ref().is_some_and(|parts| {
                 parts.cells().get((&name).into()).is_some_and(|old| {
                     let needs_template =
                         old.is_member() && !parts.is_small() && old.deadline() != plan.deadline;
@@ -123,7 +86,7 @@ impl KeyCells {
         };
         let mut leases = plan.leases.iter();
         leases.all(|(life, _)| self.lives.lease(*life).is_some())
-            && match patch {
+            && match self.query.patch {
                 None => true,
                 Some(Patch::Increment { .. }) => {
                     plan.repeated_amount.is_some() || plan.total.is_some()
@@ -132,7 +95,8 @@ impl KeyCells {
             }
     }
 
-    fn plan_life(&self, query: PatchQuery, lead: Option<Lead>, plan: &mut PatchPlan) {
+    fn plan_life(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
+        let query = self.query;
         let PatchQuery { now, options, .. } = query;
         let leases = self.lives.leases().iter().map(|lease| lease.id);
         let causes = leases.chain(self.lives.version_id());
@@ -161,8 +125,8 @@ impl KeyCells {
 
     /// Returns the lives with a live part, in order. That of a live version has its value.
     fn live_lives(&self, now: Timestamp) -> Vec<(Life, Option<Value>)> {
-        let version = self.lives.version_life().zip(self.live_version(now));
-        let groups = self.groups().iter();
+        let version = self.lives.version_life().zip(self.lives.value_at(now));
+        let groups = self.cells.groups().iter();
         let groups = groups.filter(|it| now < it.live_until() && !it.key.follows_version);
         let mut lives: Vec<_> = groups.map(|group| (group.key.life, None)).collect();
         lives.retain(|(life, _)| version.is_none_or(|it| it.0 != *life));
@@ -173,11 +137,8 @@ impl KeyCells {
 
     /// Returns the basis of an `if-exists` patch that has found no version, but cells of `life`.
     fn basis_among_cells(&self, life: Life, now: Timestamp) -> Basis {
-        let found = self.parts.as_ref().and_then(|parts| {
-            let is_live = parts.is_live_at(now, &self.lives);
-            let mut cells = parts.effective_cells();
-            cells.find(|cell| cell.life() == life && is_live(cell))
-        });
+        let live = self.cells.live_parts(now);
+        let found = live.and_then(|it| it.cells().find(|cell| cell.life() == life));
         found.map_or(Basis::Nothing, |cell| match cell.tag() {
             Some(tag) if tag.basis != Basis::Nothing => tag.basis.clone(),
             _ => Basis::Patch(Box::new(cell.first_id())),
@@ -187,133 +148,24 @@ impl KeyCells {
     fn plan_patch(
         &self,
         patch: &Patch,
-        query: PatchQuery,
-        parts: &Parts,
+        live: LiveParts,
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
-        let now = query.now;
-        let is_live = parts.is_live_at(now, &self.lives);
         let (added, freed) = match patch {
             Patch::Increment { amount, id } => {
-                let counter = self.sum(parts, now);
-                if let Some(id) = id {
-                    let repeated = parts.cells().get(NameRef::Increment(id.as_bytes()));
-                    plan.repeated_amount =
-                        repeated.filter(|it| is_live(it)).map(StoredCell::amount);
-                } else {
-                    self.plan_total(query, parts, counter, plan);
-                }
-                if plan.repeated_amount.is_none() {
-                    check_range(counter, *amount)?;
-                }
+                Counter(live).plan(*amount, id.as_deref(), self.query, plan)?;
                 let is_new = plan.repeated_amount.is_none() && plan.total.is_none();
                 (usize::from(is_new) * patch.bytes(), 0)
             }
-            Patch::Fields(_) | Patch::Members(_) => self.growth(patch, parts, now),
+            Patch::Fields(_) | Patch::Members(_) => growth(patch, live),
         };
-        let is_full = self.visible_bytes(parts, now) + added > KEY_BYTES_MAX + freed
-            || !query.context.has_lives
-                && self.version_bytes() + parts.bytes() + added > UNTAGGED_KEY_BYTES_MAX + freed;
+        let is_full = live.bytes() + added > KEY_BYTES_MAX + freed
+            || !self.query.context.has_lives
+                && self.cells.merge_bytes() + added > UNTAGGED_KEY_BYTES_MAX + freed;
         if added > freed && is_full {
             return Err(PatchError::KeyFull);
         }
         Ok(())
-    }
-
-    /// Chooses the total that an increment without an ID continues, and those that it folds.
-    fn plan_total(&self, query: PatchQuery, parts: &Parts, counter: i128, plan: &mut PatchPlan) {
-        let PatchQuery { context, now, .. } = query;
-        let totals = self.open_totals(query, parts, plan);
-        let Some(newest) = totals.first() else {
-            return;
-        };
-        if let (PlannedLife::Joined(tag), Some(own)) = (&mut plan.life, newest.tag()) {
-            tag.basis.clone_from(&own.basis);
-        }
-        let mut latest = (newest.first_id(), newest.amount());
-        // No version can come between totals that began at or below the horizon.
-        let unstable = totals.partition_point(|it| it.first_id().timestamp > context.gc_horizon);
-        if let [later @ .., earliest] = &totals[unstable..]
-            && !later.is_empty()
-        {
-            let amounts = later.iter().map(|total| total.amount());
-            let fold = Fold {
-                into: earliest.first_id(),
-                amount: amounts.fold(earliest.amount(), i128::saturating_add),
-                removed: later.iter().map(|total| total.first_id()).collect(),
-            };
-            if unstable == 0 {
-                latest = (fold.into, fold.amount);
-            }
-            plan.fold = Some(Box::new(fold));
-        }
-        // A reset that the replica lacks would erase this increment with an older total.
-        let window_start = |ms| Timestamp::from_ms(now.ms().saturating_sub(ms));
-        let closed_upto = (context.window_ms.map(window_start).unwrap_or_default())
-            .max(query.options.waived_upto);
-        let (first, amount) = latest;
-        if first.timestamp > closed_upto {
-            let next_end = self.ends().filter(|end| now < *end).min();
-            plan.total = Some(RunningTotal {
-                first,
-                amount,
-                counter,
-                valid: now..next_end.unwrap_or(now),
-            });
-        }
-    }
-
-    /// Returns the writer's live totals that the cells of `plan` may replace, the latest first.
-    fn open_totals<'a>(
-        &self,
-        query: PatchQuery,
-        parts: &'a Parts,
-        plan: &PatchPlan,
-    ) -> Vec<&'a StoredCell> {
-        let context = query.context;
-        let is_live = parts.is_live_at(query.now, &self.lives);
-        let is_open = |cell: &&StoredCell| matches!(cell.name(), NameRef::Total(it) if it.timestamp > context.totals_ended_upto);
-        let is_bound = |tag: &LifeTag| tag.basis != Basis::Nothing;
-        let has_life = |total: &StoredCell| match (&plan.life, total.tag()) {
-            (PlannedLife::Untagged, None) => total.deadline() == plan.deadline,
-            (PlannedLife::Joined(new), Some(old)) => {
-                new.life == old.life && is_bound(new) == is_bound(old)
-            }
-            _ => false,
-        };
-        // Totals sort last, and by their first write.
-        let totals = parts.cells().iter().rev().take_while(is_open);
-        let own = totals.filter(|it| it.id().writer == context.writer && has_life(it));
-        let mut own: Vec<_> = own.filter(|it| is_live(it)).collect();
-        let tag = own.first().copied().and_then(StoredCell::tag);
-        own.retain(|total| total.tag() == tag);
-        own
-    }
-
-    /// Returns the bytes of the parts that a reader at `now` may see.
-    fn visible_bytes(&self, parts: &Parts, now: Timestamp) -> usize {
-        let version = self.live_version(now).map_or(0, Value::size);
-        let live = parts.groups().iter().filter(|it| now < it.live_until());
-        version.saturating_sub(parts.hidden().bytes) + live.map(|it| it.sums.bytes).sum::<usize>()
-    }
-
-    /// Returns the visible bytes that a patch of fields or members adds, and those that it frees.
-    fn growth(&self, patch: &Patch, parts: &Parts, now: Timestamp) -> (usize, usize) {
-        let is_live = parts.is_live_at(now, &self.lives);
-        let has_version = self.live_version(now).is_some();
-        let mut added = 0;
-        let mut freed = 0;
-        for (name, content) in patch.parts() {
-            if content != CellContent::Removed {
-                added += name.bytes() + content.bytes();
-            }
-            freed += match parts.cells().get((&name).into()) {
-                Some(cell) => usize::from(is_live(cell)) * cell.bytes(),
-                None if has_version => parts.base().part((&name).into()).map_or(0, |it| it.bytes),
-                None => 0,
-            };
-        }
-        (added, freed)
     }
 
     /// Returns the room for `patch`. That is zero if it only removes fields or members of which
@@ -329,7 +181,7 @@ impl KeyCells {
         let cells = patch.cell_count() * (Write::CELL_WEIGHT + weights::CELL_ENTRY);
         let outgrows_packing =
             parts.is_small() && !parts.stays_small(patch.cell_count(), patch.bytes());
-        let first = if self.parts.is_none() || outgrows_packing {
+        let first = if self.cells.parts.is_none() || outgrows_packing {
             parts.weight()
         } else {
             0
@@ -347,17 +199,21 @@ fn room_for_leases(plan: &PatchPlan) -> usize {
     plan.leases.len() * (weights::LEASE + clock)
 }
 
-impl Lead {
-    /// Returns the type of the key's value.
-    pub(super) fn value_type(self, parts: &Parts) -> ValueType {
-        self.cell_type.unwrap_or(parts.base().value_type)
+/// Returns the visible bytes that a patch of fields or members adds, and those that it frees.
+fn growth(patch: &Patch, live: LiveParts) -> (usize, usize) {
+    let parts = live.parts;
+    let has_version = live.version().is_some();
+    let mut added = 0;
+    let mut freed = 0;
+    for (name, content) in patch.parts() {
+        if content != CellContent::Removed {
+            added += name.bytes() + content.bytes();
+        }
+        freed += match parts.cells().get((&name).into()) {
+            Some(cell) => usize::from(live.includes(cell)) * cell.bytes(),
+            None if has_version => parts.base().part((&name).into()).map_or(0, |it| it.bytes),
+            None => 0,
+        };
     }
-}
-
-/// Checks that the counter stays within 64 bits. If concurrent increments have taken it beyond
-/// them, it may only move back.
-fn check_range(before: i128, amount: i64) -> Result<(), PatchError> {
-    let after = before.saturating_add(amount.into());
-    let is_allowed = i64::try_from(after).is_ok() || after.unsigned_abs() <= before.unsigned_abs();
-    is_allowed.then_some(()).ok_or(PatchError::Overflow)
+    (added, freed)
 }

@@ -4,14 +4,16 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::KeyCells;
+use super::counter::Counter;
+use super::live::LiveParts;
+use super::object::Object;
 use super::parts::Parts;
-use super::stored::{NameRef, StoredCell};
+use super::set::Set;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{CellContent, ValueType};
+use crate::core::write::cell::ValueType;
 use crate::core::write::life::Life;
-use crate::core::write::patch::{INITIAL_ID, array_strings, object_fields};
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
 
 /// How much of a key with cells a reader needs.
@@ -43,7 +45,18 @@ pub(super) struct Lead {
     pub(super) until: Timestamp,
 }
 
+impl Lead {
+    /// Returns the type of the key's value.
+    pub(super) fn value_type(self, parts: &Parts) -> ValueType {
+        self.cell_type.unwrap_or(parts.base().value_type)
+    }
+}
+
 impl KeyCells {
+    pub(super) fn live_parts(&self, now: Timestamp) -> Option<LiveParts<'_>> {
+        Some(LiveParts::at(now, self.parts.as_ref()?, &self.lives))
+    }
+
     /// Returns the leading part at `now`, or `None` if the key is absent.
     pub(super) fn lead(&self, now: Timestamp) -> Option<Lead> {
         let until = self.lives.term().live_until();
@@ -62,25 +75,6 @@ impl KeyCells {
             life: first.life,
             until: first.deadline,
         })
-    }
-
-    /// Returns the sum of the version and the increments that have not expired at `now`.
-    pub(super) fn sum(&self, parts: &Parts, now: Timestamp) -> i128 {
-        let groups = parts.groups().iter();
-        let groups = groups.map(|group| (group.live_until(), group.sums.amount));
-        let all = groups.chain([(self.lives.term().live_until(), parts.base().amount)]);
-        let live = all.filter_map(|(until, amount)| (now < until).then_some(amount));
-        live.fold(-self.overridden_initial(parts, now), i128::saturating_add)
-    }
-
-    /// Returns the amount of a live initial value whose place a live version takes, or 0.
-    fn overridden_initial(&self, parts: &Parts, now: Timestamp) -> i128 {
-        if self.live_version(now).is_none() {
-            return 0;
-        }
-        let initial = parts.cells().get(NameRef::Increment(INITIAL_ID.as_bytes()));
-        let live = initial.filter(|cell| parts.is_live_at(now, &self.lives)(cell));
-        live.map_or(0, StoredCell::amount)
     }
 
     /// Returns the state of the key at `now`. `version` is the key's own, and `id` is any write
@@ -108,7 +102,7 @@ impl KeyCells {
         deps.merge(&writes);
         let lead = self.lead(now);
         let live_ends = || self.ends().filter(|end| now < *end);
-        let live_version = self.live_version(now).and(self.lives.version_id());
+        let live_version = self.lives.value_at(now).and(self.lives.version_id());
         let cells_hash = self.hash_where(|end| now < end);
         let fingerprint = fingerprint(key, live_version).wrapping_add(cells_hash);
         let value =
@@ -136,20 +130,14 @@ impl KeyCells {
         Some((ready.unwrap_or_else(|| self.merge(now)), lead.until))
     }
 
-    /// Returns the `id` and the amount of each increment that has one and counts at `now`, by `id`.
-    /// An initial value is left out, because it would not count beside the PUT of an import.
+    /// See [`Counter::named_increments`]. Any other value has none.
     pub(in crate::core::store) fn increments_at(&self, now: Timestamp) -> Vec<(&str, i128)> {
-        let (Some(parts), Some(lead)) = (&self.parts, self.lead(now)) else {
-            return Vec::new();
-        };
-        if lead.value_type(parts) != ValueType::Counter {
-            return Vec::new();
+        match (self.live_parts(now), self.lead(now)) {
+            (Some(live), Some(lead)) if lead.value_type(live.parts) == ValueType::Counter => {
+                Counter(live).named_increments()
+            }
+            _ => Vec::new(),
         }
-        let is_live = parts.is_live_at(now, &self.lives);
-        let cells = parts.effective_cells();
-        let cells = cells.filter(|it| matches!(it.name(), NameRef::Increment(_)) && is_live(it));
-        let cells = cells.filter(|cell| cell.label() != INITIAL_ID);
-        cells.map(|cell| (cell.label(), cell.amount())).collect()
     }
 
     /// Returns the latest deadline of a part that a reader at `now` does not see, or zero.
@@ -165,22 +153,21 @@ impl KeyCells {
 
     /// Returns the value of the key, unless it needs a [merge](Self::merge).
     fn ready_value(&self, lead: Lead, now: Timestamp, detail: Detail) -> Option<Value> {
-        let Some(parts) = &self.parts else {
-            return self.live_version(now).cloned();
+        let Some(live) = self.live_parts(now) else {
+            return self.lives.value_at(now).cloned();
         };
-        let value_type = lead.value_type(parts);
-        let mut groups = parts.groups().iter();
-        let has_cells = groups.any(|it| it.key.value_type == value_type && now < it.live_until());
+        let value_type = lead.value_type(live.parts);
+        let has_cells = live.groups().any(|it| it.key.value_type == value_type);
         // A tombstone that hides nothing must not change the text, because its collection would.
-        if let Some(version) = self
-            .live_version(now)
-            .filter(|_| !has_cells && parts.hidden().count == 0)
+        if let Some(version) = live
+            .version()
+            .filter(|_| !has_cells && live.parts.hidden().count == 0)
         {
             return Some(version.clone());
         }
         match (value_type, detail) {
             (ValueType::Counter, _) => Some(Value::from_trusted(
-                itoa::Buffer::new().format(self.sum(parts, now)),
+                itoa::Buffer::new().format(Counter(live).sum()),
             )),
             (ValueType::Object | ValueType::Set, Detail::Value) => None,
             _ => Some(Value::from_trusted("null")),
@@ -189,106 +176,18 @@ impl KeyCells {
 
     /// Returns the value of an object or a set with cells. Takes time in proportion to its size.
     pub(in crate::core::store) fn merge(&self, now: Timestamp) -> Value {
-        let (Some(parts), Some(lead)) = (&self.parts, self.lead(now)) else {
+        let (Some(live), Some(lead)) = (self.live_parts(now), self.lead(now)) else {
             return Value::from_trusted("null");
         };
-        let json = self.live_version(now).map_or("", Value::json);
-        let value_type = lead.value_type(parts);
-        let is_live = parts.is_live_at(now, &self.lives);
-        let cells = parts.effective_cells();
-        let cells = cells.filter(|cell| cell.name().value_type() == value_type);
-        let cells = cells.map(|cell| (cell, is_live(cell)));
-        Value::from_trusted(&match value_type {
-            ValueType::Object => merge_object(json, cells),
-            _ => merge_set(json, cells),
+        Value::from_trusted(&match lead.value_type(live.parts) {
+            ValueType::Object => Object(live).merge(),
+            _ => Set(live).merge(),
         })
     }
 
     /// Returns the bytes of the version and the cells that a merge reads.
     pub(in crate::core::store) fn merge_bytes(&self) -> usize {
-        self.version_bytes() + self.parts.as_ref().map_or(0, |parts| parts.bytes())
-    }
-
-    pub(super) fn version_bytes(&self) -> usize {
         self.lives.value().map_or(0, Value::size)
+            + self.parts.as_ref().map_or(0, |parts| parts.bytes())
     }
-
-    pub(super) fn live_version(&self, now: Timestamp) -> Option<&Value> {
-        (self.lives.value()).filter(|_| now < self.lives.term().deadline)
-    }
-}
-
-/// Returns the fields of `version` in their order, followed by the other fields by name. Each cell
-/// comes with a flag that is true if it is live.
-fn merge_object<'a>(
-    version: &'a str,
-    cells: impl Iterator<Item = (&'a StoredCell, bool)>,
-) -> String {
-    let original = object_fields(version).unwrap_or_default();
-    let name = |index: &usize| &*original[*index].0;
-    let mut by_name: Vec<usize> = (0..original.len()).collect();
-    by_name.sort_unstable_by_key(|index| (name(index), *index));
-    // A name that repeats has its first place and its last value.
-    let mut values = vec![None; original.len()];
-    for repeats in by_name.chunk_by(|a, b| name(a) == name(b)) {
-        values[repeats[0]] = repeats.last().map(|last| original[*last].1.get());
-    }
-    let mut added = Vec::new();
-    for (cell, is_live) in cells {
-        let value = match cell.content() {
-            CellContent::Field(value) if is_live => Some(value.json()),
-            _ => None,
-        };
-        let label = cell.label();
-        let first = by_name.get(by_name.partition_point(|index| name(index) < label));
-        match first.filter(|index| name(index) == label) {
-            Some(index) => values[*index] = value,
-            None => added.extend(value.map(|value| (label, value))),
-        }
-    }
-    let kept = original.iter().zip(values);
-    let kept = kept.filter_map(|((name, _), value)| Some((&**name, value?)));
-    let mut json = b"{".to_vec();
-    for (name, value) in kept.chain(added) {
-        push_string(&mut json, name);
-        json.push(b':');
-        json.extend_from_slice(value.as_bytes());
-    }
-    close(json, b'}')
-}
-
-/// Returns the members in the order of their bytes, each once.
-fn merge_set<'a>(version: &str, cells: impl Iterator<Item = (&'a StoredCell, bool)>) -> String {
-    let mut original = array_strings(version).unwrap_or_default();
-    original.sort_unstable();
-    original.dedup();
-    let mut original = original.iter().map(|member| &**member).peekable();
-    let mut json = b"[".to_vec();
-    for (cell, is_live) in cells {
-        let label = cell.label();
-        while let Some(member) = original.next_if(|member| *member < label) {
-            push_string(&mut json, member);
-        }
-        original.next_if_eq(&label);
-        if is_live {
-            push_string(&mut json, label);
-        }
-    }
-    for member in original {
-        push_string(&mut json, member);
-    }
-    close(json, b']')
-}
-
-/// Appends a JSON string to an open object or array, after a comma unless it comes first.
-fn push_string(json: &mut Vec<u8>, text: &str) {
-    if json.len() > 1 {
-        json.push(b',');
-    }
-    serde_json::to_writer(json, text).expect("writing to a vector does not fail");
-}
-
-fn close(mut json: Vec<u8>, bracket: u8) -> String {
-    json.push(bracket);
-    String::from_utf8(json).expect("all parts are UTF-8")
 }

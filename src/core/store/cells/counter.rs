@@ -1,0 +1,140 @@
+//! Counters: the sum of the version, the increments with an ID, and each writer's totals.
+
+use super::live::LiveParts;
+use super::query::PatchQuery;
+use super::stored::{NameRef, StoredCell};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::life::{Basis, LifeTag};
+use crate::core::write::patch::{PatchError, ReservedId};
+use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Counter<'a>(pub(super) LiveParts<'a>);
+
+/// Reads.
+impl<'a> Counter<'a> {
+    pub(super) fn sum(self) -> i128 {
+        let start = match self.0.version() {
+            // The version takes the place of the initial value.
+            Some(_) => self.0.parts.base().amount - self.initial().unwrap_or(0),
+            None => 0,
+        };
+        let amounts = self.0.groups().map(|group| group.sums.amount);
+        amounts.fold(start, i128::saturating_add)
+    }
+
+    pub(super) fn initial(self) -> Option<i128> {
+        self.amount_of(ReservedId::Initial.label())
+    }
+
+    /// Returns the amount of the increment with this ID.
+    pub(super) fn amount_of(self, id: &str) -> Option<i128> {
+        self.0
+            .get(NameRef::Increment(id.as_bytes()))
+            .map(StoredCell::amount)
+    }
+
+    /// Returns the ID and the amount of each increment that has one, by ID. The initial value is
+    /// left out, because it would not count beside the PUT of an import.
+    pub(super) fn named_increments(self) -> Vec<(&'a str, i128)> {
+        let cells = self
+            .0
+            .cells()
+            .filter(|it| matches!(it.name(), NameRef::Increment(..)));
+        let cells = cells.filter(|cell| cell.label() != ReservedId::Initial.label());
+        cells.map(|cell| (cell.label(), cell.amount())).collect()
+    }
+}
+
+/// Writes.
+impl<'a> Counter<'a> {
+    /// Completes the plan of an increment.
+    pub(super) fn plan(
+        self,
+        amount: i64,
+        id: Option<&str>,
+        query: PatchQuery,
+        plan: &mut PatchPlan,
+    ) -> Result<(), PatchError> {
+        let counter = self.sum();
+        match id {
+            Some(id) => plan.repeated_amount = self.amount_of(id),
+            None => self.plan_total(query, counter, plan),
+        }
+        if plan.repeated_amount.is_none() {
+            check_range(counter, amount)?;
+        }
+        Ok(())
+    }
+
+    /// Chooses the total that an increment without an ID continues, and those that it folds.
+    fn plan_total(self, query: PatchQuery, counter: i128, plan: &mut PatchPlan) {
+        let PatchQuery { context, now, .. } = query;
+        let totals = self.open_totals(query, plan);
+        let Some(newest) = totals.first() else {
+            return;
+        };
+        if let (PlannedLife::Joined(tag), Some(own)) = (&mut plan.life, newest.tag()) {
+            tag.basis.clone_from(&own.basis);
+        }
+        let mut latest = (newest.first_id(), newest.amount());
+        // No version can come between totals that began at or below the horizon.
+        let unstable = totals.partition_point(|it| it.first_id().timestamp > context.gc_horizon);
+        if let [later @ .., earliest] = &totals[unstable..]
+            && !later.is_empty()
+        {
+            let amounts = later.iter().map(|total| total.amount());
+            let fold = Fold {
+                into: earliest.first_id(),
+                amount: amounts.fold(earliest.amount(), i128::saturating_add),
+                removed: later.iter().map(|total| total.first_id()).collect(),
+            };
+            if unstable == 0 {
+                latest = (fold.into, fold.amount);
+            }
+            plan.fold = Some(Box::new(fold));
+        }
+        // A reset that the replica lacks would erase this increment with an older total.
+        let window_start = |ms| Timestamp::from_ms(now.ms().saturating_sub(ms));
+        let closed_upto = (context.window_ms.map(window_start).unwrap_or_default())
+            .max(query.options.waived_upto);
+        let (first, amount) = latest;
+        if first.timestamp > closed_upto {
+            plan.total = Some(RunningTotal {
+                first,
+                amount,
+                counter,
+                valid: now..self.0.next_end().unwrap_or(now),
+            });
+        }
+    }
+
+    /// Returns the writer's live totals that the cells of `plan` may replace, the latest first.
+    fn open_totals(self, query: PatchQuery, plan: &PatchPlan) -> Vec<&'a StoredCell> {
+        let context = query.context;
+        let is_open = |cell: &&StoredCell| matches!(cell.name(), NameRef::Total(it) if it.timestamp > context.totals_ended_upto);
+        let is_bound = |tag: &LifeTag| tag.basis != Basis::Nothing;
+        let has_life = |total: &StoredCell| match (&plan.life, total.tag()) {
+            (PlannedLife::Untagged, None) => total.deadline() == plan.deadline,
+            (PlannedLife::Joined(new), Some(old)) => {
+                new.life == old.life && is_bound(new) == is_bound(old)
+            }
+            _ => false,
+        };
+        // Totals sort last, and by their first write.
+        let totals = self.0.parts.cells().iter().rev().take_while(is_open);
+        let own = totals.filter(|it| it.id().writer == context.writer && has_life(it));
+        let mut own: Vec<_> = own.filter(|it| self.0.includes(it)).collect();
+        let tag = own.first().copied().and_then(StoredCell::tag);
+        own.retain(|total| total.tag() == tag);
+        own
+    }
+}
+
+/// Checks that the counter stays within 64 bits. If concurrent increments have taken it beyond
+/// them, it may only move back.
+fn check_range(before: i128, amount: i64) -> Result<(), PatchError> {
+    let after = before.saturating_add(amount.into());
+    let is_allowed = i64::try_from(after).is_ok() || after.unsigned_abs() <= before.unsigned_abs();
+    is_allowed.then_some(()).ok_or(PatchError::Overflow)
+}
