@@ -289,6 +289,8 @@ families! {
     expired_kept_bytes: IntGauge("causet_expired_kept_bytes");
     /// 1 if such expired keys were collected for lack of room while a member is away.
     expired_dropped: IntGauge("causet_expired_dropped");
+    /// Cache entries that two sites have written concurrently, and that await their eviction.
+    cache_conflicts: IntGauge("causet_cache_conflicts");
     /// Evictable keys that were dropped because one of their writes arrived after a long outage.
     late_evictions: IntCounter("causet_late_evictions_total");
     /// Seconds since a shard lost writes that a member had reported, for three days.

@@ -219,7 +219,7 @@ impl Handler<Mail<ApplyWrites>> for Store {
 
     fn handle(&mut self, mail: Mail<ApplyWrites>, ctx: &mut Context<Self>) {
         let writes = self.open_mutation(mail).writes;
-        self.versions.apply_all(writes);
+        self.versions.apply_pushed(writes);
         self.finish_writes(ctx);
     }
 }
@@ -232,7 +232,7 @@ impl Handler<Mail<ApplyEvictions>> for Store {
         self.jobs.note_evicted();
         // After a refusal, the next write or tick tries again.
         if !writes.is_empty() {
-            self.versions.apply_all(writes);
+            self.versions.apply_evictions(writes);
             self.finish_writes(ctx);
         }
     }

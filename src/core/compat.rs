@@ -21,7 +21,7 @@ use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, ListPage, ListRequest, OwnerError, Part,
     PartKind,
 };
-use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL};
+use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL, STRINGS_VERSION};
 use crate::core::write::Dependencies;
 
 /// The first protocol version with [`ForwardedOperation::Examine`].
@@ -55,6 +55,8 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         }
     } else if matches!(operation, ForwardedOperation::ShrinkCache(..)) {
         CACHE_VERSION
+    } else if writes().any(ClientWrite::needs_strings) {
+        STRINGS_VERSION
     } else if writes().any(|write| write.options.needs_lives()) {
         LIVES_VERSION
     } else if is_batch || writes().any(|write| write.change.writes_cells()) {

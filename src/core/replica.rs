@@ -425,6 +425,11 @@ impl Replica {
         self.raise_level(level)
     }
 
+    /// Takes the level of the node from which a client's write has come, if that is higher.
+    pub(in crate::core) fn adopt_level(&mut self, level: Level) {
+        self.levels.adopt(level);
+    }
+
     /// Raises the level to at least `level`.
     ///
     /// # Errors

@@ -25,6 +25,7 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::store::{JournalPosition, KeyOrder, PartEntry, Resume, Selection};
 use crate::core::wire::forward::{LossReport, Part, PartKind, PartQuery, PartRequest};
 use crate::core::write::Dependencies;
+use crate::core::write::Value;
 
 /// A read that needs more rounds fails.
 pub const ROUNDS_MAX: u32 = 16;
@@ -47,6 +48,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns the values, for a caller that changes their form.
+    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut Value> {
+        self.entries.iter_mut().filter_map(|it| it.value.as_mut())
+    }
+
     /// Returns the entry of a key that exists. The entries must be in ascending order.
     pub fn get(&self, key: &Key) -> Option<&PartEntry> {
         let found = self.entries.binary_search_by(|entry| entry.key.cmp(key));

@@ -28,6 +28,7 @@ mod changed_keys;
 mod changes;
 mod chunked;
 mod clients;
+mod conflicts;
 mod contents;
 mod databases;
 mod digest;
@@ -75,6 +76,8 @@ pub use self::changed_keys::{ChangedKey, ChangedKeys};
 pub use self::changes::StoreChanges;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::clients::WritePlan;
+use self::conflicts::Conflicts;
+pub use self::conflicts::is_cache_entry;
 use self::contents::Contents;
 pub use self::databases::{DATABASES, DatabaseSize, DatabaseSizes, REDIS_KEY_ROOT};
 pub use self::eviction::EvictionTrigger;
@@ -141,6 +144,7 @@ pub struct Store {
     keyspace: Keyspace,
     kept: KeptTombstones,
     pruning: PruningPass,
+    conflicts: Conflicts,
     /// True while a member that is down keeps the store from collecting tombstones.
     is_collection_held_back: bool,
     is_memory_short: bool,
@@ -179,7 +183,7 @@ impl Store {
     /// [`PatchError`] if the key does not take the patch.
     pub fn plan_patch(&self, key: &Key, query: PatchQuery) -> Result<PatchPlan, PatchError> {
         let cells = self.contents().cells_or_none(key);
-        Ok(cells::Planner::new(&cells, query).plan()?.0)
+        Ok(cells::Planner::new(key, &cells, query).plan()?.0)
     }
 
     /// Applies a write that a client has made at this replica. Unless its check has `decided` the
@@ -205,6 +209,32 @@ impl Store {
     /// Applies the writes in order. In a large store, this is faster than one call for each write.
     pub fn apply_all(&mut self, writes: Vec<Write>) {
         self.keyspace.apply_all(writes);
+    }
+
+    /// Like [`Store::apply_all`], for the pushes of peers. Notes the cache entries in conflict.
+    pub fn apply_pushed(&mut self, writes: Vec<Write>) {
+        if !writes
+            .iter()
+            .any(|it| self.conflicts.concerns(self.contents(), it))
+        {
+            return self.apply_all(writes);
+        }
+        for write in writes {
+            self.conflicts
+                .inspect_push(self.keyspace.contents(), &write);
+            self.apply(write);
+        }
+    }
+
+    /// Like [`Store::apply_all`], for this node's evictions.
+    pub fn apply_evictions(&mut self, writes: Vec<Write>) {
+        self.conflicts.record_evictions(&writes);
+        self.apply_all(writes);
+    }
+
+    /// Returns the number of cache entries that await their eviction after a conflict.
+    pub fn conflicting_entries(&self) -> usize {
+        self.conflicts.len()
     }
 
     /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
@@ -237,6 +267,7 @@ impl Store {
     ///
     /// Returns the evictable keys that have gone because a write was late for either replica.
     pub fn apply_page(&mut self, page: RepairPage) -> Vec<LateEviction> {
+        self.conflicts.inspect_page(self.keyspace.contents(), &page);
         page::apply(&mut self.keyspace, page)
     }
 

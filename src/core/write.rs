@@ -6,16 +6,21 @@
 //! The write of a PUT has a [`value`]. The write of a [`patch`] has a [`cell`] for each part of the
 //! value that it changes. The cells follow from a [`plan`], and belong to a [`life`].
 
+pub mod boxes;
 pub mod cell;
+mod cell_name;
+pub(crate) mod compression;
 pub mod life;
 mod nesting;
 pub mod patch;
 pub mod plan;
+mod string;
 pub mod value;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -219,9 +224,9 @@ pub(crate) struct BorrowedVersion<'a> {
 /// Has the same encoding as [`Content`].
 #[derive(Debug, Deserialize)]
 enum BorrowedContent<'a> {
-    Value(&'a str),
+    Value(&'a [u8]),
     Tombstone,
-    Expiring(&'a str, Timestamp),
+    Expiring(&'a [u8], Timestamp),
     Expired(Timestamp),
     Patch(Arc<[CellChange]>),
 }
@@ -230,7 +235,7 @@ impl BorrowedVersion<'_> {
     /// Returns the version, with the value that `to_value` makes of its text.
     pub(crate) fn try_into_version<E>(
         self,
-        to_value: impl FnOnce(&str) -> Result<Value, E>,
+        to_value: impl FnOnce(&[u8]) -> Result<Value, E>,
     ) -> Result<Version, E> {
         let content = match self.content {
             BorrowedContent::Value(text) => Content::Value(to_value(text)?),
@@ -246,7 +251,7 @@ impl BorrowedVersion<'_> {
 
     /// Returns the version without a check of its text, which this node has persisted itself.
     pub(crate) fn into_trusted(self) -> Version {
-        let trust = |text: &str| Ok::<_, Infallible>(Value::from_trusted(text));
+        let trust = |bytes: &[u8]| Ok::<_, Infallible>(Value::trusted_within(&Bytes::new(), bytes));
         let Ok(version) = self.try_into_version(trust);
         version
     }

@@ -6,8 +6,9 @@ use super::error::{CommandError, CommandResult, NOT_AN_INTEGER};
 use super::output::Output;
 use super::pace::Pace;
 use super::port::{ClientState, Port};
-use super::request::{Request, integer};
+use super::request::Request;
 use super::signature::Signature;
+use super::stored;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -16,7 +17,8 @@ use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
 use crate::core::wire::forward::{KvsOperation, KvsResponse};
 use crate::core::write::Value;
-use crate::service::{Caller, ServiceError, SharedClient};
+use crate::core::write::boxes::integer;
+use crate::service::{Caller, ServiceError, SharedClient, conversion};
 
 /// A command that has passed its checks.
 #[derive(Debug, Clone, Copy)]
@@ -128,7 +130,7 @@ impl Context<'_> {
     pub(super) async fn read_each(
         &mut self,
         keys: &[Key],
-        mut visit: impl FnMut(&mut Output, Option<&Value>) -> CommandResult,
+        mut visit: impl AsyncFnMut(&mut Self, Option<&Value>) -> CommandResult,
     ) -> CommandResult {
         for keys in keys.chunks(BATCH_MAX) {
             let snapshot = if keys.len() > 1 {
@@ -141,10 +143,32 @@ impl Context<'_> {
                     Some(snapshot) => snapshot.get(key).and_then(|it| it.value.clone()),
                     None => self.read(key).await?.value,
                 };
-                visit(&mut self.out, value.as_ref())?;
+                visit(self, value.as_ref()).await?;
             }
         }
         Ok(())
+    }
+
+    /// Writes GET's reply for a key with this value.
+    pub(super) async fn reply_with(&mut self, value: Option<&Value>) -> CommandResult {
+        match value {
+            Some(value) if value.is_compressed() => {
+                Box::pin(self.expand_into_reply(value.clone())).await
+            }
+            _ => self
+                .out
+                .bulk_or_null(value.map(stored::string).transpose()?),
+        }
+    }
+
+    async fn expand_into_reply(&mut self, mut value: Value) -> CommandResult {
+        let length = value.expanded_size();
+        self.out.reserve(length)?;
+        if length > conversion::INLINE_BYTES_MAX {
+            conversion::convert(vec![&mut value], Value::expanded).await;
+        }
+        self.pace.spend(length).await;
+        self.out.bulk(stored::string(&value)?)
     }
 
     /// Accounts for the memory of values that were read, and for the work of decoding them.

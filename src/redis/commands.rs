@@ -1,10 +1,12 @@
 //! One function for each command. It runs in its keys' turn, and writes its reply to the context.
 
+mod assignment;
 pub(super) mod client;
 pub(super) mod collections;
 pub(super) mod expiry;
 pub(super) mod info;
 pub(super) mod keys;
+mod level_3;
 mod lifetime;
 pub(super) mod scans;
 pub(super) mod server;

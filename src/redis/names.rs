@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use crate::core::id::Key;
 use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
+use crate::core::write::boxes::into_bytes;
 
 const ESCAPE_BASE: u32 = 0xef00;
 
@@ -107,13 +108,6 @@ pub(super) fn unescape(text: Cow<'_, str>) -> Cow<'_, [u8]> {
         }
     }
     name.into()
-}
-
-pub(super) fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
-    match text {
-        Cow::Borrowed(text) => text.as_bytes().into(),
-        Cow::Owned(text) => text.into_bytes().into(),
-    }
 }
 
 fn escape_of(byte: u8) -> char {

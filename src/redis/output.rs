@@ -133,7 +133,8 @@ impl Output {
         fits
     }
 
-    fn reserve(&mut self, added: usize) -> CommandResult {
+    /// Charges `added` bytes that the reply is about to get.
+    pub(super) fn reserve(&mut self, added: usize) -> CommandResult {
         let length = self.bytes.len() + added;
         if length + self.pinned < self.granted {
             return Ok(());

@@ -7,7 +7,8 @@
 //!   usable, and no part of it is taken for a command.
 
 use super::inline;
-use super::request::{Request, integer};
+use super::request::Request;
+use crate::core::write::boxes::integer;
 
 const LINE_MAX_BYTES: usize = 64 << 10;
 

@@ -71,17 +71,3 @@ impl Request {
 pub(super) fn is_word(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }
-
-/// Parses an integer of 64 bits in its one canonical spelling, which `007`, `+7` and `-0` are not.
-pub(super) fn integer(text: &[u8]) -> Option<i64> {
-    let (sign, digits) = match text {
-        b"0" => return Some(0),
-        [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
-        [b'1'..=b'9', ..] => (1, text),
-        _ => return None,
-    };
-    digits.iter().try_fold(0_i64, |number, digit| {
-        let digit = digit.is_ascii_digit().then(|| i64::from(digit - b'0'))?;
-        number.checked_mul(10)?.checked_add(sign * digit)
-    })
-}

@@ -6,7 +6,6 @@
 use std::net::SocketAddr;
 
 use super::call::Context;
-use super::commands::strings;
 use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::executor::{self, Executor};
 use super::input::{Input, Parsed};
@@ -198,7 +197,7 @@ impl<'a> Session<'a> {
         let snapshot = context.snapshot(&keys).await.ok()??;
         for key in &keys {
             let value = snapshot.get(key).and_then(|it| it.value.as_ref());
-            strings::reply_with(&mut context.out, value).ok()?;
+            context.reply_with(value).await.ok()?;
         }
         for checked in &commands {
             self.executor.count(checked);

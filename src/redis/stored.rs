@@ -1,34 +1,20 @@
 //! The stored format of values. Later releases must read it (`tests/fixtures/redis-1/`).
 //!
-//! | Redis value | JSON |
+//! | Redis value | stored as |
 //! |---|---|
-//! | A canonical integer | `5` |
-//! | Text without a deadline | `"hi"` |
-//! | Any other string | A *box*: `{"$74598299":"hi"}` or `{"$74598299":{"base64":"gGE="}}` |
+//! | A string | A raw string, or one of the forms in [`boxes`] |
 //! | A hash | `{"f":"text","g":{"base64":"/w=="}}` |
 //! | A set | `["a"]` |
-//!
-//! A box lets SET be a patch, which does not outlast a concurrent DEL. Each PUT names the field at
-//! random, and only the first field counts, so a patch of an earlier box stays invisible.
-//!
-//! Where an HTTP client has put other JSON in place of a string, its text is the string.
 
 use std::borrow::Cow;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::error::{CommandError, CommandResult};
-use super::names::{into_bytes, unescape};
-use super::request::integer;
+use super::names::unescape;
 use crate::core::write::Value;
-
-const BOX_DIGITS: usize = 8;
-
-/// A text whose escapes add more than this, and more than its own length, is stored in base64.
-const ESCAPES_FREE_BYTES: usize = 1_024;
+use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
+use crate::service::conversion;
 
 /// The types of Redis that the port has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,9 +27,9 @@ pub(super) enum RedisType {
 impl RedisType {
     pub(super) fn of(value: &Value) -> Self {
         match value.as_ref().first() {
-            Some(b'{') if box_field(value).is_none() => Self::Hash,
-            Some(b'[') => Self::Set,
-            _ => Self::String,
+            _ if value.is_string() => Self::String,
+            Some(b'{') => Self::Hash,
+            _ => Self::Set,
         }
     }
 
@@ -56,118 +42,45 @@ impl RedisType {
     }
 }
 
-/// Returns the name of the first field, if `value` is a box.
-pub(super) fn box_field(value: &Value) -> Option<&str> {
-    let fields = value.as_ref().strip_prefix(b"{")?.trim_ascii_start();
-    match fields.get(..BOX_DIGITS + 3)? {
-        [b'"', b'$', digits @ .., b'"'] if digits.iter().all(u8::is_ascii_hexdigit) => {
-            str::from_utf8(&fields[1..BOX_DIGITS + 2]).ok()
-        }
-        _ => None,
-    }
-}
-
 /// Returns the bytes of a string.
 pub(super) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
-    if box_field(value).is_some() {
-        let first = parts(value).next();
-        return Ok(first.map(StoredPart::content).unwrap_or_default());
-    }
-    match RedisType::of(value) {
-        RedisType::String => Ok(decode(value.json())),
-        _ => Err(CommandError::WrongType),
-    }
+    value
+        .string_bytes()
+        .ok_or_else(|| match RedisType::of(value) {
+            RedisType::String => CommandError::invalid("the stored string is damaged"),
+            _ => CommandError::WrongType,
+        })
 }
 
-/// Returns the value that a PUT of this string stores, if it has at most `limit` bytes.
-pub(super) fn encode_string(
+/// Returns the value of a string at level 4. Its JSON form must have at most `limit` bytes, so that
+/// an export of it can be imported.
+pub(super) async fn encode_string(
     bytes: &[u8],
     has_deadline: bool,
     limit: usize,
 ) -> CommandResult<Value> {
-    if let Some(number) = integer(bytes) {
-        return Ok(Value::from_trusted(itoa::Buffer::new().format(number)));
+    if JsonForm::size_max(bytes.len()) > limit {
+        within(JsonForm::of_string(bytes, has_deadline, RAW_FIELD), limit)?;
     }
-    let content = Content::of(bytes);
-    if !has_deadline && !matches!(content, Content::Binary(_)) {
-        return content.between("", "", limit);
+    if bytes.len() <= conversion::INLINE_BYTES_MAX {
+        return Ok(Value::of_string(bytes, has_deadline));
     }
-    let number: u32 = rand::random_range(10_000_000..100_000_000);
-    let opening = ["{\"$", itoa::Buffer::new().format(number), "\":"].concat();
-    content.between(&opening, "}", limit)
+    let mut value = Value::uncompressed(bytes, has_deadline);
+    Box::pin(conversion::convert(vec![&mut value], Value::compressed)).await;
+    Ok(value)
+}
+
+/// Fails if `form` has more than `limit` bytes.
+pub(super) fn within(form: JsonForm, limit: usize) -> CommandResult<JsonForm> {
+    if form.size() > limit {
+        return Err(CommandError::too_large(limit));
+    }
+    Ok(form)
 }
 
 /// Returns the value of a field of a hash or a box, if it has at most `limit` bytes.
 pub(super) fn encode_field(bytes: &[u8], limit: usize) -> CommandResult<Value> {
-    Content::of(bytes).between("", "", limit)
-}
-
-/// Returns the number of bytes that escapes add to `text` in JSON.
-pub(super) fn escape_bytes(text: &str) -> usize {
-    let added = |byte: &u8| {
-        let is_short = matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c);
-        if is_short {
-            1
-        } else {
-            5 * u8::from(*byte < 0x20)
-        }
-    };
-    // A chunk's sum fits into a byte, so the compiler can test many bytes at once.
-    let sums = text
-        .as_bytes()
-        .chunks(48)
-        .map(|it| it.iter().map(added).fold(0, u8::wrapping_add));
-    sums.map(usize::from).sum()
-}
-
-/// A string, by the form that it takes in JSON.
-#[derive(Debug, Clone, Copy)]
-enum Content<'a> {
-    Text { text: &'a str, escape_bytes: usize },
-    Binary(&'a [u8]),
-}
-
-impl<'a> Content<'a> {
-    fn of(bytes: &'a [u8]) -> Self {
-        match str::from_utf8(bytes).map(|text| (text, escape_bytes(text))) {
-            Ok((text, escape_bytes)) if escape_bytes <= ESCAPES_FREE_BYTES.max(text.len()) => {
-                Self::Text { text, escape_bytes }
-            }
-            _ => Self::Binary(bytes),
-        }
-    }
-
-    fn between(self, opening: &str, closing: &str, limit: usize) -> CommandResult<Value> {
-        let own = match self {
-            Self::Text { text, escape_bytes } => text.len() + escape_bytes + 2,
-            Self::Binary(bytes) => bytes.len().div_ceil(3) * 4 + r#"{"base64":""}"#.len(),
-        };
-        let size = opening.len() + own + closing.len();
-        if size > limit {
-            return Err(CommandError::too_large(limit));
-        }
-        let mut json = String::with_capacity(size);
-        json.push_str(opening);
-        match self {
-            Self::Text {
-                text,
-                escape_bytes: 0,
-            } => json.extend(["\"", text, "\""]),
-            Self::Text { text, .. } => {
-                let mut bytes = json.into_bytes();
-                serde_json::to_writer(&mut bytes, text).expect("writing to a vector does not fail");
-                json = String::from_utf8(bytes).expect("JSON is UTF-8");
-            }
-            Self::Binary(bytes) => {
-                json.push_str(r#"{"base64":""#);
-                STANDARD.encode_string(bytes, &mut json);
-                json.push_str("\"}");
-            }
-        }
-        json.push_str(closing);
-        debug_assert_eq!(json.len(), size);
-        Ok(Value::from_trusted(&json))
-    }
+    within(JsonForm::of_content(bytes), limit).map(JsonForm::to_value)
 }
 
 /// A field of a hash, or a member of a set, in JSON.
@@ -181,7 +94,7 @@ pub(super) struct StoredPart<'a> {
 impl<'a> StoredPart<'a> {
     /// Returns the name as a patch must spell it.
     pub(super) fn label(self) -> Cow<'a, str> {
-        text(self.name)
+        boxes::text(self.name)
     }
 
     pub(super) fn name(self) -> Cow<'a, [u8]> {
@@ -189,7 +102,7 @@ impl<'a> StoredPart<'a> {
     }
 
     pub(super) fn content(self) -> Cow<'a, [u8]> {
-        decode(self.content)
+        boxes::decode(self.content)
     }
 
     pub(super) fn size(self) -> usize {
@@ -214,29 +127,4 @@ pub(super) fn parts(value: &Value) -> impl Iterator<Item = StoredPart<'_>> {
         let content = if has_contents { token()? } else { "" };
         Some(StoredPart { name, content })
     })
-}
-
-fn decode(json: &str) -> Cow<'_, [u8]> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Binary<'a> {
-        #[serde(borrow)]
-        base64: Cow<'a, str>,
-    }
-    if json.starts_with('{')
-        && let Ok(Binary { base64 }) = serde_json::from_str(json)
-        && let Ok(bytes) = STANDARD.decode(&*base64)
-    {
-        return bytes.into();
-    }
-    into_bytes(text(json))
-}
-
-/// Returns the content of a JSON string, and any other JSON as it is.
-fn text(json: &str) -> Cow<'_, str> {
-    match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
-        Some(content) if !content.contains('\\') => content.into(),
-        Some(_) => serde_json::from_str(json).map_or(json.into(), Cow::Owned),
-        None => json.into(),
-    }
 }

@@ -11,9 +11,10 @@ use super::input::FREE_WEIGHT;
 use super::names::Database;
 use super::output::Aggregate;
 use super::port::{ITEMS_MAX, Port};
-use super::request::{Request, integer, is_word};
+use super::request::{Request, is_word};
 use super::turns::{KeyHash, Turn};
 use crate::budget::Reservation;
+use crate::core::write::boxes::integer;
 
 /// The memory of a queued command beyond its own weight, including a short reply.
 const COMMAND_WEIGHT: usize = 128;

@@ -39,6 +39,7 @@ pub mod availability;
 mod batch;
 mod capacity;
 pub mod catch_up;
+pub(crate) mod conversion;
 mod error;
 pub mod examination;
 pub mod export;

@@ -40,6 +40,7 @@ use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Part,
     PartRequest, Wait,
 };
+use crate::core::wire::{Level, ServingStatus};
 use crate::core::write::Dependencies;
 
 /// The state of one of a [`SharedClient`]'s callers.
@@ -64,6 +65,8 @@ pub(crate) struct SharedClient {
     router: Router,
     shared: SharedMetadata,
     pause_refusals: Cell<u64>,
+    /// True once the node was seen at level 4, from which it never falls.
+    has_strings: Cell<bool>,
 }
 
 impl SharedClient {
@@ -73,6 +76,7 @@ impl SharedClient {
             router,
             shared,
             pause_refusals: Cell::new(0),
+            has_strings: Cell::new(false),
         }
     }
 
@@ -97,6 +101,29 @@ impl SharedClient {
             retries.pause(error).await?;
         }
         Ok(())
+    }
+
+    /// True if the cluster takes saves and raw strings.
+    pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
+        if !self.has_strings.get() && Box::pin(self.level()).await? >= Level::Strings {
+            self.has_strings.set(true);
+        }
+        Ok(self.has_strings.get())
+    }
+
+    async fn level(&self) -> Result<Level, ServiceError> {
+        let mut retries = Retries::default();
+        loop {
+            let error = match self.handle().node_status().await {
+                // The node may not have heard the level of its cluster yet.
+                Ok(status) if status.serving == ServingStatus::Starting => {
+                    ClientRefusal::Starting.into()
+                }
+                Ok(status) => return Ok(status.level),
+                Err(error) => error,
+            };
+            retries.pause(error).await?;
+        }
     }
 
     /// Returns a pin of the present time, for [`Caller::pin`].

@@ -1,5 +1,6 @@
 //! The level of a cluster, which tells the kinds of writes in use: 1 is PUT and DELETE, 2 adds
-//! PATCH, and 3 adds touches. A cluster is healthy at any level, so it never changes the verdict.
+//! PATCH, 3 touches, and 4 the strings of the Redis port. A cluster is healthy at any level, so it
+//! never changes the verdict.
 
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
@@ -29,7 +30,10 @@ impl ClusterSnapshot {
 pub(crate) fn note(cluster: &ClusterSnapshot) -> Option<Finding> {
     let level = cluster.level();
     let can_rise = |it: &ReplicaSnapshot| {
-        let is_outdated = (it.gauges.version.as_deref()).is_some_and(|it| it.starts_with("0.2."));
+        let version = it.gauges.version.as_deref().unwrap_or_default();
+        let is_outdated = ["0.2.", "0.3.", "0.4."]
+            .iter()
+            .any(|it| version.starts_with(it));
         it.gauges.level == Some(level) && !is_outdated && !it.is_down()
     };
     let release = Level::from_number(level)

@@ -139,6 +139,9 @@ impl Store {
             .value_merges
             .inc_by(stats.merges.saturating_sub(counted));
         metrics.merge_cache_bytes.set(as_gauge(stats.cached_bytes));
+        metrics
+            .cache_conflicts
+            .set(as_gauge(self.versions.conflicting_entries()));
         metrics.open_pages.set(as_gauge(self.served_pages.count()));
         self.report_staged_cells();
         if self.versions.usage().owned_summary().entries() != self.reported_entries {

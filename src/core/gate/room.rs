@@ -86,6 +86,10 @@ impl Room {
             || self.free_bytes.evictable == 0 && self.evictable.contains(key)
     }
 
+    pub(super) fn evictable(&self) -> &KeyPrefixes {
+        &self.evictable
+    }
+
     pub(super) fn can_evict(&self) -> bool {
         self.free_bytes.can_evict
     }

@@ -2,7 +2,7 @@
 //!
 //! A plain PUT gets its ID at once. Every other write depends on its key's state, so the store
 //! checks it first (ADR 8). The check is repeated if the key has changed meanwhile, and that of a
-//! patch also if the node has become another writer or has reached level 3.
+//! patch also if the node has become another writer or has reached another level.
 //!
 //! Invariant: at the moment when the store applies a checked write, a new check would lead to the
 //! same write, apart from what other replicas' patches have added. This holds because all writes
@@ -23,7 +23,7 @@ use crate::core::id::writer::{Member, WriteId};
 use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
-use crate::core::store::{KeyPrefixes, RepairPage, WritePlan, put_weight_max};
+use crate::core::store::{KeyPrefixes, RepairPage, WritePlan, is_cache_entry, put_weight_max};
 use crate::core::wire::Level;
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
@@ -71,8 +71,10 @@ impl<C: ReplyChannel> Writing<C> {
         pending: PendingWrite<C>,
         context: &mut WriteContext<'_, '_, C>,
     ) {
-        // Without room, only a check can tell whether a PUT fits in place of the key's value.
-        if !pending.write.needs_check() && !self.room.is_exhausted(&pending.write.key) {
+        if pending.write.needs_strings() {
+            context.node.replica.adopt_level(Level::Strings);
+        }
+        if !self.needs_check(&pending.write, context.node) {
             return self.commit(pending, &mut WritePlan::default(), context);
         }
         if !takes_turns(&pending.write) {
@@ -97,6 +99,14 @@ impl<C: ReplyChannel> Writing<C> {
         let key = pending.write.key.clone();
         let first = self.turns.join(&key, Box::new(pending));
         self.check_next(first, context);
+    }
+
+    fn needs_check(&self, write: &ClientWrite, node: &NodeState<'_>) -> bool {
+        write.needs_check()
+            // Without room, only a check can tell whether a PUT fits in place of the key's value.
+            || self.room.is_exhausted(&write.key)
+            // A cache entry depends on the version that it replaces.
+            || is_cache_entry(&write.key, self.room.evictable()) && node.replica.level() >= Level::Strings
     }
 
     /// Makes or answers a checked write, or repeats its check if that is outdated.
@@ -257,7 +267,7 @@ impl<C: ReplyChannel> Writing<C> {
         context: &mut WriteContext<'_, '_, C>,
     ) {
         let PendingWrite {
-            write,
+            mut write,
             metadata,
             reply,
         } = pending;
@@ -268,27 +278,33 @@ impl<C: ReplyChannel> Writing<C> {
                 .effects
                 .refuse(reply, ClientRefusal::ClockSkew { ahead_ms });
         }
+        let mut deadline = write.ttl_ms.map(|ttl_ms| {
+            let now = context.node.replica.time_for(&metadata, wall);
+            Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
+        });
+        if let Some(value) = plan.put.take() {
+            write.change = Change::Put(value);
+            deadline = plan.patch.deadline;
+        }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
-        let refusal = match write.change {
-            _ if plan.fits_in_place => None,
-            Change::Touch => self.room.admit_touch(reserved_bytes),
-            _ => self.room.refusal(&write.key, reserved_bytes),
+        let refusal = if plan.fits_in_place {
+            None
+        } else if plan.may_use_reserve {
+            self.room.admit_touch(reserved_bytes)
+        } else {
+            self.room.refusal(&write.key, reserved_bytes)
         };
         if let Some(refusal) = refusal.or_else(|| claim_disk_for_copy(&plan.patch, context.node)) {
             return context.effects.refuse(reply, refusal);
         }
         let replica = &mut *context.node.replica;
         let with_causes = with_causes_of(&plan.patch, &metadata);
-        let deadline = write.ttl_ms.map(|ttl_ms| {
-            let now = replica.time_for(&metadata, wall);
-            Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
-        });
         let patch = write.change.as_patch().cloned();
         let content_for = |id| match (write.change, deadline) {
             (Change::Put(value), None) => Content::Value(value),
             (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
             (Change::Delete, _) => Content::Tombstone,
-            (Change::Patch(_) | Change::Touch, _) => {
+            (Change::Patch(_) | Change::Touch | Change::Save(_), _) => {
                 Content::Patch(plan.patch.changes(patch.as_deref(), id))
             }
         };
@@ -320,12 +336,12 @@ impl<C: ReplyChannel> Writing<C> {
 /// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
 /// does a forced DELETE while the budget for tombstones lasts, so a full store takes revocations.
 fn room_for(write: &ClientWrite, metadata: &Metadata, plan: &WritePlan, node: &NodeState) -> u64 {
-    let entries = metadata.deps.clock.len();
+    let entries = metadata.deps.clock.len() + plan.patch.causes.len();
     let bytes = match &write.change {
         Change::Put(value) => put_weight_max(&write.key, value, entries),
         Change::Delete if node.replica.has_tombstone_room() => 0,
         _ if plan.added_bytes == 0 => 0,
-        _ => plan.added_bytes + (entries + plan.patch.causes.len()) * Write::DEPENDENCY_WEIGHT,
+        _ => plan.added_bytes + entries * Write::DEPENDENCY_WEIGHT,
     };
     bytes as u64
 }
@@ -340,11 +356,13 @@ fn claim_disk_for_copy(plan: &PatchPlan, node: &mut NodeState<'_>) -> Option<Cli
 
 /// Returns `metadata` with the writes and the time that a patch must follow, if it lacks any.
 fn with_causes_of(plan: &PatchPlan, metadata: &Metadata) -> Option<Metadata> {
-    if plan.causes.is_empty() && plan.after <= metadata.timestamp {
+    if plan.causes.is_empty() && plan.after <= metadata.timestamp && plan.base <= metadata.deps.base
+    {
         return None;
     }
     let mut extended = metadata.clone();
-    extended.timestamp = extended.timestamp.max(plan.after);
+    extended.timestamp = extended.timestamp.max(plan.after).max(plan.base);
+    extended.raise_base(plan.base);
     for cause in &plan.causes {
         (Arc::make_mut(&mut extended.deps).clock).raise(cause.writer, cause.timestamp);
     }

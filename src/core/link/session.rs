@@ -180,6 +180,7 @@ impl LinkSession {
                 .announced
                 .as_ref()
                 .is_some_and(|(_, own)| own.zone != self.peer_zone);
+            let compression = compression.map(|it| it.for_version(self.version));
             self.outbox
                 .detach_last(compression.filter(|_| crosses_zones));
         }

@@ -36,5 +36,15 @@ pub(super) fn awaited_causes(
     let counts = move |it: ShardRange| it == range || slot.is_some_and(|slot| it.contains(slot));
     let causes = write.version.deps.clock.iter();
     let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });
-    causes.filter(move |cause| counts(cause.writer.range) && range_state.coverage.awaits(cause))
+    let causes = causes
+        .filter(move |cause| counts(cause.writer.range) && range_state.coverage.awaits(cause));
+    causes.chain(slot.and_then(|_| missing_origin(range_state, write)))
+}
+
+/// Returns the first write of a string's life that `write` continues, if the replica lacks one. It
+/// waits for that even below the watermark, because it would take the life for erased.
+fn missing_origin(range_state: &RangeState, write: &Write) -> Option<WriteId> {
+    let changes = write.version.content.cell_changes()?.iter();
+    let mut origins = changes.filter_map(|it| it.identity().0.string_origin());
+    origins.find(|it| *it != write.id() && !range_state.coverage.clock.covers(it))
 }

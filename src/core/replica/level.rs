@@ -17,8 +17,8 @@ use super::peers::Peers;
 use crate::core::id::writer::Member;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::wire::{Heartbeat, Level};
-use crate::core::write::Write;
 use crate::core::write::cell::CellChange;
+use crate::core::write::{Content, Value, Write};
 
 /// The level in use, and that of the data directory.
 #[derive(Debug)]
@@ -139,18 +139,14 @@ impl Levels {
         if self.level == Level::HIGHEST {
             return;
         }
-        for changes in writes
-            .iter()
-            .filter_map(|it| it.version.content.cell_changes())
-        {
-            let has_lives = (changes.iter().filter_map(CellChange::cell)).any(|it| it.has_life());
-            let needed = if has_lives {
-                Level::Lives
-            } else {
-                Level::Mergeable
-            };
-            self.level = self.level.max(needed);
+        for write in writes {
+            self.adopt(level_of(&write.version.content));
         }
+    }
+
+    /// Takes a level that another node is known to have, if it is higher.
+    pub(super) fn adopt(&mut self, level: Level) {
+        self.level = self.level.max(level);
     }
 
     pub(super) fn mark_persisted(&mut self, level: Level) {
@@ -190,6 +186,22 @@ impl Levels {
     /// True while the node may belong to a new cluster that has not announced the highest level.
     pub(super) fn is_founding(&self) -> bool {
         self.is_founding && self.announced() < Level::HIGHEST
+    }
+}
+
+/// Returns the lowest level that has this kind of write.
+fn level_of(content: &Content) -> Level {
+    let Some(changes) = content.cell_changes() else {
+        let is_raw = content.value().is_some_and(Value::is_raw);
+        return if is_raw { Level::Strings } else { Level::Plain };
+    };
+    let cells = || changes.iter().filter_map(CellChange::cell);
+    if cells().any(|it| it.needs_strings()) {
+        Level::Strings
+    } else if cells().any(|it| it.has_life()) {
+        Level::Lives
+    } else {
+        Level::Mergeable
     }
 }
 

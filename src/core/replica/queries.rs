@@ -86,7 +86,7 @@ impl Replica {
 
     /// Returns the state on which this replica's patches build, or `None` if it owns no shard.
     pub fn patch_context(&self, now: Millis) -> Option<PatchContext> {
-        self.writer.patch_context(self.level() >= Level::Lives, now)
+        self.writer.patch_context(self.level(), now)
     }
 
     /// Returns `(copies, owners)` for a write that this node made. `owners` counts the owners of

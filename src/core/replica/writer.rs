@@ -9,6 +9,7 @@ use crate::core::id::writer::{Generation, Member, Writer};
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::PatchContext;
+use crate::core::wire::Level;
 
 /// An owner counts as silent after this time. It is also the shortest window of a total.
 const WINDOW_MIN_MS: Millis = 1_000;
@@ -91,7 +92,7 @@ impl LocalWriter {
         self.current
     }
 
-    pub(super) fn patch_context(&self, has_lives: bool, now: Millis) -> Option<PatchContext> {
+    pub(super) fn patch_context(&self, level: Level, now: Millis) -> Option<PatchContext> {
         let silence_ms = now.saturating_sub(self.heard_at);
         let window_ms = WINDOW_MIN_MS.max(silence_ms / WINDOWS_PER_SILENCE);
         Some(PatchContext {
@@ -99,7 +100,8 @@ impl LocalWriter {
             totals_ended_upto: self.totals_ended,
             window_ms: (silence_ms > WINDOW_MIN_MS).then_some(window_ms),
             gc_horizon: self.gc_horizon,
-            has_lives,
+            has_lives: level >= Level::Lives,
+            has_strings: level >= Level::Strings,
         })
     }
 }

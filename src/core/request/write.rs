@@ -73,6 +73,9 @@ pub enum Change {
     Patch(Arc<Patch>),
     /// Moves the deadline of the key, if it exists, and leaves its value.
     Touch,
+    /// Stores a Redis string, by the write that the key's owner chooses. Without
+    /// [`WriteOptions::expire`], the key keeps its deadline. Only a node at level 4 may send it.
+    Save(Value),
 }
 
 impl ClientWrite {
@@ -109,6 +112,22 @@ impl ClientWrite {
         write
     }
 
+    /// Returns an unconditional save. Without `expire`, the key keeps its deadline.
+    pub fn save(key: Key, value: Value, expire: Option<Expire>) -> Self {
+        let mut write = Self::new(key, Change::Save(value));
+        write.options.expire = expire;
+        write
+    }
+
+    /// True if the write stems from a node at level 4, and needs that level.
+    pub fn needs_strings(&self) -> bool {
+        match &self.change {
+            Change::Save(_) => true,
+            Change::Put(value) => value.is_raw(),
+            Change::Delete | Change::Patch(_) | Change::Touch => false,
+        }
+    }
+
     /// True if the write depends on the state of its key, so that the store must check it first.
     pub fn needs_check(&self) -> bool {
         self.if_unchanged.is_some() || !matches!(self.change, Change::Put(_))
@@ -136,7 +155,7 @@ impl ClientWrite {
     /// Returns the bytes that the write adds, or `None` if it only removes.
     pub fn added_bytes(&self) -> Option<usize> {
         match &self.change {
-            Change::Put(value) => Some(value.size()),
+            Change::Put(value) | Change::Save(value) => Some(value.size()),
             Change::Delete => None,
             Change::Patch(patch) if patch.only_removes() && self.options.expire.is_none() => None,
             Change::Patch(patch) => Some(patch.bytes()),
@@ -151,13 +170,13 @@ impl Change {
     pub fn as_patch(&self) -> Option<&Arc<Patch>> {
         match self {
             Self::Patch(patch) => Some(patch),
-            Self::Put(_) | Self::Delete | Self::Touch => None,
+            Self::Put(_) | Self::Delete | Self::Touch | Self::Save(_) => None,
         }
     }
 
-    /// True if the change writes cells, and leaves the key's version in place.
+    /// True if the change may write cells, and leave the key's version in place.
     pub fn writes_cells(&self) -> bool {
-        matches!(self, Self::Patch(_) | Self::Touch)
+        matches!(self, Self::Patch(_) | Self::Touch | Self::Save(_))
     }
 
     /// True for the only change whose response has the key's new value.

@@ -2,14 +2,15 @@
 //!
 //! [`KeyCells`] has three kinds of state:
 //!
-//! - The [`Lives`] are the key's version and its leases. They decide when each part expires.
+//! - The [`Lives`] are the key's version, leases and strings. They decide which whole value counts,
+//!   and when each part expires.
 //! - The [`Parts`] are the other cells, and sums over them. The sums make a patch cost only as much
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
 //!
-//! Each kind of value has a type with its rules: `Counter`, `Object` and `Set`. They see the parts
-//! through `LiveParts`, and know nothing of deadlines. [`Planner`] checks a write, and
-//! [`KeyGarbage`] finds what can be collected.
+//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set` and `Strings`. The first
+//! three see the parts through `LiveParts`, and know nothing of deadlines. [`Planner`] checks a
+//! write, and [`KeyGarbage`] finds what can be collected.
 //!
 //! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
 //! followed by [`Parts::follow`] or [`Parts::recount`].
@@ -22,9 +23,11 @@ mod form;
 mod garbage;
 mod groups;
 mod json_text;
+mod leases;
 mod list;
 mod live;
 mod lives;
+mod lone_string;
 mod object;
 mod packed;
 mod parts;
@@ -32,8 +35,10 @@ mod plan;
 mod query;
 mod read;
 mod repair;
+mod save;
 mod set;
 mod stored;
+mod strings;
 
 use std::sync::Arc;
 
@@ -42,20 +47,21 @@ pub use self::form::PatchedForm;
 pub(super) use self::garbage::Garbage;
 use self::garbage::KeyGarbage;
 use self::lives::Lives;
+pub(super) use self::lone_string::LoneString;
 pub(super) use self::packed::PackedCells;
 use self::parts::Parts;
 pub(super) use self::plan::Planner;
 pub use self::query::{PatchContext, PatchQuery};
 pub use self::read::Detail;
 pub(super) use self::repair::{CellQuery, ListedCells};
-use self::stored::NameRef;
+pub(super) use self::save::{Save, SaveKind};
 use super::schedule::{ByCleanup, Cleanup};
 use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{Cell, CellChange, CellName};
+use crate::core::write::cell::{Cell, CellChange, CellName, NameRef, hash_with_id};
 use crate::core::write::{Content, Dependencies, Value, Version, Write};
 
 /// The most cells in one of the writes that recreate a key.
@@ -65,7 +71,7 @@ const CELLS_PER_WRITE_MAX: usize = 1_000;
 #[derive(Debug, Clone, Default)]
 pub(super) struct KeyCells {
     lives: Lives,
-    /// `None` while the key has no cell other than leases.
+    /// `None` while the key has no cell other than leases and strings.
     parts: Option<Arc<Parts>>,
     /// These outlast overwritten cells, because a total has the causes of all its increments.
     deps: Causes,
@@ -113,19 +119,24 @@ impl KeyCells {
             Some(old) => old < cell.id,
             None => !matches!(change, CellChange::Continue(_)),
         };
-        is_later && !self.lives.erases(cell.first_id())
+        is_later && self.lives.admits(cell)
     }
 
     /// Stores a cell in place of any with its name. Returns the time from which readers can tell.
     pub(super) fn insert(&mut self, cell: Arc<Cell>) -> Timestamp {
-        let CellName::Lease(life) = cell.name else {
+        if cell.name.is_part() {
             let lives = &self.lives;
             let parts = self.parts.get_or_insert_with(|| Parts::over(lives).into());
             Arc::make_mut(parts).insert(cell.into(), lives);
             return Timestamp::ZERO;
-        };
+        }
         let before = self.lives.term();
-        self.lives.set_lease(life, &cell);
+        let value_id = self.lives.value_id();
+        self.lives.insert(cell);
+        if value_id != self.lives.value_id() {
+            self.recount();
+            return Timestamp::ZERO;
+        }
         let after = self.lives.term();
         let mut visible_from = Timestamp::MAX;
         if before != after {
@@ -139,9 +150,9 @@ impl KeyCells {
 
     /// Removes a cell without leaving a tombstone.
     pub(super) fn remove(&mut self, name: &CellName) {
-        if let CellName::Lease(life) = name {
-            let is_used = self.garbage().uses(*life);
-            self.lives.remove_lease(*life);
+        if !name.is_part() {
+            let is_used = !matches!(name, CellName::Lease(life) if !self.garbage().uses(*life));
+            self.lives.remove(name);
             if is_used {
                 self.recount();
             }
@@ -199,21 +210,18 @@ impl KeyCells {
 impl KeyCells {
     /// Returns the number of cells, including leases.
     pub(super) fn len(&self) -> usize {
-        self.lives.leases().len() + self.parts.as_ref().map_or(0, |it| it.cells().len())
+        self.lives.cell_count() + self.parts.as_ref().map_or(0, |it| it.cells().len())
     }
 
     /// Returns the names and IDs of all cells.
     pub(super) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
-        let leases = self.lives.leases().iter().map(lives::Lease::header);
-        leases.chain(self.stored_cells().map(stored::StoredCell::header))
+        self.lives
+            .headers()
+            .chain(self.stored_cells().map(stored::StoredCell::header))
     }
 
     pub(super) fn version_id(&self) -> Option<WriteId> {
         self.lives.version_id()
-    }
-
-    fn lease_cells(&self) -> impl Iterator<Item = Arc<Cell>> {
-        self.lives.leases().iter().map(lives::Lease::to_cell)
     }
 
     fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {
@@ -221,10 +229,8 @@ impl KeyCells {
     }
 
     pub(super) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
-        match name {
-            CellName::Lease(life) => Some(self.lives.lease(*life)?.to_cell()),
-            _ => Some(self.parts.as_ref()?.cells().get(name.into())?.to_cell()),
-        }
+        let part = || Some(self.parts.as_ref()?.cells().get(name.into())?.to_cell());
+        self.lives.get(name).or_else(part)
     }
 
     fn id_of(&self, name: &CellName) -> Option<WriteId> {
@@ -232,19 +238,17 @@ impl KeyCells {
         self.lives.id_of(name).or_else(part)
     }
 
-    /// Returns the largest write ID of any lease, and of any patch that was applied.
+    /// Returns the largest write ID of any lease or string, and of any patch that was applied.
     pub(super) fn newest(&self) -> Option<WriteId> {
-        let leases = self.lives.leases().iter().map(|lease| lease.id);
-        leases
+        self.lives
+            .ids()
             .max()
             .max(self.parts.as_ref().and_then(|it| it.newest))
     }
 
-    /// Returns the version's value and deadline under its lease, unless the key has no version or
-    /// the tombstone of a DELETE. The value is `None` once it is removed.
-    pub(super) fn leased_version(&self) -> Option<(Option<&Value>, Timestamp)> {
-        let deadline = self.lives.term().deadline;
-        (deadline > Timestamp::ZERO).then(|| (self.lives.value(), deadline))
+    /// See [`Lives::record_content`].
+    pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
+        self.lives.record_content()
     }
 
     /// Returns the content of the version as its PUT has written it, if a lease may override that.
@@ -286,7 +290,7 @@ impl KeyCells {
     pub(super) fn longest_ttl_ms(&self, upto: Timestamp) -> u64 {
         let version = self
             .lives
-            .version_life()
+            .leading_life()
             .zip(Some(self.lives.term().live_until()));
         let groups = self.groups().iter().filter(|it| !it.key.follows_version);
         let ends = groups
@@ -310,10 +314,23 @@ impl KeyCells {
     /// Sums the hashes of the cells and of the hidden names whose end satisfies `condition`. Leases
     /// have no hash, so a touch changes no fingerprint.
     pub(super) fn hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
+        let leader = self
+            .lives
+            .leader()
+            .filter(|it| !it.is_removed && condition(it.deadline));
+        let string = leader.map_or(0, |it| hash_with_id(&[], it.cell.id));
+        string.wrapping_add(self.parts_hash_where(condition))
+    }
+
+    /// Like [`KeyCells::hash_where`], without the string.
+    fn parts_hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
         let Some(parts) = &self.parts else {
             return 0;
         };
-        let groups = parts.groups().iter();
+        // No reader sees the parts that follow a string, and another replica may have collected them.
+        let is_hidden =
+            |it: &groups::Group| it.key.follows_version && self.lives.leader().is_some();
+        let groups = parts.groups().iter().filter(|it| !is_hidden(it));
         let groups = groups.map(|group| (group.live_until(), group.sums.hash));
         let all = groups.chain([(self.lives.term().live_until(), parts.hidden().hash)]);
         let selected = all.filter(|(end, _)| *end > Timestamp::ZERO && condition(*end));
@@ -330,7 +347,7 @@ impl KeyCells {
         let bytes = self.structure_weight()
             + own_key.map_or(0, |key| weights::text(key.as_bytes().len()))
             + self.deps.weight()
-            + self.lives.weight();
+            + self.lives.value_weight();
         let has_value = self.live_until() > Timestamp::ZERO;
         let mut tombstones = self.garbage().tombstone_summary();
         if !has_value {
@@ -340,7 +357,7 @@ impl KeyCells {
             tombstones.tombstone_bytes = parts.packed_share(tombstones.tombstone_bytes);
         }
         StoreSummary {
-            keys: u64::from(has_value && self.lives.value().is_none()),
+            keys: u64::from(has_value && self.record_content().is_none_or(|it| it.0.is_none())),
             cells: self.len() as u64,
             bytes: bytes as u64,
             hash: self.hash_where(|end| end == Timestamp::MAX),
@@ -351,19 +368,26 @@ impl KeyCells {
 
     /// True if the key is packed at rest. One that has only been touched would not shrink.
     pub(super) fn is_small(&self) -> bool {
-        self.parts.as_ref().is_some_and(|parts| parts.is_small())
+        match &self.parts {
+            Some(parts) => parts.is_small(),
+            None => self.lives.lone_string().is_some(),
+        }
     }
 
     /// Returns the memory of the parts and of the fixed structures, in the form at rest.
     fn structure_weight(&self) -> usize {
-        match &self.parts {
+        if let Some(weight) = LoneString::weight_for(self) {
+            return weight;
+        }
+        let own = match &self.parts {
             Some(parts) if parts.is_small() => {
                 let lives = usize::from(!self.lives.is_empty()) * weights::PACKED_LIVES;
                 weights::PACKED_KEY + lives + parts.packed_weight()
             }
             Some(parts) => weights::KEY_CELLS + parts.weight(),
             None => weights::KEY_CELLS,
-        }
+        };
+        own + self.lives.structure_weight()
     }
 
     /// Returns the dependencies of the patches and touches, apart from those that every owner has.
@@ -393,7 +417,7 @@ impl KeyCells {
     /// memory in a write than in the store.
     pub(super) fn to_writes(&self, key: &Key) -> impl Iterator<Item = Write> {
         let parts = self.stored_cells().map(stored::StoredCell::to_cell);
-        let mut changes = self.lease_cells().chain(parts).map(CellChange::Set);
+        let mut changes = self.lives.cells().chain(parts).map(CellChange::Set);
         std::iter::from_fn(move || {
             self.write_of(key, changes.by_ref().take(CELLS_PER_WRITE_MAX).collect())
         })

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use super::cells::{Detail, PatchContext, PatchQuery, Planner};
+use super::cells::{Detail, PatchContext, PatchQuery, Planner, Save, SaveKind};
+use super::conflicts::is_cache_entry;
 use super::contents::Contents;
 use super::keyspace::Keyspace;
+use super::table::Row;
 use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -27,6 +29,10 @@ pub struct WritePlan {
     pub added_bytes: usize,
     /// True if the key does not grow, apart from its dependencies. A full store takes such a write.
     pub fits_in_place: bool,
+    /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
+    pub may_use_reserve: bool,
+    /// The value of a save that becomes a PUT, with the deadline of `patch`.
+    pub put: Option<Value>,
 }
 
 /// Answers a GET at the time `now`.
@@ -63,51 +69,99 @@ pub(super) fn check_write(
     }
     let options = write.options;
     let exists = || contents.has_value(key, now);
+    let patch = write.change.as_patch().map(Arc::as_ref);
+    let query = PatchQuery {
+        patch,
+        ttl_ms: write.ttl_ms,
+        options,
+        now,
+        context,
+    };
     match &write.change {
-        Change::Put(value) => Ok(plan_put(contents, key, value)),
+        Change::Put(value) => Ok(plan_put(contents, key, value, context)),
+        Change::Save(_) if options.if_exists && !exists() => {
+            Err(failure(KeyOutcome::Absent, Detail::Outline))
+        }
+        Change::Save(value) => Ok(plan_save(contents, key, value, query)),
         Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
         Change::Delete if exists() => Ok(WritePlan::default()),
         Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
         Change::Patch(_) | Change::Touch => {
-            let patch = write.change.as_patch().map(Arc::as_ref);
             let cells = contents.cells_or_none(key);
             let is_absent = cells.live_until() <= now;
             if is_absent && (options.if_exists || patch.is_none()) {
                 return Err(failure(KeyOutcome::Absent, Detail::Outline));
             }
-            let query = PatchQuery {
-                patch,
-                ttl_ms: write.ttl_ms,
-                options,
-                now,
-                context,
-            };
             let rejection = |error| failure(KeyOutcome::Rejected(error), Detail::Outline);
             contents
                 .meter
                 .count_keys(patch.map_or(1, Patch::cell_count));
-            let planner = Planner::new(&cells, query);
-            let (plan, added_bytes) = planner.plan().map_err(rejection)?;
+            let planner = Planner::new(key, &cells, query);
+            let planned = planner.plan().map_err(rejection)?;
             let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
-            Ok(WritePlan {
-                fits_in_place: planner.fits_in_place(&plan),
-                patch: plan,
-                added_bytes,
-                outcome: Some(KeyOutcome::Patched { is_created }),
-            })
+            Ok(plan_cells(&planner, planned, is_created))
         }
     }
 }
 
-fn plan_put(contents: &Contents, key: &Key, value: &Value) -> WritePlan {
-    let record = contents
-        .version(key)
-        .map_or(0, |old| weights::record(key, old.content.value()));
+fn plan_cells(planner: &Planner, planned: (PatchPlan, usize), is_created: bool) -> WritePlan {
+    let (patch, added_bytes) = planned;
+    WritePlan {
+        fits_in_place: planner.fits_in_place(&patch),
+        may_use_reserve: planner.keeps_size(&patch),
+        patch,
+        added_bytes,
+        outcome: Some(KeyOutcome::Patched { is_created }),
+        put: None,
+    }
+}
+
+fn plan_save(contents: &Contents, key: &Key, value: &Value, query: PatchQuery) -> WritePlan {
+    let cells = contents.cells_or_none(key);
+    let planner = Planner::new(key, &cells, query);
+    let deadline = planner.deadline();
+    let value = value.with_box(deadline.is_some());
+    // In a cache, a SET of the old bytes must not lose against a concurrent change.
+    let kind = if contents.ledger.evictable.contains(key) {
+        SaveKind::Put
+    } else {
+        Save::over(&cells, query.now).kind(&value, deadline)
+    };
+    match kind {
+        SaveKind::Touch => plan_cells(&planner, planner.plan_touch(), false),
+        SaveKind::Cell => plan_cells(
+            &planner,
+            planner.plan_string(value),
+            cells.live_until() <= query.now,
+        ),
+        SaveKind::Put => {
+            let mut plan = plan_put(contents, key, &value, query.context);
+            plan.patch.deadline = deadline;
+            plan.put = Some(value);
+            plan
+        }
+    }
+}
+
+fn plan_put(contents: &Contents, key: &Key, value: &Value, context: PatchContext) -> WritePlan {
+    let old = contents.row(key);
+    let mut patch = PatchPlan::default();
+    // The other owners can then tell whether the entry was written concurrently with theirs.
+    if context.has_strings && is_cache_entry(key, &contents.ledger.evictable) {
+        match old.map(Row::id) {
+            Some(id) if id.writer == context.writer => {}
+            Some(id) if id.timestamp > context.gc_horizon => patch.causes.push(id),
+            _ => patch.base = context.gc_horizon,
+        }
+    }
+    contents.meter.count_keys(1);
+    let record = old.map_or(0, |old| weights::record(key, old.value()));
     let cells = contents
         .patched(key)
         .map_or(0, |it| it.summary(Timestamp::ZERO).bytes);
     WritePlan {
         fits_in_place: weights::record(key, Some(value)) as u64 <= record as u64 + cells,
+        patch,
         ..WritePlan::default()
     }
 }

@@ -82,6 +82,10 @@ impl Contents {
         let Some(patched) = self.patched(key) else {
             return self.version(key);
         };
+        if let Some(state) = patched.as_lone_string().and_then(|it| it.read(key, now)) {
+            self.meter.count_keys(1);
+            return Some(self.after_collections(state));
+        }
         let cells = self.cells_of(patched);
         Some(self.merged(key, &cells, cells.newest()?, now, detail))
     }
@@ -125,8 +129,13 @@ impl Contents {
         detail: Detail,
     ) -> Version {
         let merge = |fingerprint| self.merged_value(key, cells, fingerprint, now);
-        let mut state = cells.read(key, self.version(key).as_ref(), id, now, detail, merge);
-        // A part may be absent by a removal whose tombstone is gone.
+        let version = cells.version_id().and_then(|_| self.version(key));
+        self.meter.count_keys(version.is_none().into());
+        self.after_collections(cells.read(key, version.as_ref(), id, now, detail, merge))
+    }
+
+    /// Makes a key's state depend on the removals whose tombstones are gone.
+    fn after_collections(&self, mut state: Version) -> Version {
         let deps = Arc::make_mut(&mut state.deps);
         deps.base = deps.base.max(self.recent_deletes.collected_upto());
         state
@@ -237,8 +246,12 @@ impl Contents {
     }
 
     pub(super) fn version_id(&self, key: &Key) -> Option<WriteId> {
+        self.row(key).map(Row::id)
+    }
+
+    pub(super) fn row(&self, key: &Key) -> Option<Row<'_>> {
         let hash = KeyHash::of(key);
-        self.slot(hash.slot()).versions.find(hash, key).map(Row::id)
+        self.table(hash).find(hash, key)
     }
 
     /// Returns the slot with the earliest `cleanup`, if that may be due at or before `upto`.

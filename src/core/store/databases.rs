@@ -20,6 +20,11 @@ pub struct DatabaseSize {
     pub expiring: u64,
 }
 
+/// True for a key under [`REDIS_KEY_ROOT`].
+pub(super) fn is_redis_key(key: &Key) -> bool {
+    key.as_bytes().starts_with(REDIS_KEY_ROOT.as_bytes())
+}
+
 /// The sizes of all databases, by their numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseSizes(pub Box<[DatabaseSize; DATABASES as usize]>);

@@ -38,6 +38,7 @@ pub(crate) enum Job {
     Collect,
     Prune,
     Evict,
+    EvictConflicts,
     MoveDigestCutoff,
     CountKeys,
     UpdateFeeds,
@@ -53,6 +54,7 @@ impl Job {
             Self::Collect => "the collection of tombstones",
             Self::Prune => "the pruning of dependencies",
             Self::Evict => "the choice of keys to evict",
+            Self::EvictConflicts => "the eviction of conflicting cache entries",
             Self::MoveDigestCutoff => "the digest",
             Self::CountKeys => "a count of keys",
             Self::UpdateFeeds => "the update of watches",
@@ -91,6 +93,9 @@ pub struct GarbageBounds {
     pub repair_numbers: Vec<u64>,
     /// The other owners, whose evictions must spare the keys that are read here.
     pub co_owners: Arc<BTreeSet<Address>>,
+    /// The longest round trip to those owners. Closer SETs of a cache entry are no conflict. `None`
+    /// below level 4, where a SET does not tell which version it replaces.
+    pub race_ms: Option<Millis>,
     /// `None` unless a pending shard map has fewer shards.
     pub cache_share: Option<CacheShare>,
 }
@@ -161,6 +166,7 @@ impl Jobs {
         self.footprint.tick();
         store.keyspace.set_owned_slots(&bounds.owned_slots);
         store.keyspace.pack_busy_keys(0);
+        store.conflicts.race_ms = bounds.race_ms;
         store.is_collection_held_back = bounds.is_held_back;
         if let Some(rule) = bounds.presumed_expiry {
             self.presumed_pass.tick(store.contents(), rule);
@@ -233,6 +239,9 @@ impl Jobs {
     pub(crate) fn review_eviction(&mut self, store: &Store, trigger: EvictionTrigger) {
         let limits = self.eviction_limits(store);
         self.eviction.spare_bytes = self.limits.bytes - self.shared_limits().bytes;
+        if store.conflicting_entries() > 0 && !self.awaits_evictions {
+            self.add(Job::EvictConflicts);
+        }
         if self.eviction.review(store, trigger, limits) && !self.awaits_evictions {
             self.add(Job::Evict);
         }
@@ -331,7 +340,17 @@ impl Jobs {
                 let bounds = self.garbage.as_ref()?;
                 store.prune_dependencies(bounds.gc_horizon, &bounds.stable_watermark);
             }
-            Job::Evict => return self.evict(store),
+            // The earlier victims are still on their way.
+            Job::Evict | Job::EvictConflicts if self.awaits_evictions => {}
+            Job::Evict => {
+                let victims = self
+                    .eviction
+                    .choose_victims(store, self.eviction_limits(store));
+                return self.evict(victims);
+            }
+            Job::EvictConflicts => {
+                return self.evict(store.conflicts.victims(store.keyspace.contents()));
+            }
             Job::MoveDigestCutoff => _ = store.keyspace.move_digest_cutoff(self.digest_cutoff),
             Job::CountKeys => return Some(JobEffect::CountKeys),
             Job::UpdateFeeds => return Some(JobEffect::UpdateFeeds),
@@ -350,14 +369,7 @@ impl Jobs {
         Some(JobEffect::ReportCollection(collection, retention))
     }
 
-    /// Chooses the next victims, unless the earlier ones are still on their way.
-    fn evict(&mut self, store: &Store) -> Option<JobEffect> {
-        if self.awaits_evictions {
-            return None;
-        }
-        let keys = self
-            .eviction
-            .choose_victims(store, self.eviction_limits(store));
+    fn evict(&mut self, keys: Vec<Key>) -> Option<JobEffect> {
         self.awaits_evictions = !keys.is_empty();
         self.awaits_evictions.then_some(JobEffect::Evict(keys))
     }

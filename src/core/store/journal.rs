@@ -22,7 +22,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::writer::Writer;
 use crate::core::sharding::placement::slot_of;
-use crate::core::write::cell::Cell;
+use crate::core::write::cell::{Cell, CellName};
 use crate::core::write::{Dependencies, Version, Write};
 
 /// Beyond this weight the oldest writes go, and a read from before them gets current versions.
@@ -203,7 +203,7 @@ impl Resume {
 
 /// Undoes `patches`, which are all writes to one key since a position, and repeats the covered
 /// ones. The result depends only on those, of which `newest` is the last: the reader has
-/// observed the rest. Returns `None` if one of the writes is a version.
+/// observed the rest. Returns `None` if one of the writes is a version, or its first rewrite.
 fn replay_patches(
     contents: &Contents,
     newest: &Write,
@@ -218,6 +218,8 @@ fn replay_patches(
         for (change, replaced) in changes.zip(patch.replaced.iter().flatten()) {
             match replaced {
                 Some(cell) => drop(cells.insert(cell.clone())),
+                // The rewrite has freed the version's value.
+                None if matches!(change.identity().0, CellName::Rewrite(_)) => return None,
                 None => cells.remove(change.identity().0),
             }
         }

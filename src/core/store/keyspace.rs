@@ -17,8 +17,9 @@
 //! | the release of a slot  | yes        |             |              |          |
 //!
 //! Invariant: the record of a key with cells has the value and the deadline that the version has
-//! under its lease. Counts, digests and lists therefore treat it like any other record. The cells
-//! keep the version's own deadline, for repairs and the log.
+//! under its lease and its rewrite. It is expired while a string of another life leads. Counts,
+//! digests and lists therefore treat it like any other record. The cells keep the version's own
+//! content, for repairs and the log.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -153,9 +154,15 @@ impl Keyspace {
     /// Removes `garbage` from a key, and records it as collected. Returns the number of its
     /// versions and cells.
     pub(super) fn collect(&mut self, key: Key, garbage: &Garbage, due_at: Timestamp) -> usize {
-        let cells = self.contents.patched(&key);
-        let cells = cells.map_or_else(Vec::new, |it| it.cells().garbage().cells_of(garbage));
-        self.discard(key, &cells, *garbage == Garbage::Version, due_at)
+        let cells = self.contents.patched(&key).map(PatchedKey::cells);
+        let (cells, includes_version) =
+            cells.map_or((Vec::new(), *garbage == Garbage::Value), |it| {
+                (
+                    it.garbage().cells_of(garbage),
+                    it.garbage().includes_version(garbage),
+                )
+            });
+        self.discard(key, &cells, includes_version, due_at)
     }
 
     fn discard(
@@ -382,11 +389,14 @@ impl Keyspace {
         self.contents.ledger.schedule(slot, *patched.due());
         let outdated = patched
             .cells()
-            .leased_version()
+            .record_content()
             .and_then(|(value, deadline)| {
                 let row = data.versions.find(hash, key)?;
-                let is_current = row.value().is_some() == value.is_some()
-                    && row.deadline().unwrap_or(Timestamp::MAX) == deadline;
+                let has_value = match (row.value(), value) {
+                    (Some(old), Some(new)) => old.is_shared_with(new),
+                    (old, new) => old.is_none() && new.is_none(),
+                };
+                let is_current = has_value && row.deadline().unwrap_or(Timestamp::MAX) == deadline;
                 (!is_current).then(|| (row.position, value.cloned(), deadline))
             });
         if let Some((position, value, deadline)) = outdated {
@@ -428,7 +438,7 @@ impl Keyspace {
         {
             let data = &mut self.contents.slots[usize::from(slot)];
             if let Ok(index) = data.cells.search(&key) {
-                Arc::make_mut(data).cells.entries_mut()[index].pack();
+                Arc::make_mut(data).cells.entries_mut()[index].pack(&mut self.contents.shared);
             }
         }
     }
@@ -534,14 +544,14 @@ impl Keyspace {
             self.contents
                 .meter
                 .count_keys(data.versions.len() + data.cells.len());
-            // Copying is far quicker than parsing.
-            self.contents
-                .meter
-                .count_bytes(data.versions.reallocate() / 8);
-            data.cells
+            let strings = data
+                .cells
                 .entries_mut()
                 .iter_mut()
-                .for_each(PatchedKey::reallocate);
+                .map(PatchedKey::reallocate);
+            let copied = data.versions.reallocate() + strings.sum::<usize>();
+            // Copying is far quicker than parsing.
+            self.contents.meter.count_bytes(copied / 8);
         }
     }
 

@@ -260,7 +260,7 @@ fn read_cells(contents: &Contents, slot: Slot, peer: CellQuery, key_bytes_max: u
     let keys = contents.slot(slot).cells.iter();
     for (key, patched) in keys.filter(|it| it.1.newest() > peer.complete_upto) {
         let cells = patched.cells();
-        let mut changes = cells.leases_for(peer);
+        let mut changes = cells.lives_for(peer);
         let range = cells.range_for(peer, None, key_bytes_max);
         read.examined += range.examined.max(1);
         if range.upto.is_some() {
@@ -353,7 +353,7 @@ fn remove_unlisted(keyspace: &mut Keyspace, slot: Slot, peer: &RangeState, listi
         if !listing.staged_keys.contains(key) {
             names = cells.unlisted_parts(&listed, None, None);
         }
-        names.extend(cells.unlisted_leases(&listed));
+        names.extend(cells.unlisted_lives(&listed));
         if !names.is_empty() {
             deleted.push((key.clone(), Some(names)));
         }

@@ -157,7 +157,7 @@ impl PartEntry {
 
     /// Returns the size of the value in bytes.
     pub fn value_bytes(&self) -> usize {
-        self.value.as_ref().map_or(0, Value::size)
+        self.value.as_ref().map_or(0, Value::expanded_size)
     }
 }
 
@@ -217,7 +217,7 @@ impl PartReader<'_> {
                 let mut bytes = 0;
                 for key in keys.iter() {
                     if let Some(version) = contents.read_value(key, self.now) {
-                        bytes += version.value_at(self.now).map_or(0, Value::size);
+                        bytes += version.value_at(self.now).map_or(0, Value::expanded_size);
                         if bytes > *bytes_max {
                             return Err(ReadError::TooLarge(*bytes_max));
                         }

@@ -7,9 +7,10 @@
 
 use std::borrow::Cow;
 
-use super::cells::{KeyCells, PackedCells};
+use super::cells::{KeyCells, LoneString, PackedCells};
 use super::schedule::ByCleanup;
 use super::summary::StoreSummary;
+use super::table::SharedParts;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -20,6 +21,7 @@ enum Form {
     /// The form of a key that is large or busy, or has only been touched.
     Working(Box<KeyCells>),
     Packed(Box<PackedCells>),
+    String(LoneString),
 }
 
 #[derive(Debug, Clone)]
@@ -53,25 +55,31 @@ impl PatchedKey {
     }
 
     pub(super) fn unpack(&mut self) {
-        if let Form::Packed(packed) = &self.form {
-            self.form = Form::Working(Box::new(packed.unpack()));
+        if let Cow::Owned(cells) = self.cells() {
+            self.form = Form::Working(Box::new(cells));
         }
     }
 
     /// Packs the key if it is small. That changes neither its summary nor the result of any read.
-    pub(super) fn pack(&mut self) {
-        if let Form::Working(cells) = &self.form
-            && let Some(packed) = PackedCells::of(cells)
-        {
+    pub(super) fn pack(&mut self, shared: &mut SharedParts) {
+        let Form::Working(cells) = &self.form else {
+            return;
+        };
+        if let Some(string) = LoneString::of(cells, |writer| shared.writer(writer)) {
+            self.form = Form::String(string);
+        } else if let Some(packed) = PackedCells::of(cells) {
             self.form = Form::Packed(Box::new(packed));
         }
     }
 
-    /// Moves a packed key to new allocations.
-    pub(super) fn reallocate(&mut self) {
-        if let Form::Packed(packed) = &self.form {
-            self.form = Form::Packed(packed.clone());
+    /// Moves a packed key to new allocations, and returns the bytes of a copied string.
+    pub(super) fn reallocate(&mut self) -> usize {
+        match &mut self.form {
+            Form::Working(_) => {}
+            Form::Packed(packed) => self.form = Form::Packed(packed.clone()),
+            Form::String(string) => return string.reallocate(),
         }
+        0
     }
 
     /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the part of the
@@ -80,6 +88,7 @@ impl PatchedKey {
         let bytes = match &mut self.form {
             Form::Working(cells) => cells.prune(gc_horizon, stable),
             Form::Packed(packed) => packed.prune(gc_horizon, stable),
+            Form::String(string) => string.prune(gc_horizon, stable),
         } as u64;
         let is_dead = self.live_until() == Timestamp::ZERO;
         StoreSummary {
@@ -97,6 +106,7 @@ impl PatchedKey {
         match &self.form {
             Form::Working(cells) => Cow::Borrowed(cells),
             Form::Packed(packed) => Cow::Owned(packed.unpack()),
+            Form::String(string) => Cow::Owned(string.unpack()),
         }
     }
 
@@ -105,6 +115,15 @@ impl PatchedKey {
         match &self.form {
             Form::Working(_) => 0,
             Form::Packed(packed) => packed.len(),
+            Form::String(string) => string.len(),
+        }
+    }
+
+    /// Returns the string of a key that is at rest, and has nothing else.
+    pub(super) fn as_lone_string(&self) -> Option<&LoneString> {
+        match &self.form {
+            Form::String(string) => Some(string),
+            Form::Working(_) | Form::Packed(_) => None,
         }
     }
 
@@ -127,6 +146,7 @@ impl PatchedKey {
         match &self.form {
             Form::Working(cells) => cells.len(),
             Form::Packed(packed) => packed.len(),
+            Form::String(string) => string.len(),
         }
     }
 
@@ -135,6 +155,7 @@ impl PatchedKey {
         match &self.form {
             Form::Working(cells) => cells.newest().map(|id| id.timestamp),
             Form::Packed(packed) => Some(packed.newest()),
+            Form::String(string) => Some(string.newest()),
         }
     }
 
@@ -143,6 +164,7 @@ impl PatchedKey {
         match &self.form {
             Form::Working(cells) => cells.live_until(),
             Form::Packed(packed) => packed.live_until,
+            Form::String(string) => string.live_until(),
         }
     }
 
@@ -151,6 +173,7 @@ impl PatchedKey {
         match &self.form {
             Form::Working(cells) => cells.unleased_content(),
             Form::Packed(packed) => packed.unleased_content(),
+            Form::String(string) => string.unleased_content(),
         }
     }
 
@@ -159,6 +182,7 @@ impl PatchedKey {
         match &self.form {
             Form::Working(cells) => cells.has_unpruned(),
             Form::Packed(packed) => packed.has_unpruned(),
+            Form::String(string) => string.has_unpruned(),
         }
     }
 

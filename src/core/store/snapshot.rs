@@ -124,6 +124,7 @@ fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp, ids
     });
     // Writing to a string cannot fail.
     let _ = write!(lines, r#"{{"key":{key},"value":"#);
+    let value = value.to_json();
     lines.reserve(value.size() + expires.len() + 2);
     // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
     for (index, part) in value.json().split(['\n', '\r']).enumerate() {

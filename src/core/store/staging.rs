@@ -132,7 +132,7 @@ impl StagedKey {
     fn is_settled(&self, change: &CellChange) -> bool {
         self.full
             && change.cell().is_some_and(|cell| {
-                !matches!(cell.name, CellName::Lease(_))
+                cell.name.is_part()
                     && self.has_passed(&cell.name)
                     && self.peer.coverage.clock.covers(&cell.id)
             })

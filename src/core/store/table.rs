@@ -74,7 +74,7 @@ struct Origin {
 #[derive(Debug, Default)]
 pub(super) struct SharedParts {
     origins: BTreeSet<Arc<Origin>>,
-    /// The writers that [`StoredDeps`] name.
+    /// The writers that [`StoredDeps`] and packed strings name.
     writers: BTreeSet<Arc<Writer>>,
     no_deps: Arc<Dependencies>,
     /// Stands for all dependencies that were pruned. It has a `base` and an empty clock.
@@ -91,6 +91,10 @@ impl SharedParts {
         if base > self.base() {
             Arc::make_mut(&mut self.pruned_deps).base = base;
         }
+    }
+
+    pub(super) fn writer(&mut self, writer: Writer) -> Arc<Writer> {
+        share(&mut self.writers, writer)
     }
 
     pub(super) fn drop_unused(&mut self) {
@@ -363,7 +367,7 @@ impl VersionTable {
                 hash: hash.short(),
                 position,
                 timestamp,
-                deps: StoredDeps::new(deps, |writer| share(&mut shared.writers, writer)),
+                deps: StoredDeps::new(deps, |writer| shared.writer(writer)),
             };
             (self.unpruned).insert_unique(hash.within_slot(), unpruned, |it| widen(it.hash));
         }

@@ -222,7 +222,7 @@ fn oldest_garbage(
         let rule = rule.for_key(row.key(), contents);
         data.is_plain(row.key()) && !rule.keeps(Some(row.id().timestamp))
     });
-    let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Version))).collect();
+    let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Value))).collect();
     for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
         let rule = rule.for_key(key, contents);
         let cells = contents.cells_of(patched);

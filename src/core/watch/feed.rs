@@ -288,7 +288,7 @@ impl BatchBuilder<'_> {
         let shown = value.filter(|_| self.values);
         self.cost += CHANGE_COST
             + key.as_str().len()
-            + shown.map_or(0, Value::size)
+            + shown.map_or(0, Value::expanded_size)
             + DEPENDENCY_COST * metadata.deps.clock.len();
         self.batch.changes.push(KeyChange {
             key: key.clone(),

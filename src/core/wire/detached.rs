@@ -2,7 +2,7 @@
 //!
 //! A checksum shows that a text is the one which its first node has validated, so the receiver does
 //! not parse it again. Between zones the text is compressed. Each value is compressed alone, so its
-//! size reveals nothing about another one.
+//! size reveals nothing about another one. A raw string was compressed where it entered, if at all.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,10 +11,12 @@ use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::STRINGS_VERSION;
 use super::{WireError, WriteBatch};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::write::cell::{CellChange, CellContent};
+use crate::core::write::compression;
 use crate::core::write::{Content, Value, Write};
 
 /// A smaller value stays in its write.
@@ -31,7 +33,8 @@ pub struct DetachedValue<B> {
     pub index: usize,
     /// The XXH3 hash of the text.
     pub checksum: u64,
-    /// The length of the text if `bytes` are in DEFLATE format (RFC 1951), and otherwise `None`.
+    /// The length of the text if `bytes` are compressed, and otherwise `None`. They are in DEFLATE
+    /// format (RFC 1951), or from protocol 11 on a Zstandard frame, which its first bytes tell.
     pub inflated_length: Option<usize>,
     /// The text or its compressed form.
     pub bytes: B,
@@ -59,12 +62,25 @@ pub struct DetachedBatch {
 
 /// The compressed form of one write. The first link that needs it makes it for all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SharedCompression(Arc<OnceLock<DetachedWrite>>);
+pub struct SharedCompression {
+    /// By DEFLATE, and by Zstandard.
+    forms: Arc<[OnceLock<DetachedWrite>; 2]>,
+    has_zstd: bool,
+}
 
 impl SharedCompression {
     /// Returns `None` if `write` is too small to have a large value.
     pub fn for_write(write: &Write) -> Option<Self> {
         (write.version.content.bytes() >= DETACHED_BYTES_MIN).then(Self::default)
+    }
+
+    /// Chooses the best method that a link in this protocol version has.
+    #[must_use]
+    pub fn for_version(self, version: u8) -> Self {
+        Self {
+            has_zstd: version >= STRINGS_VERSION,
+            ..self
+        }
     }
 }
 
@@ -72,18 +88,27 @@ impl DetachedWrite {
     /// Detaches the large values of `write`, and compresses them if `compression` is given.
     pub fn of(write: &Write, compression: Option<&SharedCompression>) -> Self {
         match compression.filter(|_| write.version.content.bytes() <= INFLATED_BYTES_MAX) {
-            Some(shared) => shared.0.get_or_init(|| Self::with(write, deflate)).clone(),
-            None => Self::with(write, |_| None),
+            Some(shared) => {
+                let method = if shared.has_zstd {
+                    compression::compress
+                } else {
+                    deflate
+                };
+                let form = &shared.forms[usize::from(shared.has_zstd)];
+                form.get_or_init(|| Self::with(write, Some(method))).clone()
+            }
+            None => Self::with(write, None),
         }
     }
 
-    fn with(write: &Write, compress: fn(&[u8]) -> Option<Vec<u8>>) -> Self {
+    fn with(write: &Write, method: Option<Method>) -> Self {
         let mut outline = write.clone();
         let mut values = Vec::new();
         for index in large_values(&write.version.content) {
             if let Some(place) = value_mut(&mut outline, index) {
+                let method = method.filter(|_| !place.is_raw());
                 let text = Bytes::from_owner(std::mem::replace(place, Value::from_trusted("0")));
-                let compressed = compress(&text);
+                let compressed = method.and_then(|it| compress(&text, it));
                 values.push(DetachedValue {
                     index,
                     checksum: xxh3_64(&text),
@@ -130,9 +155,7 @@ impl DetachedBatch {
 impl<B: AsRef<[u8]>> DetachedValue<B> {
     fn restore(&self, message: &Bytes) -> Option<Value> {
         let verify = |message: &Bytes, text: &[u8]| {
-            let text = str::from_utf8(text).ok()?;
-            (xxh3_64(text.as_bytes()) == self.checksum)
-                .then(|| Value::trusted_within(message, text))
+            Value::validated_within(message, text).filter(|_| xxh3_64(text) == self.checksum)
         };
         match self.inflated_length {
             Some(length) => verify(&Bytes::new(), &inflate(self.bytes.as_ref(), length)?),
@@ -181,16 +204,24 @@ fn value_mut(write: &mut Write, index: usize) -> Option<&mut Value> {
     }
 }
 
+/// Returns the compressed form of a text, unless it would exceed the given size.
+type Method = fn(&[u8], usize) -> Option<Vec<u8>>;
+
 /// Returns `None` unless compression saves an eighth.
-fn deflate(text: &[u8]) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len() - text.len() / 8);
+fn compress(text: &[u8], method: Method) -> Option<Vec<u8>> {
+    let mut bytes = method(text, text.len() - text.len() / 8)?;
+    bytes.resize(bytes.len().max(text.len().div_ceil(EXPANSION_MAX)), 0);
+    bytes.shrink_to_fit();
+    Some(bytes)
+}
+
+fn deflate(text: &[u8], size_max: usize) -> Option<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(size_max);
     let status = Compress::new(Compression::fast(), false).compress_vec(
         text,
         &mut bytes,
         FlushCompress::Finish,
     );
-    bytes.resize(bytes.len().max(text.len().div_ceil(EXPANSION_MAX)), 0);
-    bytes.shrink_to_fit();
     (status.ok()? == Status::StreamEnd).then_some(bytes)
 }
 
@@ -198,6 +229,9 @@ fn deflate(text: &[u8]) -> Option<Vec<u8>> {
 fn inflate(bytes: &[u8], length: usize) -> Option<Vec<u8>> {
     if !(DETACHED_BYTES_MIN..=bytes.len() * EXPANSION_MAX).contains(&length) {
         return None;
+    }
+    if compression::length_of(bytes) == Some(length) {
+        return compression::expand(bytes);
     }
     let mut text = Vec::with_capacity(length);
     let status = Decompress::new(false).decompress_vec(bytes, &mut text, FlushDecompress::Finish);
@@ -241,8 +275,17 @@ mod tests {
             (put(2 << 20), 0),
             (patch.unwrap(), 2),
         ];
-        for (write, compressed) in cases {
-            let far = DetachedWrite::of(&write, SharedCompression::for_write(&write).as_ref());
+        for ((write, compressed), version) in cases
+            .iter()
+            .flat_map(|it| [(it.clone(), 10), (it.clone(), 11)])
+        {
+            let shared = SharedCompression::for_write(&write).map(|it| it.for_version(version));
+            let far = DetachedWrite::of(&write, shared.as_ref());
+            let is_zstd = |it: &&DetachedValue<Bytes>| compression::length_of(&it.bytes).is_some();
+            assert_eq!(
+                far.values.iter().filter(is_zstd).count(),
+                compressed * usize::from(version == 11)
+            );
             assert_eq!(
                 far.values
                     .iter()
@@ -274,7 +317,8 @@ mod tests {
             |it| it.inflated_length = Some(usize::MAX),
             |it| it.bytes.truncate(200),
         ];
-        for compression in [None, Some(SharedCompression::default())] {
+        for version in [None, Some(10), Some(11)] {
+            let compression = version.map(|it| SharedCompression::default().for_version(it));
             for damage in damages {
                 let mut detached = DetachedWrite::of(&put(9_000), compression.as_ref());
                 damage(&mut detached.values[0]);

@@ -29,8 +29,9 @@ pub fn encode(
         current: vec![version],
     };
     let encoded = if version >= MEMORY_VERSION {
+        let compression = compression.cloned().map(|it| it.for_version(version));
         postcard::to_io(
-            &write.map(|it| DetachedWrite::of(it, compression)),
+            &write.map(|it| DetachedWrite::of(it, compression.as_ref())),
             &mut parts,
         )
     } else {

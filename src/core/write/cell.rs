@@ -11,84 +11,21 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::life::{Life, LifeTag};
+pub use crate::core::write::cell_name::{CellName, ValueType};
+pub(crate) use crate::core::write::cell_name::{FIXED_BYTES, NameRef, WRITE_ID_BYTES};
+use crate::core::write::life::LifeTag;
 use crate::core::write::value::Value;
-
-/// The most bytes that a cell takes in a message, apart from its name and its value.
-pub(crate) const FIXED_BYTES: usize = 80;
-/// The most bytes that a [`Life`] takes in a message.
-const LIFE_BYTES: usize = 20;
-/// The most bytes that a write ID takes in a message.
-pub(crate) const WRITE_ID_BYTES: usize = 48;
-
-/// The type of a value. If a key without a version has cells of several types, the first wins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum ValueType {
-    /// An integer.
-    Counter,
-    /// A JSON object.
-    Object,
-    /// An array of strings.
-    Set,
-    /// Any other value, which cannot be patched.
-    Other,
-}
-
-/// Identifies a cell within its key.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum CellName {
-    /// A top-level field of an object.
-    Field(Arc<str>),
-    /// A member of a set.
-    Member(Arc<str>),
-    /// One increment, named by the client's `id`.
-    Increment(Arc<str>),
-    /// The running total of one writer's increments, named by the first of them.
-    Total(WriteId),
-    /// The deadline of a life, as the latest touch has set it. Only from level 3 on.
-    Lease(Life),
-}
-
-impl CellName {
-    /// Returns the type of the value to which the cell contributes.
-    pub fn value_type(&self) -> ValueType {
-        match self {
-            Self::Field(_) => ValueType::Object,
-            Self::Member(_) => ValueType::Set,
-            Self::Increment(_) | Self::Total(_) => ValueType::Counter,
-            Self::Lease(_) => ValueType::Other,
-        }
-    }
-
-    /// Returns the text of the name. That of a total or a lease is empty.
-    pub fn label(&self) -> &str {
-        match self {
-            Self::Field(label) | Self::Member(label) | Self::Increment(label) => label,
-            Self::Total(_) | Self::Lease(_) => "",
-        }
-    }
-
-    /// Returns the size of a cell with this name and without a value, in bytes.
-    pub fn bytes(&self) -> usize {
-        FIXED_BYTES
-            + match self {
-                Self::Total(_) => WRITE_ID_BYTES,
-                Self::Lease(_) => LIFE_BYTES,
-                _ => self.label().len(),
-            }
-    }
-}
 
 /// The state of a cell.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellContent {
     /// A part of a counter. No history of 64-bit increments can overflow it.
     Amount(i128),
-    /// The value of a field.
+    /// The value of a field or a string.
     Field(Value),
     /// The set has the member.
     Member,
-    /// The tombstone of a removed field or member, or of a total that was folded into another.
+    /// The tombstone of a removed field, member or string, or of a total that was folded.
     Removed,
     /// A lease whose deadline has passed, without its copy. Nodes of protocol 8 also leave this
     /// tombstone in place of any other expired cell.
@@ -120,17 +57,17 @@ pub struct Cell {
     pub deadline: Option<Timestamp>,
     /// The value or tombstone.
     pub content: CellContent,
-    /// `None` in a lease, in a tombstone, and below level 3. [`CellChange`] encodes it.
+    /// `None` in a lease, a string or a tombstone, and below level 3. [`CellChange`] encodes it.
     #[serde(skip)]
     pub tag: Option<LifeTag>,
 }
 
 impl Cell {
     /// Returns the write that dates the cell: a later version erases the cell. For a total, this
-    /// is its first increment.
+    /// is its first increment, and for a string its first save.
     pub fn first_id(&self) -> WriteId {
         match self.name {
-            CellName::Total(first) => first,
+            CellName::Total(first) | CellName::String(first) => first,
             _ => self.id,
         }
     }
@@ -143,6 +80,21 @@ impl Cell {
     /// True if only nodes at level 3 can store the cell.
     pub fn has_life(&self) -> bool {
         self.tag.is_some() || matches!(self.name, CellName::Lease(_))
+    }
+
+    /// Returns the value of a field or a string, or the copy in a lease.
+    pub fn value(&self) -> Option<&Value> {
+        match &self.content {
+            CellContent::Field(value) | CellContent::Lease(Some(value)) => Some(value),
+            _ => None,
+        }
+    }
+
+    /// True if only nodes at level 4 can store the cell.
+    pub fn needs_strings(&self) -> bool {
+        matches!(self.name, CellName::FieldOf(..) | CellName::InitialOf(_))
+            || self.name.string_origin().is_some()
+            || self.value().is_some_and(Value::is_raw)
     }
 
     /// Returns the cell's part of a counter.
@@ -171,8 +123,8 @@ pub(crate) fn hash_with_id(bytes: &[u8], id: WriteId) -> u64 {
 pub enum CellChange {
     /// Stores the cell, unless the key has a later one with its name or a later version.
     Set(Arc<Cell>),
-    /// Like `Set`, for a total whose first increment the replica has had. If the replica lacks the
-    /// total, a version has erased it, and it must not return.
+    /// Like `Set`, for a total or a string whose first write the replica has had. If the replica
+    /// lacks the cell, a version has erased it, and it must not return.
     Continue(Arc<Cell>),
     /// Changes nothing. A full repair lists each cell that the requester already has, by its name
     /// and [first ID](Cell::first_id).

@@ -20,6 +20,18 @@ pub struct Life {
 }
 
 impl Life {
+    /// Sorts before every life that a cell can have.
+    pub(crate) const LEAST: Self = Self {
+        timestamp: Timestamp::ZERO,
+        generation: Generation::UNKNOWN,
+    };
+
+    /// No life sorts after this one.
+    pub(crate) const GREATEST: Self = Self {
+        timestamp: Timestamp::MAX,
+        generation: Generation::UNKNOWN,
+    };
+
     /// Returns the life of a PUT, or of a patch that creates its key.
     pub fn begun_by(id: WriteId) -> Self {
         Self {

@@ -33,6 +33,23 @@ pub struct PatchPlan {
     pub causes: Vec<WriteId>,
     /// The write must be dated after this time, or it would belong to an expired version.
     pub after: Timestamp,
+    /// The write depends on the stable writes up to this time.
+    pub base: Timestamp,
+    /// The string that is written in place of any patch.
+    pub string: Option<Box<PlannedString>>,
+    /// The strings or fields of other lives, which become tombstones.
+    pub ended: Vec<CellName>,
+    /// True if the patch's fields, or its initial value, are named after their life.
+    pub is_named_by_life: bool,
+}
+
+/// The cell that a save writes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedString {
+    /// `None` if the save begins a life, which is named after its write ID.
+    pub name: Option<CellName>,
+    /// The new value.
+    pub value: Value,
 }
 
 /// The life to which the cells of a patch belong.
@@ -79,17 +96,39 @@ impl PatchPlan {
             CellChange::Set(cells.make(CellName::Lease(*life), CellContent::Lease(copy.clone())))
         };
         let leases = self.leases.iter().map(lease);
+        let end = |name: &CellName| cells.change(name.clone(), CellContent::Removed);
+        let others = leases.chain(self.ended.iter().map(end));
+        if let Some(string) = &self.string {
+            let name = string.name.clone().unwrap_or(CellName::String(id));
+            let saved = cells.change(name, CellContent::Field(string.value.clone()));
+            return std::iter::once(saved).chain(others).collect();
+        }
         match patch {
-            None => leases.collect(),
+            None => others.collect(),
             Some(Patch::Increment { amount, id: label }) => {
                 let increment = cells.increment((*amount).into(), label.as_ref());
-                let others = leases.chain(cells.folded());
-                others.chain([increment]).collect()
+                others.chain(cells.folded()).chain([increment]).collect()
             }
             Some(patch) => {
-                let part = |(name, content)| CellChange::Set(cells.make(name, content));
-                leases.chain(patch.parts().map(part)).collect()
+                let part = |(name, content)| cells.change(cells.name_of(name), content);
+                others.chain(patch.parts().map(part)).collect()
             }
+        }
+    }
+
+    /// Returns the name under which a part is written, given that its patch begins no life.
+    pub fn name_of(&self, part: CellName) -> CellName {
+        match &self.life {
+            PlannedLife::Joined(tag) => self.name_in(tag.life, part),
+            PlannedLife::New | PlannedLife::Untagged => part,
+        }
+    }
+
+    fn name_in(&self, life: Life, part: CellName) -> CellName {
+        match part {
+            CellName::Field(label) if self.is_named_by_life => CellName::FieldOf(label, life),
+            CellName::Increment(_) if self.is_named_by_life => CellName::InitialOf(life),
+            other => other,
         }
     }
 
@@ -122,9 +161,22 @@ struct CellFactory<'a> {
 }
 
 impl CellFactory<'_> {
+    fn name_of(&self, part: CellName) -> CellName {
+        match self.plan.life {
+            PlannedLife::New => self.plan.name_in(Life::begun_by(self.id), part),
+            _ => self.plan.name_of(part),
+        }
+    }
+
+    /// Sets a cell, or continues one that an earlier write dates.
+    fn change(&self, name: CellName, content: CellContent) -> CellChange {
+        CellChange::storing(self.make(name, content), |id| *id != self.id)
+    }
+
     fn make(&self, name: CellName, content: CellContent) -> Arc<Cell> {
         let tag = match (&content, &self.plan.life) {
-            (CellContent::Removed | CellContent::Lease(_), _) | (_, PlannedLife::Untagged) => None,
+            _ if !name.is_part() => None,
+            (CellContent::Removed, _) | (_, PlannedLife::Untagged) => None,
             (_, PlannedLife::New) => Some(LifeTag {
                 life: Life::begun_by(self.id),
                 basis: Basis::Nothing,
@@ -148,7 +200,7 @@ impl CellFactory<'_> {
         }
         let name = (label.cloned()).map_or(CellName::Total(self.id), CellName::Increment);
         let amount = self.plan.repeated_amount.unwrap_or(amount);
-        CellChange::Set(self.make(name, CellContent::Amount(amount)))
+        CellChange::Set(self.make(self.name_of(name), CellContent::Amount(amount)))
     }
 
     /// Returns the changes of the fold, apart from that of the total which the increment continues.

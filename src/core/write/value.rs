@@ -1,4 +1,7 @@
-//! The JSON text of a value, and the buffers that hold it.
+//! The bytes of a value, and the buffers that hold them.
+//!
+//! A value is JSON text, or from level 4 on a *raw string* of the Redis port. A raw string ends with
+//! a trailer, a byte with which no JSON text ends, so both kinds take the same place in every format.
 //!
 //! A value is copied into an allocation of its own, which a later value of the same key may reuse.
 //! A large value stays in the buffer of the message that brought it.
@@ -11,6 +14,7 @@ use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use triomphe::Arc;
 
+use super::compression;
 use super::nesting::is_nested_within;
 
 /// Above this size, copying a value costs more than the cache misses of a new allocation.
@@ -22,10 +26,35 @@ const ADOPT_MIN_BYTES: usize = 256 << 10;
 /// The allocator gives a larger value pages of its own, so moving it would free nothing.
 const MOVED_MAX_BYTES: usize = 512 << 10;
 
-/// Fills the rest of a reused buffer. UTF-8 has no such byte.
+/// Fills the rest of a reused buffer. No value ends with this byte.
 const PADDING: u8 = 0xff;
 
-/// A JSON value, stored as the text that the client sent. Cheap to clone.
+/// The facts in the trailer of a raw string.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Trailer {
+    pub(super) is_compressed: bool,
+    /// True if HTTP shows even a text in a box.
+    pub(super) is_boxed: bool,
+}
+
+impl Trailer {
+    fn split(bytes: &[u8]) -> Option<(&[u8], Self)> {
+        let (payload, [last @ 1..=4]) = bytes.split_last_chunk()? else {
+            return None;
+        };
+        let trailer = Self {
+            is_compressed: last % 2 == 0,
+            is_boxed: *last > 2,
+        };
+        Some((payload, trailer))
+    }
+
+    fn to_byte(self) -> u8 {
+        1 + u8::from(self.is_compressed) + 2 * u8::from(self.is_boxed)
+    }
+}
+
+/// The JSON text that a client sent, or a raw string. Cheap to clone.
 #[derive(Clone)]
 pub struct Value(Buffer);
 
@@ -52,24 +81,57 @@ impl Value {
     /// Like [`Value::new`], for a text that lies in `message`. If a large text fills nearly all of
     /// the message, the value keeps the message's buffer, and makes no copy.
     pub fn within(message: &Bytes, text: &str) -> Option<Self> {
-        is_shallow(text).then(|| Self::trusted_within(message, text))
+        is_shallow(text).then(|| Self::trusted_within(message, text.as_bytes()))
     }
 
-    /// Like [`Value::within`], for a text that another node has validated.
-    pub(crate) fn trusted_within(message: &Bytes, text: &str) -> Self {
-        if text.len() < ADOPT_MIN_BYTES || !nearly_fills(text.len(), message.len()) {
-            return Self::from_trusted(text);
+    /// Like [`Value::within`], for bytes that this node has persisted.
+    pub(crate) fn trusted_within(message: &Bytes, bytes: &[u8]) -> Self {
+        if bytes.len() < ADOPT_MIN_BYTES || !nearly_fills(bytes.len(), message.len()) {
+            return Self(Buffer::Own(bytes.into()));
         }
-        Self(Buffer::Adopted(Some(Arc::new(
-            message.slice_ref(text.as_bytes()),
-        ))))
+        Self(Buffer::Adopted(Some(Arc::new(message.slice_ref(bytes)))))
     }
 
-    /// Like [`Value::within`], for a peer's text. Clients receive that text unchanged, so it must
-    /// be exactly one JSON value.
-    pub(crate) fn from_peer<E: Error>(message: &Bytes, text: &str) -> Result<Self, E> {
+    /// Like [`Value::within`], for bytes that another node has validated. It parses no JSON.
+    pub(crate) fn validated_within(message: &Bytes, bytes: &[u8]) -> Option<Self> {
+        let is_well_formed = match Trailer::split(bytes) {
+            Some((frame, trailer)) => {
+                !trailer.is_compressed || compression::length_of(frame).is_some()
+            }
+            None => str::from_utf8(bytes).is_ok(),
+        };
+        is_well_formed.then(|| Self::trusted_within(message, bytes))
+    }
+
+    /// Like [`Value::within`], for a peer's bytes. Clients receive a text unchanged, so it must be
+    /// exactly one JSON value.
+    pub(crate) fn from_peer<E: Error>(message: &Bytes, bytes: &[u8]) -> Result<Self, E> {
+        if Trailer::split(bytes).is_some() {
+            return Self::validated_within(message, bytes)
+                .ok_or_else(|| E::custom("a compressed string is damaged"));
+        }
+        let text = str::from_utf8(bytes).map_err(E::custom)?;
         serde_json::from_str::<IgnoredAny>(text).map_err(E::custom)?;
         Self::within(message, text).ok_or_else(|| E::custom("a value is nested too deep"))
+    }
+
+    /// Creates a raw string. `payload` should have room for one more byte.
+    pub(super) fn from_payload(mut payload: Vec<u8>, trailer: Trailer) -> Self {
+        payload.push(trailer.to_byte());
+        if payload.len() < ADOPT_MIN_BYTES || !nearly_fills(payload.len(), payload.capacity()) {
+            return Self(Buffer::Own(payload.as_slice().into()));
+        }
+        Self(Buffer::Adopted(Some(Arc::new(payload.into()))))
+    }
+
+    /// Returns the parts of a raw string, and `None` for JSON.
+    pub(super) fn payload(&self) -> Option<(&[u8], Trailer)> {
+        Trailer::split(self.as_ref())
+    }
+
+    /// True for a raw string, which only nodes at level 4 can store.
+    pub fn is_raw(&self) -> bool {
+        self.payload().is_some()
     }
 
     /// Creates a value without validation, for text that this node has persisted itself.
@@ -77,17 +139,45 @@ impl Value {
         Self(Buffer::Own(text.as_bytes().into()))
     }
 
-    /// Returns the JSON text. Takes time in proportion to its length.
-    ///
-    /// # Panics
-    /// Never: every value was made from a `str`.
+    /// Returns the JSON text. Takes time in proportion to its length. A raw string has none, and
+    /// gives `null`: convert it with [`Value::to_json`] first.
     pub fn json(&self) -> &str {
-        str::from_utf8(self.as_ref()).expect("a value is UTF-8")
+        let text = str::from_utf8(self.as_ref()).ok();
+        text.filter(|_| !self.is_raw()).unwrap_or("null")
     }
 
-    /// Returns the length of the JSON text in bytes.
+    /// Returns the number of bytes that are stored and sent.
     pub fn size(&self) -> usize {
         self.as_ref().len()
+    }
+
+    /// Like [`Value::size`], but a compressed string counts with the length that a client gets.
+    pub fn expanded_size(&self) -> usize {
+        match self.payload() {
+            Some((frame, trailer)) if trailer.is_compressed => {
+                compression::length_of(frame).unwrap_or(0)
+            }
+            Some((bytes, _)) => bytes.len(),
+            None => self.size(),
+        }
+    }
+
+    /// True if both values lie in the same buffer.
+    pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
+        std::ptr::eq(self.as_ref(), other.as_ref())
+    }
+
+    /// Moves an unshared text to a new allocation, and returns the number of copied bytes.
+    pub(crate) fn reallocate(&mut self) -> usize {
+        let is_unshared = match &self.0 {
+            Buffer::Own(buffer) => buffer.is_unique(),
+            Buffer::Adopted(text) => text.as_ref().is_some_and(Arc::is_unique),
+        };
+        if !is_unshared || self.size() > MOVED_MAX_BYTES {
+            return 0;
+        }
+        *self = Self(Buffer::Own(self.as_ref().into()));
+        self.size()
     }
 
     /// Starts to load both ends of the buffer into the CPU's cache.
@@ -112,17 +202,9 @@ impl OptionalValue {
         (!is_absent).then_some(&self.0)
     }
 
-    /// Moves an unshared text to a new allocation, and returns the number of copied bytes.
+    /// See [`Value::reallocate`].
     pub(crate) fn reallocate(&mut self) -> usize {
-        let is_unshared = match &self.0.0 {
-            Buffer::Own(buffer) => buffer.is_unique(),
-            Buffer::Adopted(text) => text.as_ref().is_some_and(Arc::is_unique),
-        };
-        if !is_unshared || self.0.size() > MOVED_MAX_BYTES {
-            return 0;
-        }
-        self.0 = Value(Buffer::Own(self.0.as_ref().into()));
-        self.0.size()
+        self.0.reallocate()
     }
 
     /// Becomes `new`. Keeps its own buffer if that is small and unshared, and `new` nearly fills
@@ -171,6 +253,10 @@ impl Eq for Value {}
 
 impl fmt::Debug for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((payload, trailer)) = self.payload() {
+            let shown = payload[..payload.len().min(80)].escape_ascii();
+            return write!(f, "Value({shown}, {trailer:?})");
+        }
         let shown: String = self.json().chars().take(80).collect();
         write!(f, "Value({shown})")
     }
@@ -179,7 +265,7 @@ impl fmt::Debug for Value {
 impl Serialize for Value {
     /// Postcard writes bytes exactly as it writes a string, and bytes need no check for UTF-8.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() {
+        if serializer.is_human_readable() && !self.is_raw() {
             serializer.serialize_str(self.json())
         } else {
             serializer.serialize_bytes(self.as_ref())
@@ -189,7 +275,7 @@ impl Serialize for Value {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::from_peer(&Bytes::new(), <&str>::deserialize(deserializer)?)
+        Self::from_peer(&Bytes::new(), <&[u8]>::deserialize(deserializer)?)
     }
 }
 

@@ -20,19 +20,28 @@ use crate::core::write::cell::ValueType;
 use crate::http::error::{ApiError, ErrorBody};
 use crate::http::request::Request;
 use crate::http::response::{self, JsonParts, end_with_causality, push_array, push_string};
+use crate::service::conversion;
 use crate::service::{ServiceError, examination};
 
 /// Reads the keys in the body as one snapshot.
 pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let (BatchRead { keys, wants_forms }, metadata) = BatchParser(request).keys()?;
     let context = request.context(metadata).await?;
-    let served = request.router().snapshot(&keys, &context).await?;
-    let snapshot = &served.response;
+    let mut served = request.router().snapshot(&keys, &context).await?;
     let mut body = JsonParts::from(r#"{"results":"#.to_owned());
     let mut forms = None;
     if wants_forms {
-        forms = Some(Box::pin(examination::forms(request.router(), snapshot, context)).await?);
+        forms = Some(
+            Box::pin(examination::forms(
+                request.router(),
+                &served.response,
+                context,
+            ))
+            .await?,
+        );
     }
+    conversion::to_json(served.response.values_mut()).await;
+    let snapshot = &served.response;
     push_array(&mut body, &keys, |body, key| {
         push_read(body, key, snapshot);
         if let Some(form) = forms.as_ref().and_then(|it| it.get(key)) {

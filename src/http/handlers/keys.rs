@@ -19,6 +19,7 @@ use crate::http::response::{self, JsonParts};
 use crate::http::{json, target};
 use crate::service::ServiceError;
 use crate::service::availability::{self, Served};
+use crate::service::conversion;
 
 /// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
@@ -38,7 +39,8 @@ const PATCH_MEMBERS: [&str; 10] = [
 
 /// Reads the key in the path.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let served = execute(request, parse(request, KvsMethod::Get)?).await?;
+    let mut served = execute(request, parse(request, KvsMethod::Get)?).await?;
+    conversion::to_json(served.response.value.as_mut().map(|it| &mut it.value)).await;
     print(request, &served, 1)
 }
 
@@ -86,6 +88,7 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
         response.value = None;
         response.ttl_ms = None;
     }
+    conversion::to_json(response.value.as_mut().map(|it| &mut it.value)).await;
     print(request, &served, wanted)
 }
 

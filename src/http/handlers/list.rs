@@ -11,6 +11,7 @@ use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
 use crate::http::response::{JsonParts, end_with_causality, push_array, push_string};
 use crate::http::target;
+use crate::service::conversion;
 
 /// The number of keys on a page if the query has no `limit`.
 const LIMIT_DEFAULT: usize = 100;
@@ -38,7 +39,8 @@ pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse,
         let metadata = end_with_causality(&mut body, &count.metadata, &served.missing, &count.lost);
         return request.respond(StatusCode::OK, body.into(), &metadata);
     };
-    let served = request.router().list(&query, order, &context).await?;
+    let mut served = request.router().list(&query, order, &context).await?;
+    conversion::to_json(served.response.values_mut()).await;
     let page = &served.response;
     let mut body = print(page, query.values);
     let metadata = end_with_causality(&mut body.text, &page.metadata, &served.missing, &page.lost);

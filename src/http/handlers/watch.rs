@@ -28,7 +28,9 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
         connection.allow_pauses(permit.clone());
     }
     let updates = stream::unfold((watch, permit), async |(mut watch, permit)| {
-        Some((watch.next().await?, (watch, permit)))
+        let mut update = watch.next().await?;
+        events::print_strings(&mut update).await;
+        Some((update, (watch, permit)))
     });
     let budget = request.shared().events.clone();
     let pieces = updates

@@ -10,9 +10,23 @@ use bytes::Bytes;
 use super::chunks::CHUNK_BYTES;
 use crate::budget::ResponseBudget;
 use crate::core::watch::{KeyChange, KeyState, WatchEvent, WatchUpdate};
+use crate::service::conversion;
 
 /// A comment, which tells the client that the watch is alive.
 const KEEP_ALIVE: &str = ":\n\n";
+
+/// Gives the update's raw strings their JSON form, which rendering needs.
+pub(in crate::http) async fn print_strings(update: &mut WatchUpdate) {
+    if let WatchEvent::Changes(changes) = &mut update.event {
+        let values = changes
+            .iter_mut()
+            .filter_map(|change| match &mut change.state {
+                KeyState::Present(value) => value.as_mut(),
+                KeyState::Absent => None,
+            });
+        conversion::to_json(values).await;
+    }
+}
 
 /// Like [`render`], but counts the update's large values in `budget` until the last piece is taken.
 /// Returns `None` if they do not fit.

@@ -5,11 +5,12 @@ use std::time::Duration;
 use super::server::REDIS_VERSION;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
+use crate::core::write::boxes::integer;
 use crate::redis::call::{Call, Context, ReplicaWait};
 use crate::redis::error::{CommandError, CommandResult, SYNTAX, shown};
 use crate::redis::names::Database;
 use crate::redis::output::Aggregate;
-use crate::redis::request::{integer, is_word};
+use crate::redis::request::is_word;
 use crate::time::{SystemClock, WallClock};
 
 const NAME_MAX_BYTES: usize = 1_024;

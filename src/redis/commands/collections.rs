@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::core::id::Key;
 use crate::core::request::ClientWrite;
+use crate::core::write::boxes::escape_bytes;
 use crate::core::write::patch::{PARTS_MAX, Patch};
 use crate::core::write::{Value, Write};
 use crate::redis::call::{Call, Context, deletion};
@@ -309,7 +310,7 @@ impl PatchSize {
     }
 
     fn add(&mut self, label: &str, content_bytes: usize) -> CommandResult {
-        self.bytes += label.len() + stored::escape_bytes(label) + content_bytes;
+        self.bytes += label.len() + escape_bytes(label) + content_bytes;
         if self.bytes > self.limit {
             return Err(CommandError::too_large(self.limit));
         }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::lifetime::Lifetime;
+use super::set;
 use crate::core::request::ClientWrite;
+use crate::core::write::boxes::box_field;
 use crate::redis::call::{Call, Context, WriteProgress, deletion};
 use crate::redis::error::{CommandError, CommandResult};
 use crate::redis::stored::{self, RedisType};
@@ -25,7 +27,7 @@ pub(in crate::redis) async fn del(context: &mut Context<'_>, call: Call<'_>) -> 
 
 pub(in crate::redis) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let mut count = 0;
-    let counted = context.read_each(call.keys, |_, value| {
+    let counted = context.read_each(call.keys, async |_, value| {
         count += usize::from(value.is_some());
         Ok(())
     });
@@ -51,8 +53,17 @@ pub(in crate::redis) async fn rename(context: &mut Context<'_>, call: Call<'_>) 
     if target != call.key() {
         let limit = context.port.limits.body_max_bytes;
         let ttl_ms = Lifetime::left(state.ttl_ms).ttl_ms();
-        if stored::box_field(&value).is_some() {
-            value = stored::encode_string(&stored::string(&value)?, ttl_ms.is_some(), limit)?;
+        if box_field(&value).is_some() {
+            let has_strings = context.store.has_strings().await?;
+            value = set::encode(
+                &stored::string(&value)?,
+                ttl_ms.is_some(),
+                has_strings,
+                limit,
+            )
+            .await?;
+        } else if ttl_ms.is_none() {
+            value = value.with_box(false);
         }
         if value.size() > limit {
             return Err(CommandError::too_large(limit));

@@ -3,9 +3,10 @@
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{ClientWrite, Expire};
+use crate::core::write::boxes::integer;
 use crate::redis::call::{Call, deletion};
 use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
-use crate::redis::request::{integer, is_word};
+use crate::redis::request::is_word;
 use crate::time::{SystemClock, WallClock};
 
 /// The time that a key has left. A longer one compares as greater.

@@ -2,38 +2,35 @@
 
 use super::lifetime::{Lifetime, TimeOption};
 use crate::core::request::{ClientWrite, KeyOutcome};
-use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 use crate::redis::call::{Call, Context, deletion};
 use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
-use crate::redis::output::{Aggregate, Output};
+use crate::redis::output::Aggregate;
 use crate::redis::request::is_word;
 use crate::redis::stored::{self, RedisType};
 use crate::service::ServiceError;
 
-/// Writes GET's reply for a key with this value.
-pub(in crate::redis) fn reply_with(out: &mut Output, value: Option<&Value>) -> CommandResult {
-    out.bulk_or_null(value.map(stored::string).transpose()?)
-}
-
 pub(in crate::redis) async fn get(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
-    reply_with(&mut context.out, state.value.as_ref())
+    context.reply_with(state.value.as_ref()).await
 }
 
 pub(in crate::redis) async fn mget(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     context.out.begin(Aggregate::Array, call.keys.len());
     context
-        .read_each(call.keys, |out, value| {
-            out.bulk_or_null(value.and_then(|it| stored::string(it).ok()))
+        .read_each(call.keys, async |context, value| {
+            context.reply_with(value.filter(|it| it.is_string())).await
         })
         .await
 }
 
 pub(in crate::redis) async fn strlen(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
-    let bytes = state.value.as_ref().map(stored::string).transpose()?;
-    context.out.integer(bytes.map_or(0, |it| it.len()));
+    context.out.integer(match &state.value {
+        Some(value) if value.is_raw() => value.expanded_size(),
+        Some(value) => stored::string(value)?.len(),
+        None => 0,
+    });
     Ok(())
 }
 
@@ -52,7 +49,7 @@ pub(in crate::redis) async fn getex(context: &mut Context<'_>, call: Call<'_>) -
         return Err(SYNTAX);
     }
     let state = context.read(call.key()).await?;
-    reply_with(&mut context.out, state.value.as_ref())?;
+    context.reply_with(state.value.as_ref()).await?;
     let unlimited = (persists && state.ttl_ms.is_some()).then_some(Lifetime::Unlimited);
     if state.value.is_some()
         && let Some(lifetime) = time.parse(call)?.or(unlimited)
@@ -65,7 +62,7 @@ pub(in crate::redis) async fn getex(context: &mut Context<'_>, call: Call<'_>) -
 /// Deletes only the value that it returns. One that is still on its way stays for a later GETDEL.
 pub(in crate::redis) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
-    reply_with(&mut context.out, state.value.as_ref())?;
+    context.reply_with(state.value.as_ref()).await?;
     if state.value.is_some() {
         let mut write = deletion(call.key());
         write.if_unchanged = Some(state.token);

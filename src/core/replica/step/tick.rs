@@ -26,6 +26,11 @@ impl<R: Replies> Step<'_, R> {
         // Only a touch can extend a key that has expired here.
         let has_touches = self.replica.level() >= Level::Lives;
         let cut = self.replica.retention.cut().filter(|_| has_touches);
+        let round_trips = recipients
+            .iter()
+            .map(|it| self.replica.link(Member::new(*it)).round_trip_ms);
+        let has_strings = self.replica.level() >= Level::Strings;
+        let race_ms = has_strings.then(|| round_trips.max().unwrap_or(0));
         self.emit(ReplicaEffect::CollectGarbage(Box::new(GarbageBounds {
             expire_upto: due.expire_upto,
             presumed_expiry: due.presumed_expiry,
@@ -39,6 +44,7 @@ impl<R: Replies> Step<'_, R> {
             handoff_copies: due.handoff_copies,
             repair_numbers: self.replica.requests.numbers(),
             co_owners: recipients.clone(),
+            race_ms,
             cache_share: CacheShare::of_reshard(
                 self.replica.cluster().active_map().shard_count(),
                 self.replica.cluster().newest_map().shard_count(),

@@ -2,11 +2,10 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::NameRef;
 use super::codec::{Packer, Unpacker};
 use super::lives::Lives;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{ValueType, hash_with_id};
+use crate::core::write::cell::{NameRef, ValueType, hash_with_id};
 use crate::core::write::patch::{array_strings, object_fields};
 
 /// A larger integer is no counter. Any sum of 64-bit increments is far smaller, so an exported
@@ -55,7 +54,8 @@ impl Base {
             id: lives.version_id(),
             ..Self::default()
         };
-        if let Some(value) = lives.value() {
+        // A string has no parts, whatever its form.
+        if let Some(value) = lives.value().filter(|_| !lives.has_string_value()) {
             base.parse(value.json());
         }
         base
@@ -104,7 +104,10 @@ impl Base {
         if self.hashes.is_empty() || name.value_type() != self.value_type {
             return None;
         }
-        let label = name.label();
+        // A life's copy of a field overrides the version only while it is live.
+        let (NameRef::Field(label, None) | NameRef::Member(label)) = name else {
+            return None;
+        };
         let index = self.hashes.binary_search(&xxh3_64(label)).ok()?;
         Some(BasePart {
             hash: hash_with_id(label, self.id?),

@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::lives::Lives;
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::write::Value;
-use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
 use crate::core::write::life::{Basis, Life, LifeTag};
 
 #[derive(Serialize, Deserialize)]
@@ -22,7 +23,9 @@ enum PackedName<T> {
     Increment(T),
     /// The write ID follows.
     Total,
-    Lease(Life),
+    /// The life follows, as it does for the next one.
+    FieldOf(T),
+    InitialOf,
 }
 
 /// Unlike [`CellContent`], it does not validate a value when it is read.
@@ -106,14 +109,22 @@ impl Packer {
 
     pub(super) fn put_cell(&mut self, cell: &StoredCell) {
         self.put(&match cell.name() {
-            NameRef::Field(_) => PackedName::Field(cell.label()),
+            NameRef::Field(_, None) => PackedName::Field(cell.label()),
+            NameRef::Field(_, Some(_)) => PackedName::FieldOf(cell.label()),
+            NameRef::InitialOf(_) => PackedName::InitialOf,
             NameRef::Member(_) => PackedName::Member(cell.label()),
             NameRef::Increment(_) => PackedName::Increment(cell.label()),
             NameRef::Total(_) => PackedName::Total,
-            NameRef::Lease(life) => PackedName::Lease(*life),
+            NameRef::Lease(_) | NameRef::String(_) | NameRef::Rewrite(_) => {
+                unreachable!("only parts are packed")
+            }
         });
-        if let NameRef::Total(first) = cell.name() {
-            self.put_id(*first);
+        match cell.name() {
+            NameRef::Total(first) => self.put_id(*first),
+            NameRef::Field(_, Some(life)) | NameRef::InitialOf(life) => {
+                self.put_once(*life, |seen| &mut seen.lives)
+            }
+            _ => {}
         }
         self.put_id(cell.id());
         self.put(&cell.deadline().is_some());
@@ -198,21 +209,28 @@ impl<'a> Unpacker<'a> {
                 PackedName::Member(label) => CellName::Member(label.into()),
                 PackedName::Increment(label) => CellName::Increment(label.into()),
                 PackedName::Total => CellName::Total(self.take_id()),
-                PackedName::Lease(life) => CellName::Lease(life),
+                PackedName::FieldOf(label) => CellName::FieldOf(label.into(), self.take_life()),
+                PackedName::InitialOf => CellName::InitialOf(self.take_life()),
             },
             id: self.take_id(),
             deadline: self.take::<bool>().then(|| self.take_time()),
             content: match self.take() {
-                PackedContent::Field(json) => CellContent::Field(Value::from_trusted(json)),
+                PackedContent::Field(json) => {
+                    CellContent::Field(Value::trusted_within(&Bytes::new(), json))
+                }
                 PackedContent::Other(content) => content,
             },
             tag: self.take::<bool>().then(|| self.take_tag()),
         }))
     }
 
+    fn take_life(&mut self) -> Life {
+        self.take_once(|seen| &mut seen.lives)
+    }
+
     fn take_tag(&mut self) -> LifeTag {
         LifeTag {
-            life: self.take_once(|seen| &mut seen.lives),
+            life: self.take_life(),
             basis: match self.take() {
                 PackedBasis::Nothing => Basis::Nothing,
                 PackedBasis::Version => Basis::Version,

@@ -2,9 +2,10 @@
 
 use super::live::LiveParts;
 use super::query::PatchQuery;
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::write::life::{Basis, LifeTag};
+use crate::core::write::cell::NameRef;
+use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::{PatchError, ReservedId};
 use crate::core::write::plan::{Fold, PatchPlan, PlannedLife, RunningTotal};
 
@@ -16,15 +17,34 @@ impl<'a> Counter<'a> {
     pub(super) fn sum(self) -> i128 {
         let start = match self.0.version() {
             // The version takes the place of the initial value.
-            Some(_) => self.0.parts.base().amount - self.initial().unwrap_or(0),
-            None => 0,
+            Some(_) => self.0.parts.base().amount,
+            None => self.initial().unwrap_or(0),
         };
+        let initials = self.initials().map(StoredCell::amount);
         let amounts = self.0.groups().map(|group| group.sums.amount);
-        amounts.fold(start, i128::saturating_add)
+        amounts.fold(
+            initials.fold(start, i128::saturating_sub),
+            i128::saturating_add,
+        )
     }
 
+    /// Returns the latest of the lives' initial values.
     pub(super) fn initial(self) -> Option<i128> {
-        self.amount_of(ReservedId::Initial.label())
+        self.initials()
+            .max_by_key(|it| it.id())
+            .map(StoredCell::amount)
+    }
+
+    fn initials(self) -> impl Iterator<Item = &'a StoredCell> {
+        // Below level 4, all lives share one cell.
+        let shared = self
+            .0
+            .get(NameRef::Increment(ReservedId::Initial.label().as_bytes()));
+        let own = self.0.between(
+            NameRef::InitialOf(&Life::LEAST),
+            NameRef::InitialOf(&Life::GREATEST),
+        );
+        own.chain(shared)
     }
 
     /// Returns the amount of the increment with this ID.
@@ -58,6 +78,10 @@ impl<'a> Counter<'a> {
     ) -> Result<(), PatchError> {
         let counter = self.sum();
         match id {
+            Some(id) if id == ReservedId::Initial.label() => {
+                plan.is_named_by_life = query.context.has_strings;
+                plan.repeated_amount = self.initial();
+            }
             Some(id) => plan.repeated_amount = self.amount_of(id),
             None => self.plan_total(query, counter, plan),
         }

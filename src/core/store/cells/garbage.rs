@@ -7,9 +7,11 @@
 //! - A cell stays while it may hide a field or member of the version. A touch can restore a removed
 //!   value, so no cell goes before a removed version does.
 //! - A lease goes after the last part of its life.
+//! - An expired string or version that does not give the key's value goes alone. The one that does
+//!   takes all others with it, or they would return.
 
 use super::groups::Group;
-use super::lives::Lives;
+use super::lives::{Lives, Ruler};
 use super::parts::Parts;
 use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
@@ -22,11 +24,14 @@ use crate::core::write::life::Life;
 /// A unit of collection in a key with cells.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::core::store) enum Garbage {
-    /// The version, if there is one, and the cells that expire with it.
-    Version,
+    /// The version or the string that gives the key's value, if there is one. The cells that expire
+    /// with it go too, and so do all other strings and a PUT that it has outvoted.
+    Value,
+    /// The version while a string of another life leads, and the cells that require it.
+    OutvotedVersion,
     /// The expired cells of a life.
     Life(Life),
-    /// A tombstone or an unused lease.
+    /// A tombstone, an unused lease, or a string that does not lead.
     Cell(CellName),
 }
 
@@ -72,9 +77,27 @@ impl<'a> KeyGarbage<'a> {
     /// Returns the start of the version or life that `garbage` ends, if it ends one.
     pub(in crate::core::store) fn began(self, garbage: &Garbage) -> Option<Timestamp> {
         match garbage {
-            Garbage::Version => self.lives.version_id().map(|id| id.timestamp),
+            // A member that is away may have touched any of the lives, so the oldest counts.
+            Garbage::Value => {
+                let version = self
+                    .lives
+                    .version_id()
+                    .filter(|_| self.includes_version(garbage));
+                let strings = self.lives.string_lives().map(|it| it.life.began());
+                strings.chain(version.map(|id| id.timestamp)).min()
+            }
+            Garbage::OutvotedVersion => self.lives.version_id().map(|id| id.timestamp),
             Garbage::Life(life) => Some(life.began()),
-            Garbage::Cell(_) => None,
+            Garbage::Cell(name) => name.string_origin().map(|id| id.timestamp),
+        }
+    }
+
+    /// True if the key's version goes with `garbage`. No string takes a DELETE's tombstone along.
+    pub(in crate::core::store) fn includes_version(self, garbage: &Garbage) -> bool {
+        match garbage {
+            Garbage::Value => self.lives.version_life().is_some() || self.lives.leader().is_none(),
+            Garbage::OutvotedVersion => true,
+            Garbage::Life(_) | Garbage::Cell(_) => false,
         }
     }
 
@@ -99,23 +122,48 @@ impl<'a> KeyGarbage<'a> {
 
     /// Returns the names and write IDs of the cells that make up `garbage`.
     pub(in crate::core::store) fn cells_of(self, garbage: &Garbage) -> Vec<(CellName, WriteId)> {
-        let includes = |group: &Group| match garbage {
-            Garbage::Life(life) => {
-                !group.key.follows_version && group.key.life == *life && !group.key.hides
+        let mut cells = Vec::new();
+        match garbage {
+            Garbage::Cell(name) => {
+                let part = || Some(self.parts?.cells().get(name.into())?.id());
+                let id = self.lives.id_of(name).or_else(part);
+                cells.extend(id.map(|id| (name.clone(), id)));
             }
-            _ => group.key.follows_version,
-        };
-        if let Garbage::Cell(name) = garbage {
-            let part = || Some(self.parts?.cells().get(name.into())?.id());
-            let id = self.lives.id_of(name).or_else(part);
-            return Vec::from_iter(id.map(|id| (name.clone(), id)));
+            Garbage::Life(life) => cells.extend(self.parts_where(|group, _| {
+                !group.key.follows_version && group.key.life == *life && !group.key.hides
+            })),
+            Garbage::Value => {
+                cells.extend(self.parts_where(|group, _| group.key.follows_version));
+                for string in self.lives.string_lives() {
+                    cells.push((string.cell.name.clone(), string.cell.id));
+                    let lease = self
+                        .lives
+                        .lease(string.life)
+                        .filter(|_| !string.is_rewrite());
+                    cells.extend(lease.map(|it| (CellName::Lease(it.life), it.id)));
+                }
+            }
+            Garbage::OutvotedVersion => {
+                cells.extend(
+                    self.parts_where(|_, cell| self.lives.ruler(cell) == Ruler::VersionByBasis),
+                );
+                let rewrite = self.lives.string_lives().find(|it| it.is_rewrite());
+                cells.extend(rewrite.map(|it| (it.cell.name.clone(), it.cell.id)));
+            }
         }
-        let Some(parts) = self.parts else {
-            return Vec::new();
-        };
-        let is_included = |it: &&StoredCell| parts.group_of(it, self.lives).is_some_and(includes);
-        let cells = parts.effective_cells().filter(is_included);
-        cells.map(|cell| (cell.to_name(), cell.id())).collect()
+        cells
+    }
+
+    /// Returns the names and write IDs of the parts with a value that satisfy `includes`.
+    fn parts_where(
+        self,
+        includes: impl Fn(&Group, &StoredCell) -> bool,
+    ) -> impl Iterator<Item = (CellName, WriteId)> {
+        let cells = self.parts.into_iter().flat_map(Parts::effective_cells);
+        cells.filter_map(move |cell| {
+            let group = self.parts?.group_of(cell, self.lives)?;
+            includes(group, cell).then(|| (cell.to_name(), cell.id()))
+        })
     }
 
     /// Returns the counts of the tombstones, the expired cells and the unused leases. Those that
@@ -132,6 +180,10 @@ impl<'a> KeyGarbage<'a> {
             summary.tombstones += group.sums.count as u64;
             summary.tombstone_bytes += group.sums.weight as u64;
         }
+        for string in self.lives.strings() {
+            summary.deletes += u64::from(string.is_tombstone());
+            summary.tombstones += u64::from(string.is_tombstone() || !self.lives.term().has_value);
+        }
         let leases = self.lives.leases().iter();
         summary.tombstones += leases.filter(|it| !self.uses(it.life)).count() as u64;
         summary
@@ -139,7 +191,13 @@ impl<'a> KeyGarbage<'a> {
 
     /// True if the version or any cell with a value belongs to `life`, even if it has expired.
     pub(super) fn uses(self, life: Life) -> bool {
+        let mut origins = self
+            .lives
+            .strings()
+            .iter()
+            .filter_map(|it| it.name.string_origin());
         self.lives.version_life() == Some(life)
+            || origins.any(|it| Life::begun_by(it) == life)
             || self.groups().iter().any(|group| group.key.life == life)
     }
 
@@ -147,9 +205,10 @@ impl<'a> KeyGarbage<'a> {
         self.parts.map_or(&[], Parts::groups)
     }
 
-    /// True if no cell may be collected before the version is.
+    /// True if no part or lease may be collected before the version is.
     fn awaits_version(self) -> bool {
         self.lives.term().is_removed()
+            || self.lives.is_version_outvoted() && self.lives.version_life().is_some()
     }
 
     /// Returns the groups of each life. Those that expire with the version count as one life.
@@ -176,28 +235,58 @@ impl<'a> KeyGarbage<'a> {
         let leases = leases.map(|it| (it.id.timestamp, Garbage::Cell(CellName::Lease(it.life))));
         let others = lives.chain(leases).filter(move |_| !self.awaits_version());
         let others = others.map(|(due_at, garbage)| (Cleanup::CollectExpired, due_at, garbage));
-        self.ended_version().into_iter().chain(others)
+        let values = self
+            .ended_value()
+            .into_iter()
+            .chain(self.outvoted_version());
+        self.outvoted_strings().chain(values).chain(others)
     }
 
-    fn ended_version(self) -> Option<(Cleanup, Timestamp, Garbage)> {
+    fn outvoted_strings(self) -> impl Iterator<Item = (Cleanup, Timestamp, Garbage)> {
+        let ended = self.lives.strings().iter().filter(|it| it.is_tombstone());
+        let ended = ended.map(|it| (Cleanup::CollectDeleted, it.id.timestamp, it));
+        let leading = self.lives.leading_life();
+        let others = self
+            .lives
+            .string_lives()
+            .filter(move |it| Some(it.life) != leading && !it.is_rewrite());
+        let all = ended.chain(others.map(|it| (Cleanup::CollectExpired, it.due_at(), it.cell)));
+        all.map(|(cleanup, due_at, cell)| (cleanup, due_at, Garbage::Cell(cell.name.clone())))
+    }
+
+    fn outvoted_version(self) -> Option<(Cleanup, Timestamp, Garbage)> {
+        if !self.lives.is_version_outvoted() {
+            return None;
+        }
+        let cleanup = match self.lives.version_life() {
+            Some(_) => Cleanup::CollectExpired,
+            None => Cleanup::CollectDeleted,
+        };
+        let due_at = self
+            .followers()
+            .map(|it| it.latest)
+            .fold(self.lives.version_due_at()?, Timestamp::max);
+        Some((cleanup, due_at, Garbage::OutvotedVersion))
+    }
+
+    fn followers(self) -> impl Iterator<Item = &'a Group> {
+        self.groups().iter().filter(|it| it.key.follows_version)
+    }
+
+    fn ended_value(self) -> Option<(Cleanup, Timestamp, Garbage)> {
         let term = self.lives.term();
         if term.has_value {
             return None;
         }
-        let followers = self.groups().iter().filter(|it| it.key.follows_version);
-        let followed_upto = last_time(followers);
-        let (cleanup, due_at) = match self.lives.version_id() {
-            Some(id) if term.is_removed() => {
-                // The lease may have shortened the life, and a concurrent touch may still undo that.
-                let lease = self.lives.lease(Life::begun_by(id));
-                let written = lease.map_or(id.timestamp, |lease| lease.id.timestamp);
-                (Cleanup::CollectExpired, written.max(term.deadline))
-            }
-            Some(id) => (Cleanup::CollectDeleted, id.timestamp),
-            None if followed_upto > Timestamp::ZERO => (Cleanup::CollectExpired, followed_upto),
-            None => return None,
+        let followed_upto = last_time(self.followers());
+        let (cleanup, due_at) = match (self.lives.leader(), self.lives.version_id()) {
+            (Some(leader), _) => (Cleanup::CollectExpired, leader.due_at),
+            _ if term.is_removed() => (Cleanup::CollectExpired, self.lives.version_due_at()?),
+            (None, Some(id)) => (Cleanup::CollectDeleted, id.timestamp),
+            _ if followed_upto > Timestamp::ZERO => (Cleanup::CollectExpired, followed_upto),
+            _ => return None,
         };
-        Some((cleanup, due_at.max(followed_upto), Garbage::Version))
+        Some((cleanup, due_at.max(followed_upto), Garbage::Value))
     }
 }
 

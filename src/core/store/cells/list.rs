@@ -9,12 +9,12 @@
 use std::sync::Arc;
 
 use super::base::Base;
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
 
 /// A run with this many cells is split before it takes another.
 const RUN_LENGTH_MAX: usize = 64;
@@ -169,8 +169,9 @@ impl CellList {
         let end = upto.map_or(usize::MAX, |name| self.run_for(name) + 1);
         let runs = self.runs.iter().take(end).skip(first);
         runs.filter(move |run| selects(run))
-            .flat_map(|run| run.cells.iter())
-            .skip_while(move |it| Some(it.name()) <= after)
+            .flat_map(move |run| {
+                &run.cells[run.cells.partition_point(|it| Some(it.name()) <= after)..]
+            })
             .take_while(move |it| upto.is_none_or(|last| it.name() <= last))
     }
 

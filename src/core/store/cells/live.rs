@@ -3,10 +3,10 @@
 use super::groups::Group;
 use super::lives::Lives;
 use super::parts::Parts;
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
-use crate::core::write::cell::ValueType;
+use crate::core::write::cell::{NameRef, ValueType};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LiveParts<'a> {
@@ -44,6 +44,19 @@ impl<'a> LiveParts<'a> {
         self.parts
             .effective_cells()
             .filter(move |it| self.includes(it))
+    }
+
+    /// Like [`LiveParts::cells`], for the names beyond `after` and up to `upto`.
+    pub(super) fn between(
+        self,
+        after: NameRef<'a>,
+        upto: NameRef<'a>,
+    ) -> impl Iterator<Item = &'a StoredCell> {
+        let cells = self
+            .parts
+            .cells()
+            .effective(Some(after), Some(upto), self.parts.base());
+        cells.filter(move |it| self.includes(it))
     }
 
     /// Returns the cells of one type that have a value or hide a part of the version.

@@ -1,4 +1,7 @@
-//! A key's version and its leases, which together decide when each part of the key expires.
+//! Decides which life gives a key its whole value, and when each part of the key expires.
+//!
+//! That value is the version's, unless one of the [`Strings`] leads. For the parts, the leading
+//! string then takes the version's place.
 //!
 //! A lease overrides the deadline of its life. It extends the version only if it has a copy of the
 //! value, and reads then use that copy. Replicas thus agree whether or not they had removed the
@@ -7,7 +10,9 @@
 use std::sync::Arc;
 
 use super::CellHeader;
-use super::stored::{NameRef, StoredCell};
+use super::leases::{Lease, Leases, ValueCopy};
+use super::stored::StoredCell;
+use super::strings::{Leader, StringLife, Strings};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
@@ -25,104 +30,18 @@ struct OwnVersion {
     value: OptionalValue,
 }
 
-/// A lease's copy of the version's value.
-#[derive(Debug, Clone)]
-enum ValueCopy {
-    /// The touch saw no live version in the life.
-    Missing,
-    Held(Value),
-    /// The deadline of the lease has passed.
-    Removed,
-}
-
-/// The latest touch of one life.
-#[derive(Debug, Clone)]
-pub(super) struct Lease {
-    pub(super) life: Life,
-    pub(super) id: WriteId,
-    /// [`Timestamp::MAX`] if the life never expires.
-    deadline: Timestamp,
-    copy: ValueCopy,
-}
-
-impl Lease {
-    pub(super) fn header(&self) -> CellHeader<'_> {
-        CellHeader {
-            name: NameRef::Lease(&self.life),
-            first_id: self.id,
-        }
-    }
-
-    pub(super) fn to_cell(&self) -> Arc<Cell> {
-        Arc::new(Cell {
-            name: CellName::Lease(self.life),
-            id: self.id,
-            deadline: Some(self.deadline).filter(|it| *it < Timestamp::MAX),
-            content: match &self.copy {
-                ValueCopy::Missing => CellContent::Lease(None),
-                ValueCopy::Held(value) => CellContent::Lease(Some(value.clone())),
-                ValueCopy::Removed => CellContent::Expired,
-            },
-            tag: None,
-        })
-    }
-
-    fn held(&self) -> Option<&Value> {
-        match &self.copy {
-            ValueCopy::Held(value) => Some(value),
-            ValueCopy::Missing | ValueCopy::Removed => None,
+impl OwnVersion {
+    /// Returns the remains of a version whose value a string has replaced.
+    fn rewritten(id: WriteId) -> Self {
+        Self {
+            id,
+            deadline: id.timestamp,
+            value: OptionalValue::new(None),
         }
     }
 }
 
-/// Leases in the order of their lives. The only lease of a session takes no allocation.
-#[derive(Debug, Clone)]
-enum Leases {
-    One(Lease),
-    Other(Vec<Lease>),
-}
-
-impl Default for Leases {
-    fn default() -> Self {
-        Self::Other(Vec::new())
-    }
-}
-
-impl Leases {
-    fn as_slice(&self) -> &[Lease] {
-        match self {
-            Self::One(lease) => std::slice::from_ref(lease),
-            Self::Other(leases) => leases,
-        }
-    }
-
-    fn as_mut_slice(&mut self) -> &mut [Lease] {
-        match self {
-            Self::One(lease) => std::slice::from_mut(lease),
-            Self::Other(leases) => leases,
-        }
-    }
-
-    fn search(&self, life: Life) -> Result<usize, usize> {
-        self.as_slice().binary_search_by_key(&life, |it| it.life)
-    }
-
-    /// Adds or removes leases.
-    fn edit(&mut self, change: impl FnOnce(&mut Vec<Lease>)) {
-        let mut leases = match std::mem::take(self) {
-            Self::One(lease) => vec![lease],
-            Self::Other(leases) => leases,
-        };
-        change(&mut leases);
-        leases.shrink_to_fit();
-        *self = match <[Lease; 1]>::try_from(leases) {
-            Ok([lease]) => Self::One(lease),
-            Err(leases) => Self::Other(leases),
-        };
-    }
-}
-
-/// The state of the version under its lease.
+/// The state of the version or the leading string under its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Term {
     /// Zero without a version and for a DELETE, and [`Timestamp::MAX`] if there is no deadline.
@@ -157,16 +76,32 @@ pub(super) enum Ruler {
     Life,
 }
 
-/// The version and the leases of one key.
+/// The version, the leases and the strings of one key.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Lives {
     version: Option<OwnVersion>,
     leases: Leases,
+    /// `None` while the key has no string cell.
+    strings: Option<Box<Strings>>,
 }
 
 /// Changes.
 impl Lives {
-    /// Adopts the key's new version, and erases the leases that are older than it.
+    /// Reverses [`Lives::lone_string`].
+    pub(super) fn of_lone_string(cell: Cell, lease: Option<Lease>) -> Self {
+        let mut lives = Self {
+            version: match cell.name {
+                CellName::Rewrite(id) => Some(OwnVersion::rewritten(id)),
+                _ => None,
+            },
+            leases: lease.map_or_else(Leases::default, Leases::One),
+            strings: None,
+        };
+        lives.insert(cell.into());
+        lives
+    }
+
+    /// Adopts the key's new version, and erases the cells that are older than it.
     pub(super) fn set_version(&mut self, version: Option<&Version>) {
         self.version = version.map(|version| OwnVersion {
             id: version.id,
@@ -179,12 +114,53 @@ impl Lives {
         if let Some(version) = version.filter(|_| !self.leases().is_empty()) {
             (self.leases).edit(|leases| leases.retain(|lease| lease.id > version.id));
         }
+        if let Some(mut strings) = self.strings.take() {
+            strings.retain(|cell| self.admits(cell));
+            self.strings = Some(strings);
+            self.review_strings();
+        }
+    }
+
+    /// Stores a lease or a string, in place of any with its name.
+    pub(super) fn insert(&mut self, cell: Arc<Cell>) {
+        match cell.name {
+            CellName::Lease(life) => self.set_lease(life, &cell),
+            _ => self.strings.get_or_insert_default().insert(cell),
+        }
+        self.review_strings();
+    }
+
+    /// Removes a lease or a string.
+    pub(super) fn remove(&mut self, name: &CellName) {
+        if let CellName::Lease(life) = name {
+            (self.leases).edit(|leases| leases.retain(|lease| lease.life != *life));
+        } else if let Some(strings) = &mut self.strings {
+            strings.retain(|cell| cell.name != *name);
+        }
+        self.review_strings();
+    }
+
+    /// Frees the value that a rewrite has replaced, and finds the leader.
+    fn review_strings(&mut self) {
+        let Some(mut strings) = self.strings.take().filter(|it| !it.cells().is_empty()) else {
+            return;
+        };
+        if let Some(version) = self.version.as_mut().filter(|_| strings.has_rewrite()) {
+            *version = OwnVersion::rewritten(version.id);
+            if let Some(lease) = self.leases.get_mut(Life::begun_by(version.id)) {
+                lease.copy = ValueCopy::Missing;
+            }
+        }
+        strings.elect(&self.leases, self.version_lease().map(|it| it.id));
+        self.strings = Some(strings);
     }
 
     /// Stores the lease in `cell`, in place of any other of this life.
-    pub(super) fn set_lease(&mut self, life: Life, cell: &Cell) {
+    fn set_lease(&mut self, life: Life, cell: &Cell) {
         // All copies are equal, so one buffer serves for them.
-        let present = self.value().filter(|_| self.version_life() == Some(life));
+        let present = self
+            .version_value()
+            .filter(|_| self.version_life() == Some(life));
         let lease = Lease {
             life,
             id: cell.id,
@@ -195,15 +171,7 @@ impl Lives {
                 _ => ValueCopy::Missing,
             },
         };
-        match self.leases.search(life) {
-            Ok(at) => self.leases.as_mut_slice()[at] = lease,
-            Err(_) if self.leases().is_empty() => self.leases = Leases::One(lease),
-            Err(at) => self.leases.edit(|leases| leases.insert(at, lease)),
-        }
-    }
-
-    pub(super) fn remove_lease(&mut self, life: Life) {
-        (self.leases).edit(|leases| leases.retain(|lease| lease.life != life));
+        self.leases.set(lease);
     }
 
     /// Removes the version's value and each copy, if its own deadline is at most `upto`. A value
@@ -212,6 +180,9 @@ impl Lives {
         let is_due = |deadline| deadline <= upto && deadline < Timestamp::MAX;
         if let Some(version) = self.version.as_mut().filter(|it| is_due(it.deadline)) {
             version.value = OptionalValue::new(None);
+        }
+        if let Some(strings) = &mut self.strings {
+            strings.expire(is_due);
         }
         for lease in self.leases.as_mut_slice() {
             if is_due(lease.deadline) && lease.held().is_some() {
@@ -224,7 +195,7 @@ impl Lives {
 /// Queries.
 impl Lives {
     pub(super) fn is_empty(&self) -> bool {
-        self.version.is_none() && self.leases().is_empty()
+        self.version.is_none() && self.cell_count() == 0
     }
 
     pub(super) fn version_id(&self) -> Option<WriteId> {
@@ -243,20 +214,20 @@ impl Lives {
         self.version_id() > Some(first_id)
     }
 
+    /// True if `cell` can exist beside the version.
+    pub(super) fn admits(&self, cell: &Cell) -> bool {
+        match cell.name {
+            CellName::Rewrite(id) => self.version_id() == Some(id),
+            _ => !self.erases(cell.first_id()),
+        }
+    }
+
     pub(super) fn leases(&self) -> &[Lease] {
         self.leases.as_slice()
     }
 
     pub(super) fn lease(&self, life: Life) -> Option<&Lease> {
-        self.leases.search(life).ok().map(|at| &self.leases()[at])
-    }
-
-    /// Returns the write ID of one of these cells.
-    pub(super) fn id_of(&self, name: &CellName) -> Option<WriteId> {
-        match name {
-            CellName::Lease(life) => Some(self.lease(*life)?.id),
-            _ => None,
-        }
+        self.leases.get(life)
     }
 
     /// Returns the lease that overrides the version's deadline and value.
@@ -265,8 +236,29 @@ impl Lives {
         lease.filter(|it| !matches!(it.copy, ValueCopy::Missing))
     }
 
-    /// Returns the version's value, even if its deadline has passed.
+    /// Returns the life of [`Lives::value`].
+    pub(super) fn leading_life(&self) -> Option<Life> {
+        self.leader()
+            .map(|it| it.life)
+            .or_else(|| self.version_life())
+    }
+
+    /// Returns the write of [`Lives::value`].
+    pub(super) fn value_id(&self) -> Option<WriteId> {
+        self.leader()
+            .map(|it| it.cell.id)
+            .or_else(|| self.version_id())
+    }
+
+    /// Returns the value of the leading string or the version, even if its deadline has passed.
     pub(super) fn value(&self) -> Option<&Value> {
+        match self.leader() {
+            Some(leader) => leader.cell.value().filter(|_| !leader.is_removed),
+            None => self.version_value(),
+        }
+    }
+
+    fn version_value(&self) -> Option<&Value> {
         match self.version_lease() {
             Some(lease) => lease.held(),
             None => self.version.as_ref()?.value.get(),
@@ -279,6 +271,26 @@ impl Lives {
     }
 
     pub(super) fn term(&self) -> Term {
+        match self.leader() {
+            Some(leader) => Term {
+                deadline: leader.deadline,
+                has_value: !leader.is_removed,
+            },
+            None => self.version_term(),
+        }
+    }
+
+    /// Returns the GC horizon from which no concurrent write can extend the version's life.
+    pub(super) fn version_due_at(&self) -> Option<Timestamp> {
+        let id = self.version_id()?;
+        // The lease may have shortened the life, and a concurrent touch may still undo that.
+        let written = self.lease(Life::begun_by(id)).map_or(id, |lease| lease.id);
+        let own = written.timestamp.max(self.version_term().deadline);
+        let rewrite = self.string_lives().find(|it| it.is_rewrite());
+        Some(rewrite.map_or(own, StringLife::due_at))
+    }
+
+    fn version_term(&self) -> Term {
         let (deadline, has_value) = match (self.version_lease(), &self.version) {
             (Some(lease), _) => (lease.deadline, lease.held().is_some()),
             (None, Some(version)) => (version.deadline, version.value.get().is_some()),
@@ -290,9 +302,23 @@ impl Lives {
         }
     }
 
-    /// Returns the version's own content, if a lease overrides it.
+    /// Returns the value and the deadline for the record of a PUT. Without a value, it is expired.
+    pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
+        let life = self.version_life()?;
+        Some(if self.is_version_outvoted() {
+            (None, life.began())
+        } else {
+            (self.value(), self.term().deadline)
+        })
+    }
+
+    /// Returns the version's own content, if a lease or a string overrides it.
     pub(super) fn unleased_content(&self) -> Option<Content> {
-        let version = self.version_lease().and(self.version.as_ref())?;
+        let is_overridden = self.version_lease().is_some() || self.leader().is_some();
+        let version = self
+            .version_life()
+            .and(self.version.as_ref())
+            .filter(|_| is_overridden)?;
         Some(match (version.value.get().cloned(), version.deadline) {
             (Some(value), Timestamp::MAX) => Content::Value(value),
             (Some(value), deadline) => Content::Expiring(value, deadline),
@@ -323,17 +349,114 @@ impl Lives {
         }
     }
 
-    /// Returns the memory of the further leases, and of the values that the version's record lacks.
-    pub(super) fn weight(&self) -> usize {
+    /// Returns the memory of the further leases and of the strings, without any value.
+    pub(super) fn structure_weight(&self) -> usize {
         let list = match &self.leases {
             Leases::One(_) => 0,
             Leases::Other(leases) => size_of_val(&**leases),
         };
-        let others = self.leases().iter();
-        let others = others.filter(|lease| Some(lease.life) != self.version_life());
+        list + self.strings.as_deref().map_or(0, Strings::weight)
+    }
+
+    /// Returns the memory of the values that the version's record lacks.
+    pub(super) fn value_weight(&self) -> usize {
+        let weight = |value: &Value| weights::allocation(value.size());
         let own = self.version.as_ref().and_then(|it| it.value.get());
-        let values = others.filter_map(Lease::held);
-        let values = values.chain(own.filter(|_| self.value().is_none()));
-        list + (values.map(|it| weights::allocation(it.size()))).sum::<usize>()
+        let mut sum = self.version_value().or(own).map_or(0, weight);
+        for lease in self
+            .leases()
+            .iter()
+            .filter(|it| Some(it.life) != self.version_life())
+        {
+            sum += lease.held().map_or(0, weight);
+        }
+        for string in self.strings() {
+            sum += string.value().map_or(0, weight);
+        }
+        sum - self.record_content().and_then(|it| it.0).map_or(0, weight)
+    }
+}
+
+/// The strings.
+impl Lives {
+    pub(super) fn strings(&self) -> &[Arc<Cell>] {
+        self.strings.as_deref().map_or(&[], Strings::cells)
+    }
+
+    pub(super) fn string_lives(&self) -> impl Iterator<Item = StringLife<'_>> {
+        self.strings.iter().flat_map(|it| it.lives(&self.leases))
+    }
+
+    /// See [`Strings::rivals`].
+    pub(super) fn rivals(&self, now: Timestamp) -> impl Iterator<Item = &CellName> {
+        self.strings
+            .iter()
+            .flat_map(move |it| it.rivals(&self.leases, now))
+    }
+
+    pub(super) fn leader(&self) -> Option<&Leader> {
+        self.strings.as_ref()?.leader()
+    }
+
+    /// True if a string leads whose life is not the version's.
+    pub(super) fn is_version_outvoted(&self) -> bool {
+        self.leader()
+            .is_some_and(|it| matches!(it.cell.name, CellName::String(_)))
+    }
+
+    /// True if the value is that of a string cell, or a raw string.
+    pub(super) fn has_string_value(&self) -> bool {
+        self.leader().is_some() || self.value().is_some_and(Value::is_raw)
+    }
+
+    /// Returns the string and its lease, if there is nothing else but a version that it rewrites.
+    pub(super) fn lone_string(&self) -> Option<(&Leader, Option<&Lease>)> {
+        let leader = self.leader()?;
+        let lease = self
+            .lease(leader.life)
+            .filter(|it| matches!(it.copy, ValueCopy::Missing));
+        let is_alone = self.cell_count() == 1 + usize::from(lease.is_some())
+            && self.version.is_none() == self.is_version_outvoted();
+        is_alone.then_some((leader, lease))
+    }
+}
+
+/// The leases and the strings as cells, in the order of their names.
+impl Lives {
+    pub(super) fn cell_count(&self) -> usize {
+        self.leases().len() + self.strings().len()
+    }
+
+    pub(super) fn cells(&self) -> impl Iterator<Item = Arc<Cell>> {
+        let leases = self.leases().iter().map(Lease::to_cell);
+        leases.chain(self.strings().iter().cloned())
+    }
+
+    pub(super) fn headers(&self) -> impl Iterator<Item = CellHeader<'_>> {
+        let strings = self.strings().iter().map(|it| CellHeader {
+            name: (&it.name).into(),
+            first_id: it.first_id(),
+        });
+        self.leases().iter().map(Lease::header).chain(strings)
+    }
+
+    /// Returns the latest write of each cell.
+    pub(super) fn ids(&self) -> impl Iterator<Item = WriteId> {
+        let leases = self.leases().iter().map(|it| it.id);
+        leases.chain(self.strings().iter().map(|it| it.id))
+    }
+
+    pub(super) fn get(&self, name: &CellName) -> Option<Arc<Cell>> {
+        match name {
+            CellName::Lease(life) => Some(self.lease(*life)?.to_cell()),
+            _ => self.strings().iter().find(|it| it.name == *name).cloned(),
+        }
+    }
+
+    pub(super) fn id_of(&self, name: &CellName) -> Option<WriteId> {
+        match name {
+            CellName::Lease(life) => Some(self.lease(*life)?.id),
+            _ => self.get(name).map(|it| it.id),
+        }
     }
 }

@@ -1,15 +1,55 @@
 //! Objects: the fields of the version, each of which a cell with its name overrides.
+//!
+//! At level 4, a Redis hash without a version has a copy of a field for each life. A field that a
+//! DELETE hides would otherwise displace the one of the key's next life.
 
 use super::json_text::{close, push_string};
 use super::live::LiveParts;
+use super::stored::StoredCell;
 use crate::core::write::Value;
-use crate::core::write::cell::{CellContent, ValueType};
-use crate::core::write::patch::object_fields;
+use crate::core::write::cell::{CellContent, CellName, NameRef, ValueType};
+use crate::core::write::life::Life;
+use crate::core::write::patch::{Patch, object_fields};
+use crate::core::write::plan::PatchPlan;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Object<'a>(pub(super) LiveParts<'a>);
 
-impl Object<'_> {
+impl<'a> Object<'a> {
+    /// Makes a patch end the live copies of its fields that it does not overwrite.
+    pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
+        for (name, _) in patch.parts() {
+            let written = plan.name_of(name);
+            let copies = Self::copies(self.0, written.label().as_bytes());
+            plan.ended.extend(copies.filter(|it| *it != written));
+        }
+    }
+
+    fn copies<'b>(live: LiveParts<'b>, label: &'b [u8]) -> impl Iterator<Item = CellName> {
+        let shared = NameRef::Field(label, None);
+        let own = live.between(shared, NameRef::Field(label, Some(&Life::GREATEST)));
+        own.chain(live.get(shared)).map(StoredCell::to_name)
+    }
+
+    /// Returns for each field its latest live copy, or else the cell that hides the version's.
+    fn deciding_cells(self) -> impl Iterator<Item = &'a StoredCell> {
+        let counts = move |it: &&StoredCell| {
+            matches!(it.name(), NameRef::Field(_, None)) || self.0.includes(it)
+        };
+        let mut cells = self
+            .0
+            .overrides(ValueType::Object)
+            .filter(counts)
+            .peekable();
+        std::iter::from_fn(move || {
+            let mut best = cells.next()?;
+            while let Some(copy) = cells.next_if(|it| it.label() == best.label()) {
+                best = std::cmp::max_by_key(best, copy, |it| (self.0.includes(it), it.id()));
+            }
+            Some(best)
+        })
+    }
+
     /// Returns the fields of the version in their order, followed by the other fields by name.
     pub(super) fn merge(self) -> String {
         let version = self.0.version().map_or("", Value::json);
@@ -23,7 +63,7 @@ impl Object<'_> {
             values[repeats[0]] = repeats.last().map(|last| original[*last].1.get());
         }
         let mut added = Vec::new();
-        for cell in self.0.overrides(ValueType::Object) {
+        for cell in self.deciding_cells() {
             let value = match cell.content() {
                 CellContent::Field(value) if self.0.includes(cell) => Some(value.json()),
                 _ => None,

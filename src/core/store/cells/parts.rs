@@ -12,12 +12,12 @@ use super::codec::{Packer, Unpacker};
 use super::groups::{Group, GroupKey, Groups};
 use super::list::CellList;
 use super::lives::{Lives, Ruler, Term};
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
-use crate::core::write::cell::{FIXED_BYTES, WRITE_ID_BYTES};
+use crate::core::write::cell::{FIXED_BYTES, NameRef, WRITE_ID_BYTES};
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
 const SMALL_CELLS_MAX: usize = 16;

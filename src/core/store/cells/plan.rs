@@ -1,19 +1,25 @@
 //! Decides whether a key takes a patch, and on which life, deadline and total the patch builds.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use super::KeyCells;
 use super::counter::Counter;
 use super::live::LiveParts;
 use super::lives::Lives;
+use super::object::Object;
 use super::parts::Parts;
 use super::query::PatchQuery;
 use super::read::Lead;
-use super::stored::NameRef;
+use super::save::Save;
+use super::stored::StoredCell;
+use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::Expire;
+use crate::core::store::databases::is_redis_key;
 use crate::core::store::weights;
-use crate::core::write::cell::{CellContent, CellName};
+use crate::core::write::boxes;
+use crate::core::write::cell::{CellContent, CellName, NameRef};
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::{KEY_BYTES_MAX, Patch, PatchError};
 use crate::core::write::plan::{PatchPlan, PlannedLife};
@@ -23,59 +29,115 @@ use crate::core::write::{Value, Write};
 /// node of protocol 8 takes no larger page in a repair.
 const UNTAGGED_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX;
 
-/// The check of one patch or touch against its key.
+/// The check of one patch, touch or save against its key.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::core::store) struct Planner<'a> {
+    key: &'a Key,
     cells: &'a KeyCells,
     lives: &'a Lives,
     query: PatchQuery<'a>,
+    /// `None` if the key is absent.
+    lead: Option<Lead>,
 }
 
 impl<'a> Planner<'a> {
-    pub(in crate::core::store) fn new(cells: &'a KeyCells, query: PatchQuery<'a>) -> Self {
+    pub(in crate::core::store) fn new(
+        key: &'a Key,
+        cells: &'a KeyCells,
+        query: PatchQuery<'a>,
+    ) -> Self {
         Self {
+            key,
             cells,
             lives: &cells.lives,
             query,
+            lead: cells.lead(query.now),
         }
+    }
+
+    /// Returns the deadline that the key has after the write.
+    pub(in crate::core::store) fn deadline(&self) -> Option<Timestamp> {
+        let PatchQuery {
+            now,
+            options,
+            ttl_ms,
+            ..
+        } = self.query;
+        let after = |ms: u64| Timestamp::from_ms(now.ms().saturating_add(ms));
+        match (options.expire, self.lead) {
+            (Some(Expire::After(ms)), _) => Some(after(ms)),
+            (Some(Expire::Never), _) => None,
+            (None, Some(lead)) => Some(lead.until).filter(|it| *it < Timestamp::MAX),
+            (None, None) => ttl_ms.map(after),
+        }
+    }
+
+    /// Returns the plan of a write without any part or string.
+    fn begin(&self) -> PatchPlan {
+        let mut plan = PatchPlan {
+            deadline: self.deadline(),
+            ..PatchPlan::default()
+        };
+        if self.query.context.has_lives {
+            self.plan_life(self.lead, &mut plan);
+        }
+        plan
+    }
+
+    /// Like [`Planner::plan`], for a save of new bytes.
+    pub(in crate::core::store) fn plan_string(&self, value: Value) -> (PatchPlan, usize) {
+        let mut plan = self.begin();
+        let room = Save::over(self.cells, self.query.now).plan(value, &mut plan);
+        self.with_room(plan, room)
+    }
+
+    /// Like [`Planner::plan`], for a touch. Without a new deadline, it repeats the present one.
+    pub(in crate::core::store) fn plan_touch(&self) -> (PatchPlan, usize) {
+        let mut plan = self.begin();
+        if self.query.options.expire.is_none() {
+            plan.leases = self.live_lives(self.query.now);
+        }
+        self.with_room(plan, 0)
+    }
+
+    fn with_room(&self, plan: PatchPlan, for_cells: usize) -> (PatchPlan, usize) {
+        let room = for_cells + room_for_leases(&plan);
+        let key = usize::from(room > 0 && self.cells.len() == 0) * weights::KEY_CELLS;
+        (plan, room + key)
     }
 
     /// Returns the plan, and the most that its write adds to the store or takes on its way there.
     /// If the request requires the key, the key must exist.
     pub(in crate::core::store) fn plan(&self) -> Result<(PatchPlan, usize), PatchError> {
-        let query = self.query;
-        let PatchQuery { now, options, .. } = query;
-        let lead = self.cells.lead(now);
-        let after = |ms: u64| Timestamp::from_ms(now.ms().saturating_add(ms));
-        let mut plan = PatchPlan {
-            deadline: match (options.expire, lead) {
-                (Some(Expire::After(ms)), _) => Some(after(ms)),
-                (Some(Expire::Never), _) => None,
-                (None, Some(lead)) => Some(lead.until).filter(|it| *it < Timestamp::MAX),
-                (None, None) => query.ttl_ms.map(after),
-            },
-            ..PatchPlan::default()
+        let now = self.query.now;
+        let Some(patch) = self.query.patch else {
+            return Ok(self.plan_touch());
         };
-        if query.context.has_lives {
-            self.plan_life(lead, &mut plan);
+        if let Some(string) = self
+            .lives
+            .value_at(now)
+            .filter(|_| self.lives.has_string_value())
+        {
+            return Ok(self.plan_string(patch_box(string, patch)?));
         }
-        let mut room = room_for_leases(&plan);
-        if let Some(patch) = query.patch {
-            let parts = (self.cells.parts.as_deref())
-                .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed);
-            if lead.is_some_and(|lead| lead.value_type(&parts) != patch.value_type()) {
-                return Err(PatchError::WrongType);
-            }
-            self.plan_patch(patch, LiveParts::at(now, &parts, self.lives), &mut plan)?;
-            room += self.room_for(patch, &parts);
+        let parts = (self.cells.parts.as_deref())
+            .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed);
+        if self
+            .lead
+            .is_some_and(|lead| lead.value_type(&parts) != patch.value_type())
+        {
+            return Err(PatchError::WrongType);
         }
-        let key = usize::from(room > 0 && self.cells.len() == 0) * weights::KEY_CELLS;
-        Ok((plan, room + key))
+        let mut plan = self.begin();
+        self.plan_patch(patch, LiveParts::at(now, &parts, self.lives), &mut plan)?;
+        let room = self.room_for(patch, &parts, &plan);
+        Ok(self.with_room(plan, room))
     }
 
     /// True if the write of `plan` only replaces cells, each with one that is no larger.
     pub(in crate::core::store) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
         let replaces = |(name, content): (CellName, CellContent)| {
+            let name = plan.name_of(name);
             self.cells.parts.as_ref().is_some_and(|parts| {
                 parts.cells().get((&name).into()).is_some_and(|old| {
                     let needs_template =
@@ -87,6 +149,9 @@ impl<'a> Planner<'a> {
         let mut leases = plan.leases.iter();
         leases.all(|(life, _)| self.lives.lease(*life).is_some())
             && match self.query.patch {
+                _ if plan.string.is_some() => {
+                    self.lives.leader().is_some() && self.keeps_size(plan)
+                }
                 None => true,
                 Some(Patch::Increment { .. }) => {
                     plan.repeated_amount.is_some() || plan.total.is_some()
@@ -95,11 +160,18 @@ impl<'a> Planner<'a> {
             }
     }
 
+    /// True for a touch, and for a save whose string is no larger than the value that it replaces.
+    pub(in crate::core::store) fn keeps_size(&self, plan: &PatchPlan) -> bool {
+        match &plan.string {
+            Some(string) => Save::over(self.cells, self.query.now).growth(&string.value) == 0,
+            None => self.query.patch.is_none(),
+        }
+    }
+
     fn plan_life(&self, lead: Option<Lead>, plan: &mut PatchPlan) {
         let query = self.query;
         let PatchQuery { now, options, .. } = query;
-        let leases = self.lives.leases().iter().map(|lease| lease.id);
-        let causes = leases.chain(self.lives.version_id());
+        let causes = self.lives.ids().chain(self.lives.version_id());
         // Every write follows the earlier ones of its writer.
         let others = causes.filter(|id| id.writer != query.context.writer);
         plan.causes = (others.filter(|id| id.timestamp > query.context.gc_horizon)).collect();
@@ -125,6 +197,9 @@ impl<'a> Planner<'a> {
 
     /// Returns the lives with a live part, in order. That of a live version has its value.
     fn live_lives(&self, now: Timestamp) -> Vec<(Life, Option<Value>)> {
+        if let Some(leader) = self.lives.value_at(now).and(self.lives.leader()) {
+            return vec![(leader.life, None)];
+        }
         let version = self.lives.version_life().zip(self.lives.value_at(now));
         let groups = self.cells.groups().iter();
         let groups = groups.filter(|it| now < it.live_until() && !it.key.follows_version);
@@ -157,7 +232,12 @@ impl<'a> Planner<'a> {
                 let is_new = plan.repeated_amount.is_none() && plan.total.is_none();
                 (usize::from(is_new) * patch.bytes(), 0)
             }
-            Patch::Fields(_) | Patch::Members(_) => growth(patch, live),
+            Patch::Fields(_) if self.query.context.has_strings && is_redis_key(self.key) => {
+                plan.is_named_by_life = live.version().is_none();
+                Object(live).end_other_copies(patch, plan);
+                growth(patch, live, plan)
+            }
+            Patch::Fields(_) | Patch::Members(_) => growth(patch, live, plan),
         };
         let is_full = live.bytes() + added > KEY_BYTES_MAX + freed
             || !self.query.context.has_lives
@@ -170,8 +250,13 @@ impl<'a> Planner<'a> {
 
     /// Returns the room for `patch`. That is zero if it only removes fields or members of which
     /// the key has a trace.
-    fn room_for(&self, patch: &Patch, parts: &Parts) -> usize {
+    fn room_for(&self, patch: &Patch, parts: &Parts, plan: &PatchPlan) -> usize {
+        let ended: BTreeSet<_> = plan.ended.iter().map(CellName::label).collect();
         let is_known = |(name, _): (CellName, CellContent)| {
+            let name = plan.name_of(name);
+            if ended.contains(name.label()) {
+                return true;
+            }
             let name = NameRef::from(&name);
             parts.cells().get(name).is_some() || parts.base().part(name).is_some()
         };
@@ -193,6 +278,18 @@ impl<'a> Planner<'a> {
     }
 }
 
+/// Returns the value of a string after an HTTP client has patched the box in which it sees that.
+fn patch_box(string: &Value, patch: &Patch) -> Result<Value, PatchError> {
+    let Patch::Fields(fields) = patch else {
+        return Err(PatchError::WrongType);
+    };
+    let patched = boxes::with_fields(&string.to_json(), fields).ok_or(PatchError::WrongType)?;
+    if patched.size() > KEY_BYTES_MAX {
+        return Err(PatchError::KeyFull);
+    }
+    Ok(patched)
+}
+
 /// Returns the room for the leases of `plan`. A copy shares the version's value.
 fn room_for_leases(plan: &PatchPlan) -> usize {
     let clock = weights::CLOCK + plan.causes.len() * weights::CLOCK_ENTRY;
@@ -200,12 +297,14 @@ fn room_for_leases(plan: &PatchPlan) -> usize {
 }
 
 /// Returns the visible bytes that a patch of fields or members adds, and those that it frees.
-fn growth(patch: &Patch, live: LiveParts) -> (usize, usize) {
+fn growth(patch: &Patch, live: LiveParts, plan: &PatchPlan) -> (usize, usize) {
     let parts = live.parts;
     let has_version = live.version().is_some();
     let mut added = 0;
-    let mut freed = 0;
+    let ended = plan.ended.iter().filter_map(|it| live.get(it.into()));
+    let mut freed = ended.map(StoredCell::bytes).sum();
     for (name, content) in patch.parts() {
+        let name = plan.name_of(name);
         if content != CellContent::Removed {
             added += name.bytes() + content.bytes();
         }

@@ -18,6 +18,8 @@ pub struct PatchContext {
     pub gc_horizon: Timestamp,
     /// True from level 3 on.
     pub has_lives: bool,
+    /// True from level 4 on.
+    pub has_strings: bool,
 }
 
 impl PatchContext {
@@ -29,13 +31,21 @@ impl PatchContext {
             window_ms: None,
             gc_horizon: Timestamp::ZERO,
             has_lives: false,
+            has_strings: false,
         }
     }
 
     /// True if a plan that was made in `earlier` is still right. A later window or horizon only
     /// affects later plans.
     pub fn continues(self, earlier: Self) -> bool {
-        let key = |it: Self| (it.writer, it.totals_ended_upto, it.has_lives);
+        let key = |it: Self| {
+            (
+                it.writer,
+                it.totals_ended_upto,
+                it.has_lives,
+                it.has_strings,
+            )
+        };
         key(self) == key(earlier)
     }
 }

@@ -39,7 +39,7 @@ impl Detail {
 /// The part that gives a key its type and deadline.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lead {
-    /// The type of the cells, or `None` if the version leads.
+    /// The type of the cells, or `None` if the version or a string leads.
     pub(super) cell_type: Option<ValueType>,
     pub(super) life: Life,
     pub(super) until: Timestamp,
@@ -63,7 +63,7 @@ impl KeyCells {
         if now < until {
             return Some(Lead {
                 cell_type: None,
-                life: self.lives.version_life()?,
+                life: self.lives.leading_life()?,
                 until,
             });
         }
@@ -91,8 +91,7 @@ impl KeyCells {
     ) -> Version {
         let parts = self.parts.as_ref();
         let mut writes = parts.map_or_else(Dependencies::default, |it| it.writes.to_dependencies());
-        let leases = self.lives.leases().iter().map(|lease| lease.id);
-        for id in leases.chain(self.lives.version_id()) {
+        for id in self.lives.ids().chain(self.lives.version_id()) {
             writes.clock.raise(id.writer, id.timestamp);
         }
         let mut deps = self.deps();
@@ -102,8 +101,8 @@ impl KeyCells {
         deps.merge(&writes);
         let lead = self.lead(now);
         let live_ends = || self.ends().filter(|end| now < *end);
-        let live_version = self.lives.value_at(now).and(self.lives.version_id());
-        let cells_hash = self.hash_where(|end| now < end);
+        let live_version = self.lives.value_at(now).and(self.lives.value_id());
+        let cells_hash = self.parts_hash_where(|end| now < end);
         let fingerprint = fingerprint(key, live_version).wrapping_add(cells_hash);
         let value =
             |lead| (self.ready_value(lead, now, detail)).unwrap_or_else(|| merge(fingerprint));

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::lives::Lease;
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use super::{CellHeader, KeyCells};
 use crate::core::clock::vector_clock::VectorClock;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::Write;
-use crate::core::write::cell::{CellChange, CellName};
+use crate::core::write::cell::{CellChange, CellName, NameRef};
 
 /// A cell that is examined and not sent counts as so many bytes of a page.
 const SKIPPED_CELL_BYTES: usize = 8;
@@ -72,9 +71,9 @@ impl<'a> ListedCells<'a> {
 }
 
 impl KeyCells {
-    /// Returns the leases that a peer needs.
-    pub(in crate::core::store) fn leases_for(&self, peer: CellQuery) -> Vec<CellChange> {
-        let wanted = self.lease_cells().filter(|it| peer.wants(&it.id));
+    /// Returns the leases and strings that a peer needs.
+    pub(in crate::core::store) fn lives_for(&self, peer: CellQuery) -> Vec<CellChange> {
+        let wanted = self.lives.cells().filter(|it| peer.wants(&it.id));
         wanted
             .map(|it| CellChange::storing(it, |id| peer.clock.covers(id)))
             .collect()
@@ -113,9 +112,9 @@ impl KeyCells {
         range
     }
 
-    /// Returns the leases that a full repair removes.
-    pub(in crate::core::store) fn unlisted_leases(&self, peer: &ListedCells) -> Vec<CellName> {
-        peer.omitted(self.lives.leases().iter().map(Lease::header))
+    /// Returns the leases and strings that a full repair removes.
+    pub(in crate::core::store) fn unlisted_lives(&self, peer: &ListedCells) -> Vec<CellName> {
+        peer.omitted(self.lives.headers())
     }
 
     /// Returns the other cells that it removes from a range of names. Tombstones that hide nothing
@@ -147,9 +146,7 @@ impl KeyCells {
             .parts
             .iter()
             .flat_map(|it| it.cells().written_since(after, None));
-        let all = parts
-            .map(StoredCell::header)
-            .chain(self.lives.leases().iter().map(Lease::header));
+        let all = parts.map(StoredCell::header).chain(self.lives.headers());
         let old = all.filter(|it| it.first_id.timestamp <= horizon && Some(it.name) > after);
         old.take(count_max)
             .map(|it| (it.name.to_name(), it.first_id))

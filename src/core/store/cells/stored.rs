@@ -11,63 +11,10 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::Cleanup;
 use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellContent, CellName, ValueType, hash_with_id};
+use crate::core::write::cell::{Cell, CellContent, CellName, NameRef, hash_with_id};
 use crate::core::write::life::{Basis, Life, LifeTag};
 
-/// A borrowed [`CellName`], with the same order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::core::store) enum NameRef<'a> {
-    Field(&'a [u8]),
-    Member(&'a [u8]),
-    Increment(&'a [u8]),
-    Total(&'a WriteId),
-    Lease(&'a Life),
-}
-
-impl<'a> From<&'a CellName> for NameRef<'a> {
-    fn from(name: &'a CellName) -> Self {
-        match name {
-            CellName::Field(label) => Self::Field(label.as_bytes()),
-            CellName::Member(label) => Self::Member(label.as_bytes()),
-            CellName::Increment(label) => Self::Increment(label.as_bytes()),
-            CellName::Total(first) => Self::Total(first),
-            CellName::Lease(life) => Self::Lease(life),
-        }
-    }
-}
-
-impl<'a> NameRef<'a> {
-    pub(in crate::core::store) fn to_name(self) -> CellName {
-        // Every label stems from a `str`.
-        let text = || String::from_utf8_lossy(self.label()).into();
-        match self {
-            Self::Field(_) => CellName::Field(text()),
-            Self::Member(_) => CellName::Member(text()),
-            Self::Increment(_) => CellName::Increment(text()),
-            Self::Total(first) => CellName::Total(*first),
-            Self::Lease(life) => CellName::Lease(*life),
-        }
-    }
-
-    /// Returns the text of the name. That of a total or a lease is empty.
-    pub(super) fn label(self) -> &'a [u8] {
-        match self {
-            Self::Field(label) | Self::Member(label) | Self::Increment(label) => label,
-            Self::Total(_) | Self::Lease(_) => &[],
-        }
-    }
-
-    pub(super) fn value_type(self) -> ValueType {
-        match self {
-            Self::Field(_) => ValueType::Object,
-            Self::Member(_) => ValueType::Set,
-            Self::Increment(_) | Self::Total(_) => ValueType::Counter,
-            Self::Lease(_) => ValueType::Other,
-        }
-    }
-}
-
-/// A cell in the store, other than a lease.
+/// A cell in the store that is a part of a value.
 #[derive(Debug, Clone)]
 pub(super) struct StoredCell {
     /// The text of a member. Empty for any other cell.
@@ -204,10 +151,10 @@ impl StoredCell {
         let name = self.name();
         let rest = match name {
             NameRef::Member(text) => weights::text(text.len()),
-            NameRef::Total(_) | NameRef::Lease(_) => weights::CELL,
-            NameRef::Field(label) | NameRef::Increment(label) => {
+            NameRef::Field(label, _) | NameRef::Increment(label) => {
                 weights::CELL + weights::allocation(size_of::<usize>() + label.len())
             }
+            _ => weights::CELL,
         };
         let value = match self.content() {
             CellContent::Field(value) => weights::allocation(value.size()),

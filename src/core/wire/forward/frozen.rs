@@ -97,7 +97,7 @@ pub enum FrozenOperation {
 
 /// True if a write needs the shapes of protocol 9.
 fn has_options(change: &Change, options: WriteOptions) -> bool {
-    options != WriteOptions::default() || matches!(change, Change::Touch)
+    options != WriteOptions::default() || matches!(change, Change::Touch | Change::Save(_))
 }
 
 fn freeze_request(request: KvsRequest) -> FrozenRequest {
@@ -117,7 +117,9 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
                     ttl_ms,
                     options,
                 },
-                Change::Put(value) => FrozenOperation::Put { key, value, ttl_ms },
+                Change::Put(value) | Change::Save(value) => {
+                    FrozenOperation::Put { key, value, ttl_ms }
+                }
                 Change::Delete | Change::Touch => FrozenOperation::Delete { key },
                 Change::Patch(patch) => FrozenOperation::Patch { key, patch, ttl_ms },
             };
@@ -321,7 +323,7 @@ fn freeze_write(write: ClientWrite) -> FrozenWrite {
         _ if has_options(&change, options) => {
             (None, Some(FrozenPatch::WithOptions(change, options)))
         }
-        Change::Put(value) => (Some(value), None),
+        Change::Put(value) | Change::Save(value) => (Some(value), None),
         Change::Delete | Change::Touch => (None, None),
         Change::Patch(patch) => (None, Some(patch.into())),
     };

@@ -80,7 +80,7 @@ impl KvsRequest {
     pub fn weight(&self) -> usize {
         let content = match &self.operation {
             KvsOperation::Write(write) => match &write.change {
-                Change::Put(value) => value.size(),
+                Change::Put(value) | Change::Save(value) => value.size(),
                 Change::Patch(patch) => patch.bytes(),
                 Change::Delete | Change::Touch => 0,
             },

@@ -1,0 +1,227 @@
+//! The form at rest of a key that has one string and nothing else, as nearly every session has.
+//!
+//! Invariant: unpacking gives back exactly the state that was packed.
+
+use std::sync::Arc;
+
+use super::KeyCells;
+use super::causes::Causes;
+use super::leases::{Lease, ValueCopy};
+use super::lives::Lives;
+use super::strings::Leader;
+use crate::core::clock::watermark::Watermark;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::store::weights;
+use crate::core::write::cell::{Cell, CellContent, CellName};
+use crate::core::write::life::Life;
+use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
+
+/// A write ID whose writer all keys share.
+#[derive(Debug, Clone)]
+struct SharedId {
+    timestamp: Timestamp,
+    writer: Arc<Writer>,
+}
+
+impl SharedId {
+    fn get(&self) -> WriteId {
+        WriteId {
+            timestamp: self.timestamp,
+            writer: *self.writer,
+        }
+    }
+}
+
+/// The writes after the one that began the life.
+#[derive(Debug, Clone)]
+struct LaterWrites {
+    save: SharedId,
+    /// The lease and its deadline.
+    touch: Option<(SharedId, Timestamp)>,
+}
+
+#[derive(Debug, Clone)]
+struct StringRecord {
+    value: Value,
+    origin: SharedId,
+    /// The deadline of the cell itself.
+    deadline: Timestamp,
+    deps: Causes,
+    later: Option<Box<LaterWrites>>,
+}
+
+/// The flags lie outside the allocation, which they would push into a larger size class.
+#[derive(Debug, Clone)]
+pub(in crate::core::store) struct LoneString {
+    record: Box<StringRecord>,
+    is_rewrite: bool,
+    is_removed: bool,
+}
+
+fn contents(cells: &KeyCells) -> Option<(&Leader, Option<&Lease>)> {
+    cells.lives.lone_string().filter(|_| cells.parts.is_none())
+}
+
+fn has_later_writes(leader: &Leader, lease: Option<&Lease>) -> bool {
+    lease.is_some() || leader.cell.name.string_origin() != Some(leader.cell.id)
+}
+
+/// Packing and changes.
+impl LoneString {
+    /// Returns `None` if the key has other cells, or another version.
+    pub(in crate::core::store) fn of(
+        cells: &KeyCells,
+        mut share: impl FnMut(Writer) -> Arc<Writer>,
+    ) -> Option<Self> {
+        let (leader, lease) = contents(cells)?;
+        let cell = &leader.cell;
+        let mut shared = |id: WriteId| SharedId {
+            timestamp: id.timestamp,
+            writer: share(id.writer),
+        };
+        let record = StringRecord {
+            value: cell.value()?.clone(),
+            origin: shared(cell.name.string_origin()?),
+            deadline: cell.deadline.unwrap_or(Timestamp::MAX),
+            deps: cells.deps.clone(),
+            later: has_later_writes(leader, lease).then(|| {
+                Box::new(LaterWrites {
+                    save: shared(cell.id),
+                    touch: lease.map(|it| (shared(it.id), it.deadline)),
+                })
+            }),
+        };
+        Some(Self {
+            record: Box::new(record),
+            is_rewrite: matches!(cell.name, CellName::Rewrite(_)),
+            is_removed: leader.is_removed,
+        })
+    }
+
+    /// Returns the memory of this form without the value and the clock, if `cells` can take it.
+    pub(super) fn weight_for(cells: &KeyCells) -> Option<usize> {
+        let (leader, lease) = contents(cells)?;
+        Some(
+            weights::LONE_STRING
+                + usize::from(has_later_writes(leader, lease)) * weights::LATER_WRITES,
+        )
+    }
+
+    pub(in crate::core::store) fn unpack(&self) -> KeyCells {
+        let origin = self.record.origin.get();
+        let cell = Cell {
+            name: if self.is_rewrite {
+                CellName::Rewrite(origin)
+            } else {
+                CellName::String(origin)
+            },
+            id: self.save().get(),
+            deadline: Some(self.record.deadline).filter(|it| *it < Timestamp::MAX),
+            content: CellContent::Field(self.record.value.clone()),
+            tag: None,
+        };
+        let lease = self.touch().map(|(id, deadline)| Lease {
+            life: Life::begun_by(origin),
+            id: id.get(),
+            deadline: *deadline,
+            copy: ValueCopy::Missing,
+        });
+        let mut lives = Lives::of_lone_string(cell, lease);
+        if self.is_removed {
+            lives.expire(self.deadline());
+        }
+        KeyCells {
+            lives,
+            parts: None,
+            deps: self.record.deps.clone(),
+        }
+    }
+
+    /// See [`KeyCells::prune`].
+    pub(in crate::core::store) fn prune(
+        &mut self,
+        gc_horizon: Timestamp,
+        stable: &Watermark,
+    ) -> usize {
+        self.record.deps.prune(gc_horizon, stable)
+    }
+
+    /// Moves the string to new allocations, and returns the number of copied bytes.
+    pub(in crate::core::store) fn reallocate(&mut self) -> usize {
+        *self = Self::clone(self);
+        self.record.value.reallocate()
+    }
+}
+
+/// Queries. Each has the result of its namesake in [`KeyCells`].
+impl LoneString {
+    /// Returns `None` if the key is absent, or has a version.
+    pub(in crate::core::store) fn read(&self, key: &Key, now: Timestamp) -> Option<Version> {
+        if self.is_rewrite || self.live_until() <= now {
+            return None;
+        }
+        let save = self.save().get();
+        let touch = self.touch().map_or(save, |(id, _)| id.get());
+        let mut writes = Dependencies::default();
+        writes.clock.raise(save.writer, save.timestamp);
+        writes.clock.raise(touch.writer, touch.timestamp);
+        let mut deps = self.record.deps.to_dependencies();
+        deps.merge(&writes);
+        let merged = Merged {
+            value: Some(self.record.value.clone()),
+            deadline: Some(self.deadline()).filter(|it| *it < Timestamp::MAX),
+            changes_at: None,
+            expired_upto: Timestamp::ZERO,
+            fingerprint: fingerprint(key, Some(save)),
+            writes,
+        };
+        Some(Version {
+            id: save.max(touch),
+            deps: Arc::new(deps),
+            content: Content::Merged(Arc::new(merged)),
+        })
+    }
+
+    pub(in crate::core::store) fn len(&self) -> usize {
+        1 + usize::from(self.touch().is_some())
+    }
+
+    pub(in crate::core::store) fn newest(&self) -> Timestamp {
+        let touched_at = self.touch().map(|(id, _)| id.timestamp);
+        self.save().timestamp.max(touched_at.unwrap_or_default())
+    }
+
+    pub(in crate::core::store) fn live_until(&self) -> Timestamp {
+        if self.is_removed {
+            Timestamp::ZERO
+        } else {
+            self.deadline()
+        }
+    }
+
+    pub(in crate::core::store) fn has_unpruned(&self) -> bool {
+        self.record.deps.has_entries()
+    }
+
+    pub(in crate::core::store) fn unleased_content(&self) -> Option<Content> {
+        self.is_rewrite
+            .then(|| Content::Expired(self.record.origin.timestamp))
+    }
+
+    fn save(&self) -> &SharedId {
+        self.record
+            .later
+            .as_ref()
+            .map_or(&self.record.origin, |it| &it.save)
+    }
+
+    fn touch(&self) -> Option<&(SharedId, Timestamp)> {
+        self.record.later.as_ref()?.touch.as_ref()
+    }
+
+    fn deadline(&self) -> Timestamp {
+        self.touch().map_or(self.record.deadline, |(_, it)| *it)
+    }
+}

@@ -1,0 +1,209 @@
+//! The JSON forms of Redis strings (ADR 42). HTTP shows them at every level, and level 3 stores them.
+//!
+//! | string | JSON |
+//! |---|---|
+//! | A canonical integer | `5` |
+//! | Text that was set without a deadline | `"hi"` |
+//! | Any other | A *box*: `{"$74598299":"hi"}` or `{"$74598299":{"base64":"gGE="}}` |
+//!
+//! Only the first field of a box counts. Where an HTTP client has put other JSON in place of a
+//! string, its text is the string. Later releases must read these forms (`tests/fixtures/redis-1/`).
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+
+use super::patch::object_fields;
+use super::value::Value;
+
+/// The field of the box in which HTTP shows a raw string.
+pub const RAW_FIELD: &str = "$10000000";
+
+const BOX_DIGITS: usize = 8;
+
+/// A text whose escapes add more than this, and more than its own length, is stored in base64.
+const ESCAPES_FREE_BYTES: usize = 1_024;
+
+/// Parses an integer of 64 bits in its one canonical spelling, which `007`, `+7` and `-0` are not.
+pub(crate) fn integer(text: &[u8]) -> Option<i64> {
+    let (sign, digits) = match text {
+        b"0" => return Some(0),
+        [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
+        [b'1'..=b'9', ..] => (1, text),
+        _ => return None,
+    };
+    digits.iter().try_fold(0_i64, |number, digit| {
+        let digit = digit.is_ascii_digit().then(|| i64::from(digit - b'0'))?;
+        number.checked_mul(10)?.checked_add(sign * digit)
+    })
+}
+
+/// True for the name of a box's field.
+pub(crate) fn is_box_name(name: &[u8]) -> bool {
+    matches!(name, [b'$', digits @ ..] if digits.len() == BOX_DIGITS && digits.iter().all(u8::is_ascii_hexdigit))
+}
+
+/// Returns the name of the first field, if `value` is a box.
+pub(crate) fn box_field(value: &Value) -> Option<&str> {
+    let fields = value.as_ref().strip_prefix(b"{")?.trim_ascii_start();
+    match fields.get(..BOX_DIGITS + 3)? {
+        [b'"', name @ .., b'"'] if is_box_name(name) && !value.is_raw() => {
+            str::from_utf8(name).ok()
+        }
+        _ => None,
+    }
+}
+
+/// Returns `object` with these fields set or removed, or `None` if it is no object. Every name of a
+/// box's field stands for the first field, because a save at level 4 renames that.
+pub(crate) fn with_fields(object: &Value, changes: &[(Arc<str>, Option<Value>)]) -> Option<Value> {
+    let old = object_fields(object.json())?;
+    let first = box_field(object);
+    let mut changed = BTreeMap::new();
+    for (name, value) in changes {
+        let renamed = first.filter(|_| is_box_name(name.as_bytes()));
+        changed.insert(renamed.unwrap_or(name), value.as_ref().map(Value::json));
+    }
+    let mut fields = Vec::new();
+    for (name, value) in &old {
+        fields.push((
+            &**name,
+            changed.remove(&**name).unwrap_or(Some(value.get())),
+        ));
+    }
+    let text = |(name, value): (&str, Option<&str>)| {
+        Some(format!("{}:{}", serde_json::Value::from(name), value?))
+    };
+    let texts: Vec<_> = fields.into_iter().chain(changed).filter_map(text).collect();
+    Some(Value::from_trusted(&format!("{{{}}}", texts.join(","))))
+}
+
+/// Returns the number of bytes that escapes add to `text` in JSON.
+pub(crate) fn escape_bytes(text: &str) -> usize {
+    let added = |byte: &u8| {
+        let is_short = matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | b'\t' | 0x08 | 0x0c);
+        if is_short {
+            1
+        } else {
+            5 * u8::from(*byte < 0x20)
+        }
+    };
+    // A chunk's sum fits into a byte, so the compiler can test many bytes at once.
+    let sums = text
+        .as_bytes()
+        .chunks(48)
+        .map(|it| it.iter().map(added).fold(0, u8::wrapping_add));
+    sums.map(usize::from).sum()
+}
+
+/// A string, by the form that it takes in JSON.
+#[derive(Debug, Clone, Copy)]
+enum Content<'a> {
+    Text { text: &'a str, escape_bytes: usize },
+    Binary(&'a [u8]),
+}
+
+/// The JSON form of a string that is no integer, or of the content of a field.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct JsonForm<'a> {
+    content: Content<'a>,
+    /// The name of the field, if the form is a box.
+    field: Option<&'a str>,
+}
+
+impl<'a> JsonForm<'a> {
+    pub(crate) fn of_content(bytes: &'a [u8]) -> Self {
+        let content = match str::from_utf8(bytes).map(|text| (text, escape_bytes(text))) {
+            Ok((text, escape_bytes)) if escape_bytes <= ESCAPES_FREE_BYTES.max(text.len()) => {
+                Content::Text { text, escape_bytes }
+            }
+            _ => Content::Binary(bytes),
+        };
+        Self {
+            content,
+            field: None,
+        }
+    }
+
+    pub(crate) fn of_string(bytes: &'a [u8], is_boxed: bool, field: &'a str) -> Self {
+        let content = Self::of_content(bytes).content;
+        let field = (is_boxed || matches!(content, Content::Binary(_))).then_some(field);
+        Self { content, field }
+    }
+
+    /// Returns a size that the form of no string with this length exceeds.
+    pub(crate) fn size_max(length: usize) -> usize {
+        2 * (length + ESCAPES_FREE_BYTES)
+    }
+
+    pub(crate) fn size(self) -> usize {
+        let content = match self.content {
+            Content::Text { text, escape_bytes } => text.len() + escape_bytes + 2,
+            Content::Binary(bytes) => bytes.len().div_ceil(3) * 4 + r#"{"base64":""}"#.len(),
+        };
+        content + self.field.map_or(0, |name| name.len() + r#"{"":}"#.len())
+    }
+
+    pub(crate) fn to_value(self) -> Value {
+        let mut json = String::with_capacity(self.size());
+        if let Some(name) = self.field {
+            json.extend(["{\"", name, "\":"]);
+        }
+        match self.content {
+            Content::Text {
+                text,
+                escape_bytes: 0,
+            } => json.extend(["\"", text, "\""]),
+            Content::Text { text, .. } => {
+                let mut bytes = json.into_bytes();
+                serde_json::to_writer(&mut bytes, text).expect("writing to a vector does not fail");
+                json = String::from_utf8(bytes).expect("JSON is UTF-8");
+            }
+            Content::Binary(bytes) => {
+                json.push_str(r#"{"base64":""#);
+                STANDARD.encode_string(bytes, &mut json);
+                json.push_str("\"}");
+            }
+        }
+        json.extend(self.field.map(|_| '}'));
+        debug_assert_eq!(json.len(), self.size());
+        Value::from_trusted(&json)
+    }
+}
+
+/// Returns the bytes for which a string or the content of a field stands.
+pub(crate) fn decode(json: &str) -> Cow<'_, [u8]> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Binary<'a> {
+        #[serde(borrow)]
+        base64: Cow<'a, str>,
+    }
+    if json.starts_with('{')
+        && let Ok(Binary { base64 }) = serde_json::from_str(json)
+        && let Ok(bytes) = STANDARD.decode(&*base64)
+    {
+        return bytes.into();
+    }
+    into_bytes(text(json))
+}
+
+pub(crate) fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
+    match text {
+        Cow::Borrowed(text) => text.as_bytes().into(),
+        Cow::Owned(text) => text.into_bytes().into(),
+    }
+}
+
+/// Returns the content of a JSON string, and any other JSON as it is.
+pub(crate) fn text(json: &str) -> Cow<'_, str> {
+    match json.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+        Some(content) if !content.contains('\\') => content.into(),
+        Some(_) => serde_json::from_str(json).map_or(json.into(), Cow::Owned),
+        None => json.into(),
+    }
+}

@@ -1,0 +1,45 @@
+//! Compresses single values with Zstandard (RFC 8878).
+//!
+//! Each thread keeps its two contexts, because a new one costs more than a small value does. They
+//! are only scratch memory: no result depends on an earlier call.
+
+use std::cell::RefCell;
+
+use zstd_safe::{CCtx, DCtx};
+
+/// Higher levels take several times as long, and save little more of a web page.
+const LEVEL: i32 = 1;
+
+/// No request can bring a longer value, so a frame that claims more is damaged.
+const LENGTH_MAX: usize = 1 << 30;
+
+thread_local! {
+    static COMPRESSOR: RefCell<CCtx<'static>> = RefCell::new(CCtx::create());
+    static EXPANDER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
+}
+
+/// Returns one frame with `bytes`, unless it would exceed `size_max`.
+pub(crate) fn compress(bytes: &[u8], size_max: usize) -> Option<Vec<u8>> {
+    let mut frame = Vec::with_capacity(size_max);
+    COMPRESSOR
+        .with_borrow_mut(|it| it.compress(&mut frame, bytes, LEVEL))
+        .ok()?;
+    Some(frame)
+}
+
+/// Returns the length of the content, or `None` if `frame` does not begin like a frame.
+pub(crate) fn length_of(frame: &[u8]) -> Option<usize> {
+    let length = zstd_safe::get_frame_content_size(frame).ok()??;
+    usize::try_from(length).ok().filter(|it| *it <= LENGTH_MAX)
+}
+
+/// Returns the content of the frame with which `bytes` begin, or `None` if that is damaged.
+pub(crate) fn expand(bytes: &[u8]) -> Option<Vec<u8>> {
+    let frame = bytes.get(..zstd_safe::find_frame_compressed_size(bytes).ok()?)?;
+    // The spare byte is for the trailer of a value.
+    let mut content = Vec::with_capacity(length_of(frame)? + 1);
+    EXPANDER
+        .with_borrow_mut(|it| it.decompress(&mut content, frame))
+        .ok()?;
+    Some(content)
+}

@@ -1,0 +1,38 @@
+//! Compresses, expands and prints strings without holding up the actors (ADR 46).
+//!
+//! Connections may share the actors' thread, so large values are converted on another. Only a few
+//! conversions run at a time, which bounds the memory of results that no budget counts yet.
+
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use crate::core::write::Value;
+
+/// So many bytes take less than a millisecond, and are converted on the caller's thread.
+pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
+
+static THREADS: Semaphore = Semaphore::const_new(2);
+
+/// Gives the raw strings among `values` the form in which HTTP clients see them.
+pub(crate) async fn to_json(values: impl IntoIterator<Item = &mut Value>) {
+    let raw: Vec<_> = values.into_iter().filter(|it| it.is_raw()).collect();
+    if !raw.is_empty() {
+        Box::pin(convert(raw, Value::to_json)).await;
+    }
+}
+
+/// Replaces each value with the result of `conversion`.
+pub(crate) async fn convert(values: Vec<&mut Value>, conversion: fn(&Value) -> Value) {
+    let mut results = Vec::new();
+    if values.iter().map(|it| it.expanded_size()).sum::<usize>() > INLINE_BYTES_MAX {
+        let inputs: Vec<Value> = values.iter().map(|it| Value::clone(it)).collect();
+        let permit = THREADS.acquire().await;
+        let task = spawn_blocking(move || (inputs.iter().map(conversion).collect(), permit));
+        // The task fails only if the runtime is ending.
+        results = task.await.map_or(results, |(converted, _)| converted);
+    }
+    let mut results = results.into_iter();
+    for value in values {
+        *value = results.next().unwrap_or_else(|| conversion(value));
+    }
+}
