@@ -493,6 +493,7 @@ mod tests {
     mod cell_histories;
     mod cells;
     mod changes;
+    mod conflicts;
     mod eviction;
     mod fragments;
     mod jobs;

@@ -234,7 +234,7 @@ pub(crate) fn text_at(store: &Store, key: &Key, ms: u64) -> String {
     let now = Timestamp::from_ms(ms);
     let state = store.read(key, now, Detail::Value);
     let value = state.as_ref().and_then(|it| it.value_at(now));
-    value.map_or("", Value::json).to_owned()
+    value.map_or_else(String::new, |it| it.to_json().json().to_owned())
 }
 
 /// Returns the write that a replica at level 3 makes for a patch or a touch whose check runs at
@@ -249,12 +249,46 @@ pub(crate) fn write_for(
         has_lives: true,
         ..PatchContext::of(id.writer)
     };
-    let plan = store.check_write(request, context, now).ok()?.patch;
+    write_in(context, store, request, id, now)
+}
+
+/// Like [`write_for`], at level 4, where the request may also be a save.
+pub(crate) fn write_with_strings(
+    store: &Store,
+    request: &ClientWrite,
+    id: WriteId,
+    now: Timestamp,
+) -> Option<Write> {
+    let context = PatchContext {
+        has_lives: true,
+        has_strings: true,
+        ..PatchContext::of(id.writer)
+    };
+    write_in(context, store, request, id, now)
+}
+
+fn write_in(
+    context: PatchContext,
+    store: &Store,
+    request: &ClientWrite,
+    id: WriteId,
+    now: Timestamp,
+) -> Option<Write> {
+    let plan = store.check_write(request, context, now).ok()?;
+    let causes = plan.patch.causes.iter().filter(|_| plan.put.is_some());
+    let deps = Dependencies {
+        base: plan.patch.base,
+        clock: causes.map(|it| (it.writer, it.timestamp)).collect(),
+    };
     let patch = request.change.as_patch().map(Arc::as_ref);
     let version = Arc::new(Version {
         id,
-        deps: Arc::default(),
-        content: Content::Patch(plan.changes(patch, id)),
+        deps: Arc::new(deps),
+        content: match (plan.put, plan.patch.deadline) {
+            (Some(value), Some(deadline)) => Content::Expiring(value, deadline),
+            (Some(value), None) => Content::Value(value),
+            (None, _) => Content::Patch(plan.patch.changes(patch, id)),
+        },
     });
     let key = request.key.clone();
     Some(Write { key, version })

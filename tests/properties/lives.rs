@@ -4,6 +4,7 @@
 //! minute, so the short TTL ends only in a `wait`.
 
 mod story;
+mod strings;
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::request::{ClientWrite, Expire, KeyOutcome};

@@ -126,7 +126,7 @@ mod tests {
         );
 
         writer.follow(&ShardMap::initial([2, 3].map(member), 1).unwrap());
-        assert_eq!(writer.patch_context(false, 0), None);
+        assert_eq!(writer.patch_context(Level::Plain, 0), None);
         writer.follow(&map);
         let second = writer.current().unwrap();
         assert!(second.range == first.range && second.generation > first.generation);
@@ -140,7 +140,7 @@ mod tests {
         writer.record_progress(Some(5_000), Timestamp::ZERO);
         writer.record_progress(None, Timestamp::ZERO);
         let windows = [6_000, 6_001, 21_000, 165_000];
-        let windows = windows.map(|now| writer.patch_context(false, now).unwrap().window_ms);
+        let windows = windows.map(|now| writer.patch_context(Level::Plain, now).unwrap().window_ms);
         assert_eq!(windows, [None, Some(1_000), Some(1_000), Some(10_000)]);
     }
 }

@@ -68,13 +68,12 @@ impl Harness {
         });
         let CheckWrite(check) = only(self.checks());
         let verdict = Ok(WritePlan {
-            added_bytes: 0,
             fits_in_place: true,
             patch: PatchPlan {
                 total,
                 ..PatchPlan::default()
             },
-            outcome: None,
+            ..WritePlan::default()
         });
         self.send(WriteChecked { check, verdict }).await;
         let written = take!(self.store, ToStore::ApplyLocalWrite);

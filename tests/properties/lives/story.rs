@@ -21,7 +21,7 @@ use crate::testing::{CONFIG, member, text_at};
 pub(super) const ALL: &[usize] = &[0, 1, 2];
 
 pub(super) fn key() -> Key {
-    scripted::key("k")
+    scripted::key("redis/0/k")
 }
 
 /// The content of a data directory.
@@ -30,6 +30,8 @@ pub(super) struct Disk(ReplicaCheckpoint, Vec<Write>);
 pub(super) struct Story {
     pub(super) nodes: [Node; 3],
     pub(super) now: Millis,
+    /// Has every write, and collects nothing.
+    pub(super) ideal: Store,
     /// For each node, the pushes that it has not received.
     pushes: [Vec<WriteBatch>; 3],
 }
@@ -50,6 +52,7 @@ impl Story {
         let mut story = Self {
             nodes,
             now: 100_000,
+            ideal: Store::default(),
             pushes: Default::default(),
         };
         story.raise(level);
@@ -63,7 +66,7 @@ impl Story {
 
     pub(super) fn raise(&mut self, level: Level) {
         for node in &mut self.nodes {
-            node.allow_level(Level::Lives);
+            node.allow_level(Level::HIGHEST);
             node.at(self.now).raise_level(level).unwrap();
         }
     }
@@ -73,6 +76,9 @@ impl Story {
         self.now += 1;
         let node = self.nodes[at].at(self.now);
         let outcome = node.request(Client::new(write), &Metadata::default());
+        if let Some(push) = &outcome.push {
+            self.ideal.apply_all(push.writes.clone());
+        }
         for other in ALL.iter().filter(|it| **it != at) {
             self.pushes[*other].extend(outcome.push.clone());
         }

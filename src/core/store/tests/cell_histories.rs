@@ -6,7 +6,9 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::core::request::{ClientWrite, Expire, WriteOptions};
 use crate::core::store::schedule::Cleanup;
-use crate::core::testing::{fields, increment, members, patch_write, text_at, write_for};
+use crate::core::testing::{
+    fields, increment, members, patch_write, text_at, write_for, write_with_strings,
+};
 use crate::core::write::patch::Patch;
 use crate::core::write::plan::PatchPlan;
 
@@ -89,6 +91,27 @@ fn step(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64, has_lives: bool) {
     }
 }
 
+/// Like [`step`], but most changes are those of level 4. Some come from a site that lacks the key.
+fn step_with_strings(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
+    let key = key(rng.random_range(0..KEYS));
+    let ttl = Expire::After(rng.random_range(1..15));
+    let value = Value::of_string(&b"a".repeat(20 * rng.random_range(0..3)), true);
+    let request = match rng.random_range(0..14) {
+        0..3 => ClientWrite::save(key, value, Some(ttl)),
+        3 => ClientWrite::save(key, value, None),
+        4 => ClientWrite::save(key, value, Some(Expire::Never)),
+        5 => ClientWrite::touch(key, ttl),
+        6 => ClientWrite::patch(key, Patch::initial(7)),
+        7 => return store.expire(Timestamp::from_ms(ms)),
+        8 => return drop(store.collect_tombstones(Timestamp::from_ms(ms - 3))),
+        _ => return step(store, rng, ms, true),
+    };
+    let empty = rng.random_bool(0.2).then(Store::default);
+    let id = write_id(rng.random_range(1..3), ms);
+    let write = write_with_strings(empty.as_ref().unwrap_or(store), &request, id, id.timestamp);
+    store.apply_all(write.into_iter().collect());
+}
+
 /// Returns all that clients and peers can tell of a store at `ms`.
 fn appearance(store: &Store, ms: u64) -> (Vec<String>, u64, u64) {
     let all = SlotSet::all();
@@ -150,7 +173,7 @@ fn assert_consistent(store: &Store, ms: u64) {
 
 #[test]
 fn the_sums_the_index_and_the_log_follow_some_histories_of_versions_and_patches() {
-    check_histories((0..120).step_by(20));
+    check_histories((0..200).step_by(20));
 }
 
 fn check_histories(seeds: impl Iterator<Item = u64>) {
@@ -161,7 +184,11 @@ fn check_histories(seeds: impl Iterator<Item = u64>) {
         build_index(&mut store);
         store.start_change_log(slot_of(&key(seed % KEYS)));
         for ms in 10..200 {
-            step(&mut store, &mut rng, ms, seed >= 40);
+            if seed < 120 {
+                step(&mut store, &mut rng, ms, seed >= 40);
+            } else {
+                step_with_strings(&mut store, &mut rng, ms);
+            }
             if ms % 10 == 0 {
                 assert_consistent(&store, ms);
                 replayed
@@ -210,11 +237,15 @@ fn packed_and_unpacked_keys_behave_alike() {
         format!("{:?} {:?}", store.summary(), facts.collect::<Vec<_>>())
     };
     let mut packed_keys = 0;
-    for seed in 0..60 {
+    for seed in 0..90 {
         let mut runs = [(); 2].map(|()| (Store::default(), ChaCha8Rng::seed_from_u64(seed)));
         for ms in 10..130 {
             for (store, rng) in &mut runs {
-                step(store, rng, ms, seed >= 15);
+                if seed < 60 {
+                    step(store, rng, ms, seed >= 15);
+                } else {
+                    step_with_strings(store, rng, ms);
+                }
                 let slot = slot_of(&key(ms % KEYS));
                 store
                     .keyspace
@@ -223,6 +254,8 @@ fn packed_and_unpacked_keys_behave_alike() {
             let [(packed, _), (unpacked, _)] = &mut runs;
             packed.keyspace.pack_busy_keys(0);
             assert_eq!(state(packed), state(unpacked), "seed {seed} at {ms}");
+            let read = |it: &Store| it.read(&key(0), Timestamp::from_ms(ms), Detail::Value);
+            assert_eq!(read(packed), read(unpacked), "seed {seed} at {ms}");
             packed_keys += usize::from(
                 packed
                     .contents()
@@ -302,6 +335,6 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn the_sums_the_index_and_the_log_follow_any_history_of_versions_and_patches() {
-        check_histories(0..120);
+        check_histories(0..200);
     }
 }
