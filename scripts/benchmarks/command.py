@@ -2,6 +2,7 @@
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis
+  strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis; one run
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
   large       CPU time for a PUT of 100 KB, and the traffic of a page between zones
@@ -54,6 +55,7 @@ from . import (
     results,
     scale_out,
     small_keys,
+    strings,
     visibility,
 )
 from .plan import Plan, progress
@@ -63,6 +65,7 @@ from .summaries import HEADLINE_SECTIONS
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "redis-port": redis_port.measure,
+    "strings": strings.measure,
     "batches": batches.measure,
     "patches": patches.measure,
     "large": large_values.measure,
@@ -85,6 +88,13 @@ def parse_arguments() -> argparse.Namespace:
     what.add_argument("--render", action="store_true", help="measure nothing, and write the page from the saved results")
     what.add_argument("--against", metavar="PROGRAM", help="only compare the CPU time of three replicas with another build's")
     parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
+    parser.add_argument(
+        "--strings",
+        nargs="*",
+        metavar="ROW",
+        help=f"only print these rows of `strings`, such as 'cpu-*' (default: {' '.join(strings.BESIDE_REDIS)};"
+        f" with --against: {' '.join(strings.BESIDE_A_BUILD)})",
+    )
     parser.add_argument("--binary", help="the causet to run (default: built from this tree)")
     parser.add_argument("--passes", type=int, default=4, help="the most passes of a run (default 4)")
     parser.add_argument("--output", type=Path, metavar="DIR", help="keep the results and write the pages in DIR, not in the repository")
@@ -94,7 +104,9 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--passes must be at least 1")
     if options.instructions and not options.against:
         parser.error("--instructions needs --against")
-    if options.quick and not (options.output or options.against):
+    if options.strings is not None and (options.only or options.render or options.instructions or options.output):
+        parser.error("--strings cannot be combined with --only, --render, --instructions or --output")
+    if options.quick and not (options.output or options.against or options.strings is not None):
         parser.error("--quick needs --output, because its figures are too rough for the page")
     return options
 
@@ -125,13 +137,22 @@ def measure(options: argparse.Namespace, file: Path) -> Results:
     for section in options.only or SECTIONS:
         saved[section] = MEASUREMENTS[section](plan_of(section))
         results.save(file, saved)
-        print(page.section_text(saved[section]), end="\n\n", flush=True)
+        print(page.section_text(saved[section], section), end="\n\n", flush=True)
     progress(f"saved {file}")
     return saved
 
 
+def measure_strings(options: argparse.Namespace) -> Section:
+    rows = strings.select(options.strings, is_beside_redis=not options.against)
+    plan = planner(options)("strings")
+    return strings.against(plan, binary(options.against).resolve(), rows) if options.against else strings.measure(plan, rows)
+
+
 def benchmark() -> None:
     options = parse_arguments()
+    if options.strings is not None:
+        print(page.section_text(measure_strings(options), "strings"))
+        return
     if options.against:
         compare, other = instructions.against if options.instructions else costs.against, binary(options.against).resolve()
         print(page.section_text(compare(planner(options)("comparison"), other)))

@@ -18,10 +18,14 @@ class Spread:
     high: float
 
 
-def ratio(run: Run, subject: str, column: str) -> float:
+def ratios(run: Run, subject: str, column: str) -> list[float]:
     """Divides within each round, so that a slow period of the machine affects both sides."""
     unit = next(iter(run.values()))
-    return statistics.median(one / other for one, other in zip(run[subject][column], unit[column], strict=True))
+    return [one / other for one, other in zip(run[subject][column], unit[column], strict=True)]
+
+
+def ratio(run: Run, subject: str, column: str) -> float:
+    return statistics.median(ratios(run, subject, column))
 
 
 def pooled(section: Section) -> Run:

@@ -9,10 +9,12 @@ import json
 import re
 import subprocess
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from local_cluster import VALUE, Cluster
+from local_cluster import VALUE, Cluster, Violation
 
 from .footprint import SETTLE_SECONDS
 from .load import Generator, Load, chunks, write_batches
@@ -24,15 +26,20 @@ KEYS, SECONDS = 1_000, 10
 MANY_KEYS = 100_000
 
 
+def callgrind(dumps: Path) -> list[str]:
+    """The start of a command line that writes its counts into the directory `dumps`."""
+    # Callgrind would count each byte that `rep stosb` clears as an instruction.
+    environment = ["env", f"GLIBC_TUNABLES=glibc.cpu.x86_rep_stosb_threshold={1 << 30}"]
+    return [*environment, "valgrind", "--tool=callgrind", "--fair-sched=yes", "--instr-atstart=no", f"--callgrind-out-file={dumps}/%p.calls"]
+
+
 def under_callgrind(program: Path) -> Cluster:
     """Three replicas, not yet started, with timeouts that suit their slow pace."""
     cluster = Cluster(program)
     for replica in cluster.replicas:
-        replica.command[:0] = ["valgrind", "--tool=callgrind", "--fair-sched=yes", "--instr-atstart=no", f"--callgrind-out-file={replica.log}.calls"]
+        replica.command[:0] = callgrind(replica.log.parent)
         for setting in ("LINK_BREAK", "OUTAGE_LONG", "CALL_TIMEOUT", "SUSPICION"):
             replica.environment[f"CAUSET_{setting}_MS"] = "20000"
-        # Callgrind would count each byte that `rep stosb` clears as an instruction.
-        replica.environment["GLIBC_TUNABLES"] = f"glibc.cpu.x86_rep_stosb_threshold={1 << 30}"
     cluster.start_seconds = 120
     return cluster
 
@@ -48,22 +55,32 @@ def fill(cluster: Cluster, load: Load) -> None:
         time.sleep(SETTLE_SECONDS)
 
 
-def count(cluster: Cluster, generator: Generator, load: Load) -> float:
-    def control(flag: str) -> None:
-        for replica in cluster.replicas:
-            assert replica.process is not None
-            subprocess.run(["callgrind_control", flag, str(replica.process.pid)], capture_output=True, check=True)
+def control(pids: list[int], flag: str) -> None:
+    """Asks all processes at once, because an idle one takes a while to respond."""
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda pid: subprocess.run(["callgrind_control", flag, str(pid)], capture_output=True, check=True), pids))
 
-    control("--instr=on")
-    control("--zero")
-    requests = generator.run(load).requests
-    control("--dump")
-    control("--instr=off")
-    total = 0
-    for dump in Path(cluster.directory.name).glob("*.calls.*"):
-        total += sum(map(int, re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)))
+
+def count_during(pids: list[int], dumps: Path, send: Callable[[], int]) -> float:
+    """The instructions of instrumented processes for one request. `send` returns the number of its requests."""
+    control(pids, "--zero")
+    requests = send()
+    control(pids, "--dump")
+    totals: list[str] = []
+    for dump in dumps.glob("*.calls.*"):
+        totals += re.findall(r"^totals: (\d+)", dump.read_text(), re.MULTILINE)
         dump.unlink()
-    return total / requests
+    if len(totals) != len(pids):
+        raise Violation(f"callgrind has written {len(totals)} counts for {len(pids)} processes")
+    return sum(map(int, totals)) / requests
+
+
+def count(cluster: Cluster, generator: Generator, load: Load) -> float:
+    pids = [it.process.pid for it in cluster.replicas if it.process]
+    control(pids, "--instr=on")
+    instructions = count_during(pids, Path(cluster.directory.name), lambda: generator.run(load).requests)
+    control(pids, "--instr=off")
+    return instructions
 
 
 def against(plan: Plan, other: Path) -> Section:

@@ -32,12 +32,30 @@ def maxima_table(section: Section) -> str:
     return table(["", *units], ([name, *(cell(max(row[it]), units[it]) for it in units)] for name, row in run.items()))
 
 
-def section_text(section: Section) -> str:
+def transposed_table(section: Section) -> str:
+    """A row for each quantity: every subject's figure, and then the ratios to the first, with their range over the rounds."""
+    run = figures.pooled(section)
+    first, *others = run
+
+    def ratio(subject: str, column: str) -> str:
+        each = figures.ratios(run, subject, column)
+        return f"× {statistics.median(each):.2f}" + (f" ({min(each):.2f} to {max(each):.2f})" if len(each) > 1 else "")
+
+    def row(column: str, unit: str) -> list[str]:
+        absolute = (f"{number(statistics.median(it[column]))} {unit}".strip() for it in run.values())
+        return [column, *absolute, *(ratio(it, column) for it in others)]
+
+    return table(["", first, *others, *["ratio"] * len(others)], (row(*it) for it in section["units"].items()))
+
+
+def section_text(section: Section, section_name: str = "") -> str:
     """The first subject has its absolute figures, and each other one its ratios to them."""
     notes = [f"{name} is left out: {reason}." for name, reason in section["setup"]["missing"].items()]
     run, units = figures.pooled(section), section["units"]
     if not run:
         return paragraph(" ".join(notes))
+    if section_name == "strings":
+        return blocks(transposed_table(section), paragraph(" ".join(notes)))
     if len(section["runs"]) == 1:
         return blocks(maxima_table(section), paragraph(" ".join(notes)))
     unit, *others = run
@@ -81,7 +99,7 @@ def setup_text(results: Results, previous: str) -> str:
 def render(results: Results, page: str, readme: str) -> dict[str, str]:
     """The new content of each file that `results` affect, by its path in the repository."""
     for name, section in results.items():
-        page = replace_block(page, name, section_text(section))
+        page = replace_block(page, name, section_text(section, name))
     if results.keys() >= summaries.SIZING_SECTIONS:
         page = replace_block(page, "sizing", summaries.sizing(results))
     if results.keys() >= set(SECTIONS):

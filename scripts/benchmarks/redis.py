@@ -8,7 +8,7 @@ import os
 import shlex
 import subprocess
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from local_cluster import Client, Violation, wait_until
@@ -50,11 +50,27 @@ def info(address: str, section: str) -> dict[str, str]:
 
 def pipe(address: str, commands: Iterable[str]) -> None:
     """Sends inline commands without waiting for each response. All must succeed."""
+    pipe_encoded(address, "".join(f"{command}\r\n" for command in commands).encode())
+
+
+def encode(arguments: Sequence[bytes]) -> bytes:
+    return b"*%d\r\n" % len(arguments) + b"".join(b"$%d\r\n%s\r\n" % (len(it), it) for it in arguments)
+
+
+def pipe_encoded(address: str, commands: bytes) -> None:
+    run_client("redis-cli", address, "--pipe", commands)
+
+
+def benchmark(address: str, arguments: str, value: bytes | None = None) -> None:
+    """`value` becomes the command's last argument. `redis-benchmark` fails at the first error reply."""
+    run_client("redis-benchmark", address, f"-q {'-x' if value else ''} {arguments}", value)
+
+
+def run_client(program: str, address: str, arguments: str, stdin: bytes | None) -> None:
     host, port = address.split(":")
-    text = "".join(f"{command}\r\n" for command in commands)
-    done = subprocess.run(["redis-cli", "-h", host, "-p", port, "--pipe"], input=text, text=True, capture_output=True, check=False)
+    done = subprocess.run([program, "-h", host, "-p", port, *arguments.split()], input=stdin, capture_output=True, check=False)
     if done.returncode:
-        raise Violation(f"redis-cli has failed: {(done.stderr or done.stdout)[:500].strip()}")
+        raise Violation(f"{program} has failed: {(done.stderr or done.stdout)[:500].decode(errors='replace').strip()}")
 
 
 def is_at_rest(address: str) -> bool:
@@ -65,23 +81,23 @@ def is_at_rest(address: str) -> bool:
 
 
 @contextlib.contextmanager
-def server(address: str, directory: str, flags: str) -> Iterator[int]:
+def server(address: str, directory: str, flags: str, wrapper: Sequence[str] = ()) -> Iterator[int]:
     """Yields the process id of one server once it responds. It may still be loading its files."""
     host, port = address.split(":")
-    with running("redis-server", "--bind", host, "--port", port, "--dir", directory, *shlex.split(flags)) as pid:
-        wait_until(10, "Redis responds", lambda: ask(address, "PING"))
+    with running(*wrapper, "redis-server", "--bind", host, "--port", port, "--dir", directory, *shlex.split(flags)) as pid:
+        wait_until(60 if wrapper else 10, "Redis responds", lambda: ask(address, "PING"))
         yield pid
 
 
 @contextlib.contextmanager
-def redis_cluster(flags: str) -> Iterator[Servers]:
-    """Yields the primary and its replicas, once both replicas receive its writes."""
+def redis_cluster(flags: str, wrapper: Sequence[str] = ()) -> Iterator[Servers]:
+    """Yields the primary and its replicas, once both replicas receive its writes. `wrapper` precedes each command line."""
     with contextlib.ExitStack() as stack:
         primary, *replicas = addresses = free_addresses(3)
 
         def start(address: str, role: str = "") -> int:
             directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-"))
-            return stack.enter_context(server(address, directory, f"{flags} {role}"))
+            return stack.enter_context(server(address, directory, f"{flags} {role}", wrapper))
 
         pids = [start(primary), *(start(replica, f"--replicaof {primary.replace(':', ' ')}") for replica in replicas)]
         # After the first copy, the primary holds back writes until the replica's next acknowledgement.

@@ -3,14 +3,12 @@
 # mypy: allow-untyped-calls
 
 import contextlib
-import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
-from pathlib import Path
 
-from local_cluster import Cluster, Violation, free_port
+from local_cluster import Cluster, free_port, wait_until
 
-from . import subjects
+from . import redis, subjects
 from .plan import Plan, turns
 from .processes import Servers
 from .results import Run, Section, record
@@ -28,29 +26,41 @@ LOADS = {
     "GET, pipelines of 16": (GET, 16),
 }
 
+Start = Callable[[Cluster], contextlib.AbstractContextManager[Servers]]
+
 
 @contextlib.contextmanager
-def causet_with_port(program: Path) -> Iterator[Servers]:
-    cluster = Cluster(program)
+def with_port(cluster: Cluster, start: Start = subjects.running_cluster) -> Iterator[Servers]:
+    """Starts a cluster. The addresses are the first node's: its Redis port, and then its HTTP port."""
     port = free_port([int(address.rpartition(":")[2]) for address in cluster.addresses])
     cluster.replicas[0].environment["CAUSET_REDIS_PORT"] = str(port)
-    with subjects.running_cluster(cluster) as servers:
-        yield replace(servers, addresses=[f"127.0.0.1:{port}"])
+    for replica in cluster.replicas:
+        replica.environment["CAUSET_LISTEN"] = "127.0.0.1"
+    with start(cluster) as servers:
+        await_highest_level(cluster)
+        yield replace(servers, addresses=[f"127.0.0.1:{port}", cluster.addresses[0]])
+
+
+def await_highest_level(cluster: Cluster) -> None:
+    """A new cluster may be ready before its level rises, and would store the first strings in an older form."""
+    with contextlib.closing(cluster.clients(timeout=60)[0]) as client:
+
+        def is_highest() -> bool:
+            level = client.ask("GET", "/level")[1]["level"]
+            # A build responds with 400 to a level that it does not know.
+            return bool(client.ask("PUT", "/level", {"level": level + 1})[0] == 400)
+
+        wait_until(60, "the cluster has its build's highest level", is_highest)
 
 
 def cpu_us(servers: Servers, command: str, depth: int, requests: int) -> float:
-    """`redis-benchmark` fails at the first error reply."""
-    host, port = servers.addresses[0].split(":")
     before = servers.cpu_seconds()
-    arguments = f"redis-benchmark -q -h {host} -p {port} -c 64 -n {requests} -r {KEYS} -P {depth} {command}"
-    done = subprocess.run(arguments.split(), text=True, capture_output=True, check=False)
-    if done.returncode:
-        raise Violation(f"redis-benchmark has failed: {done.stderr[:500].strip()}")
+    redis.benchmark(servers.addresses[0], f"-c 64 -n {requests} -r {KEYS} -P {depth} {command}")
     return 1e6 * (servers.cpu_seconds() - before) / requests
 
 
 def measure(plan: Plan) -> Section:
-    own = replace(subjects.causet(plan.causet), start=lambda: causet_with_port(plan.causet), programs=("redis-benchmark",))
+    own = replace(subjects.causet(plan.causet), start=lambda: with_port(Cluster(plan.causet)), programs=("redis-benchmark",))
     present, requests = plan.available(subjects.plain_redis(), own), int(REQUESTS * plan.scale)
 
     def measure_pass() -> Run:

@@ -33,7 +33,7 @@ class Setup(TypedDict):
 class Section(TypedDict):
     """Two runs that share no server process. `units` is indexed by column.
 
-    A section of maxima has only one run, with a scenario in place of each subject.
+    A section of maxima has only one run, with a scenario in place of each subject. `strings` has one run too.
     """
 
     setup: Setup
@@ -44,8 +44,8 @@ class Section(TypedDict):
 Results = dict[str, Section]
 
 SECTIONS = (
-    "costs", "redis-port", "batches", "patches", "large", "scale-out", "visibility", "footprint", "memory", "small-keys", "pauses",
-    "eviction", "python", "django",
+    "costs", "redis-port", "strings", "batches", "patches", "large", "scale-out", "visibility", "footprint", "memory", "small-keys",
+    "pauses", "eviction", "python", "django",
 )
 
 

@@ -3,11 +3,14 @@
 import contextlib
 import io
 import unittest
+import zlib
 from collections import Counter
 from pathlib import Path
 from xml.etree import ElementTree
 
-from . import figures, page, pauses, results, summaries
+from local_cluster import Violation
+
+from . import figures, page, pauses, results, strings, summaries
 from .markdown import find_block, replace_block
 from .plan import Plan
 from .results import (
@@ -88,6 +91,23 @@ class PageTest(unittest.TestCase):
         run: Run = {pauses.EXPIRY: {"causet": [4, 900], "Redis": [25, 1], pauses.STEP: [3.2], pauses.BREAKS: [2]}}
         text = page.section_text(Section(setup=setup({}), units=pauses.UNITS, runs=[run]))
         self.assertIn("| mass expiry | 900 ms | 25.0 ms | 3.20 ms | 2 |", text)
+
+    def test_strings_have_a_row_for_each_quantity(self) -> None:
+        run: Run = {"Redis": {"memory": [400], "CPU": [10, 20]}, "causet": {"memory": [200], "CPU": [20, 60]}}
+        section = Section(setup=setup({}), units={"memory": "bytes", "CPU": "µs"}, runs=[run])
+        text = page.render({"strings": section}, PAGE, README)[page.PAGE]
+        self.assertIn("| memory | 400 bytes | 200 bytes | × 0.50 |\n| CPU | 15.0 µs | 40.0 µs | × 2.50 (2.00 to 3.00) |", text)
+
+    def test_rows_are_selected_by_pattern_and_redis_has_none_for_http(self) -> None:
+        self.assertEqual(strings.select([], is_beside_redis=False), [*strings.BESIDE_A_BUILD.values()])
+        self.assertEqual(len(strings.select(["http-*", "set"], is_beside_redis=False)), 3)
+        with self.assertRaises(Violation):
+            strings.select(["http-*", "set"], is_beside_redis=True)
+
+    def test_samples_compress_like_real_values(self) -> None:
+        for shape, low, high in (strings.PICKLED_PAGES, 0.2, 0.37), (strings.SESSION_20K, 0.2, 0.37), (strings.RANDOM_20K, 1, 1.01):
+            share = sum(len(zlib.compress(it)) for it in shape.values) / sum(map(len, shape.values))
+            self.assertTrue(low <= share <= high, f"{shape} keeps {share} of its size")
 
     def test_the_longest_step_is_bounded_by_the_highest_bucket_of_any_actor(self) -> None:
         buckets = {"store": {"0.001": 7, "0.002": 8, "0.004": 8, "+Inf": 8}, "view": {"0.001": 3, "0.002": 3, "0.004": 3, "+Inf": 3}}

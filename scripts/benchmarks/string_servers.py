@@ -1,0 +1,76 @@
+"""Starts three servers of causet or Redis in each of the ways that the section `strings` needs."""
+
+# mypy: allow-untyped-calls
+
+import contextlib
+import tempfile
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from local_cluster import Cluster
+
+from . import containers, instructions, redis
+from .processes import Servers
+from .redis_port import with_port
+from .string_load import EVICTABLE
+
+
+class RedisServers:
+    def plain(self) -> AbstractContextManager[Servers]:
+        return redis.redis_cluster(redis.IN_MEMORY)
+
+    def in_zones(self) -> AbstractContextManager[Servers]:
+        """Redis treats all replicas alike."""
+        return self.plain()
+
+    def in_256_mib(self) -> AbstractContextManager[Servers]:
+        return redis.redis_cluster(f"{redis.IN_MEMORY} --maxmemory 192mb --maxmemory-policy allkeys-lru")
+
+    @contextlib.contextmanager
+    def under_callgrind(self) -> Iterator[tuple[Servers, Path]]:
+        """Also yields the directory of the dumps."""
+        with (
+            tempfile.TemporaryDirectory(prefix="callgrind-") as dumps,
+            redis.redis_cluster(redis.IN_MEMORY, instructions.callgrind(Path(dumps))) as servers,
+        ):
+            yield servers, Path(dumps)
+
+
+@dataclass(frozen=True)
+class CausetServers:
+    program: Path
+
+    def plain(self) -> AbstractContextManager[Servers]:
+        return with_port(with_cache(Cluster(self.program)))
+
+    def in_zones(self) -> AbstractContextManager[Servers]:
+        cluster = with_cache(Cluster(self.program))
+        for index, replica in enumerate(cluster.replicas):
+            replica.environment["CAUSET_ZONE"] = "far" if index else "near"
+        return with_port(cluster)
+
+    def in_256_mib(self) -> AbstractContextManager[Servers]:
+        start = partial(containers.contained, self.program, ["--memory=256m", "--memory-swap=256m"])
+        return with_port(with_cache(Cluster(self.program)), start)
+
+    @contextlib.contextmanager
+    def under_callgrind(self) -> Iterator[tuple[Servers, Path]]:
+        """Also yields the directory of the dumps."""
+        cluster = with_cache(instructions.under_callgrind(self.program))
+        for replica in cluster.replicas:
+            # At callgrind's pace, the usual heartbeats would be a large and varying share of the count.
+            replica.environment["CAUSET_HEARTBEAT_MS"] = "2000"
+        with with_port(cluster) as servers:
+            yield servers, Path(cluster.directory.name)
+
+
+Launcher = RedisServers | CausetServers
+
+
+def with_cache(cluster: Cluster) -> Cluster:
+    for replica in cluster.replicas:
+        replica.environment["CAUSET_EVICT"] = f"redis/0/{EVICTABLE}"
+    return cluster
