@@ -45,7 +45,7 @@ use crate::core::replica::{
 use crate::core::store::KeyPrefixes;
 use crate::core::wire::{Level, PushResponse, RepairResponse};
 use crate::messages::causality::{
-    AwaitCopies, ClientChannel, DigestReport, Drain, ExportSnapshot, PersistTick,
+    AwaitCopies, ClientChannel, DigestReport, DismissLosses, Drain, ExportSnapshot, PersistTick,
 };
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail, Reply};
@@ -53,7 +53,7 @@ use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbe
 use crate::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
     CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
-    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, StageCells,
+    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, RestoreDropped, StageCells,
 };
 use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::messages::write_tap::WriteTap;
@@ -129,6 +129,10 @@ pub struct CausalityEdges {
     pub compute_digest: Edge<ComputeDigest>,
     /// Has `Store` write its changes and a checkpoint to disk.
     pub persist: Edge<Persist>,
+    /// Has `Store` report the tombstones that it dropped before the restart.
+    pub restore_dropped: Edge<RestoreDropped>,
+    /// Has `Store` end its report of dropped tombstones, and answer the operator.
+    pub dismiss_losses: Edge<DismissLosses>,
     /// Sends this actor a message that starts a checkpoint. The message queues behind those already
     /// in the mailbox, so one checkpoint covers all their changes.
     pub persist_tick: Edge<PersistTick>,
@@ -217,6 +221,14 @@ impl Causality {
         let cluster = parts.cluster.clone();
         let config = parts.config.replica;
         let now = parts.uptime.now();
+        if let Some(losses) = parts.checkpoint.as_ref().and_then(|it| it.losses.as_ref())
+            && !losses.dropped.is_empty()
+        {
+            parts
+                .edges
+                .restore_dropped
+                .tell(RestoreDropped(losses.dropped));
+        }
         let replica = match parts.checkpoint.take() {
             Some(checkpoint) => Replica::resume(
                 &checkpoint,

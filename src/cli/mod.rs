@@ -10,6 +10,7 @@ mod cluster;
 mod credential_args;
 mod credentials;
 mod default_command;
+mod dismiss;
 mod export;
 mod exposure;
 mod forget;
@@ -90,6 +91,7 @@ enum Command {
     Reshard(reshard::ReshardArgs),
     AddMember(reshard::AddMemberArgs),
     Forget(forget::ForgetArgs),
+    Dismiss(dismiss::DismissArgs),
     Level(level::LevelArgs),
     Token(token::TokenArgs),
     Export(export::ExportArgs),
@@ -145,6 +147,7 @@ pub fn run() -> ExitCode {
         Command::Completions(args) => manual::complete(&args),
         Command::Man(args) => manual::man(&args),
         Command::Forget(args) => forget::run(&args, &variables),
+        Command::Dismiss(args) => dismiss::run(&args, &variables),
         Command::Level(args) => level::run(&args, &variables),
         Command::Token(args) => token::run(&args, &variables),
         Command::Export(args) => export::run(&args, &variables),

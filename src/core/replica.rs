@@ -40,6 +40,7 @@ mod garbage;
 mod held_slots;
 mod level;
 mod lifecycle;
+mod loss_reports;
 mod member_progress;
 mod merging;
 mod missing;
@@ -110,8 +111,10 @@ use crate::core::write::{Content, Version, Write};
 pub use self::admission::{Admission, AdmitError, AwaitedWrite, RequestScope};
 pub use self::catch_up::CatchUpStatus;
 pub use self::checkpoint::ReplicaCheckpoint;
+pub use self::data_losses::ShardLoss;
 pub use self::effect::{GateNotice, Observation, ReplicaEffect, TickReport};
 pub use self::event::{Clocks, Continuation, EndedRepair, ReplicaEvent, Replies};
+pub use self::loss_reports::{DroppedTombstones, LossReports, LostWrites};
 pub use self::member_progress::{ClusterCondition, MemberProgress};
 pub use self::merging::MergeMarks;
 pub use self::time_pins::TimePin;
@@ -188,6 +191,8 @@ struct Maintenance {
     /// True if the replica has just finished comparing all its data with the other owners, after
     /// old data returned to the cluster.
     has_merged: bool,
+    /// True if a report of lost data has begun, shrunk or ended.
+    have_losses_changed: bool,
     /// Tombstones at or below this timestamp can be collected.
     collect_upto: Timestamp,
     /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
@@ -549,7 +554,9 @@ impl Replica {
         self.buffer.discard_upto(self.watermarks.closed_timestamp());
         self.slots.compact_clocks(self.peers.cluster());
         self.register_own_clocks(now);
-        self.data_losses.review(&self.peers, &self.slots, now);
+        let have_losses_changed = self
+            .data_losses
+            .review(&self.peers, &self.slots, now, wall.ms);
         // A page names the stable clocks of the time when it was read, however long it travels.
         let oldest_request = self.requests.oldest_sent_at();
         self.stable_clocks.prune(oldest_request.unwrap_or(now));
@@ -565,6 +572,7 @@ impl Replica {
             recent_writers: recent.map(|(writer, _)| writer).collect(),
             expire_upto,
             presumed_expiry,
+            have_losses_changed,
             has_merged: self.settle_merge() == MergeStep::Completed,
             digest: self.digest_due(now, wall.ms),
             collect_upto: gc_horizon,

@@ -128,6 +128,7 @@ impl CheckpointV1 {
             cluster: Arc::new(cluster.migrate()),
             merge_marks: MergeMarks::default(),
             level: Level::Plain,
+            losses: None,
         })
     }
 }

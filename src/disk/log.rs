@@ -603,6 +603,7 @@ mod tests {
             cluster: Arc::new(cluster),
             merge_marks: MergeMarks::default(),
             level: Level::Plain,
+            losses: None,
         }
     }
 

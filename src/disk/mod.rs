@@ -12,6 +12,7 @@ mod format_file;
 mod frame;
 mod log;
 mod log_end;
+mod loss_record;
 mod progress;
 mod record;
 mod replay_pool;

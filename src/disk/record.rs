@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::loss_record::LossRecord;
 use super::replay_pool::ReplayPool;
 use super::{PersistBatch, format1};
 use crate::core::clock::Clock;
@@ -16,7 +17,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
-use crate::core::replica::{MergeMarks, ReplicaCheckpoint};
+use crate::core::replica::{LossReports, MergeMarks, ReplicaCheckpoint};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{MalformedChanges, Store};
 use crate::core::wire::{Level, ProgressReport};
@@ -37,12 +38,14 @@ pub(super) enum Record {
     },
     /// Changed keys, and the replica's state after these changes.
     Checkpoint(CheckpointRecord),
+    /// From format 5 on, the checkpoint of a node that has losses to report.
+    CheckpointWithLosses(CheckpointRecord, LossRecord),
 }
 
 impl Record {
     /// Returns [`Record::complete_slots`] of an encoded record, without decoding the rest of it.
     pub(super) fn decode_complete_slots(bytes: &[u8]) -> Option<SlotSet> {
-        const CHECKPOINT_KINDS: [u32; 2] = [1, 3];
+        const CHECKPOINT_KINDS: [u32; 3] = [1, 3, 4];
         let (kind, rest) = postcard::take_from_bytes::<u32>(bytes).ok()?;
         let slots = postcard::take_from_bytes(rest).map(|(slots, _)| slots);
         CHECKPOINT_KINDS
@@ -54,7 +57,7 @@ impl Record {
     /// checkpoint.
     pub(super) fn complete_slots(&self) -> Option<&SlotSet> {
         match self {
-            Self::Checkpoint(checkpoint) => Some(&checkpoint.complete_slots),
+            Self::Checkpoint(it) | Self::CheckpointWithLosses(it, _) => Some(&it.complete_slots),
             Self::Format1(checkpoint) => Some(&checkpoint.complete_slots),
             Self::Generation(_) | Self::SegmentStart { .. } => None,
         }
@@ -63,7 +66,7 @@ impl Record {
     /// Returns the size of a checkpoint's changes, which are most of a large record.
     pub(super) fn change_bytes(&self) -> usize {
         match self {
-            Self::Checkpoint(it) => it.changes.len(),
+            Self::Checkpoint(it) | Self::CheckpointWithLosses(it, _) => it.changes.len(),
             Self::Format1(_) | Self::Generation(_) | Self::SegmentStart { .. } => 0,
         }
     }
@@ -71,7 +74,8 @@ impl Record {
     /// Returns the number of vector clock entries for ended writers that this record holds.
     pub(super) fn stable_entries(&self) -> usize {
         match self {
-            Self::Checkpoint(it) => it.stable_clocks.iter().map(|clock| clock.len()).sum(),
+            Self::Checkpoint(it) => it.stable_entries(),
+            Self::CheckpointWithLosses(it, losses) => it.stable_entries() + losses.stable_entries(),
             Self::Format1(_) | Self::Generation(_) | Self::SegmentStart { .. } => 0,
         }
     }
@@ -99,12 +103,13 @@ pub(super) struct CheckpointRecord {
     stable_clocks: Vec<Arc<Clock>>,
 }
 
-/// Builds the checkpoint records of one segment. It omits the cluster state and the clock entries
-/// of ended writers if they are unchanged since the previous checkpoint.
+/// Builds the checkpoint records of one segment. It omits the cluster state, the lost writes and
+/// the clock entries of ended writers if they are unchanged since the previous checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct CheckpointEncoder {
     cluster: Option<Arc<ClusterState>>,
     stable_clocks: Vec<StableId>,
+    losses: Option<LossReports>,
 }
 
 impl CheckpointEncoder {
@@ -117,7 +122,7 @@ impl CheckpointEncoder {
         } = batch;
         let previous = self.cluster.replace(checkpoint.cluster.clone());
         let is_new = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, &checkpoint.cluster));
-        Record::Checkpoint(CheckpointRecord {
+        let record = CheckpointRecord {
             changes: changes.take_bytes().into(),
             complete_slots: changes.complete_slots,
             collected: changes.collected,
@@ -129,7 +134,14 @@ impl CheckpointEncoder {
             stable: checkpoint.stable,
             merge_marks: checkpoint.merge_marks,
             cluster: is_new.then_some(checkpoint.cluster),
-        })
+        };
+        let losses = checkpoint.losses.filter(|it| !it.is_empty());
+        let earlier = std::mem::replace(&mut self.losses, losses);
+        let Some(losses) = &self.losses else {
+            return Record::Checkpoint(record);
+        };
+        debug_assert!(checkpoint.level >= Level::Strings);
+        Record::CheckpointWithLosses(record, LossRecord::new(losses, earlier.as_ref()))
     }
 
     fn new_stable_clocks(&mut self, report: &ProgressReport) -> Vec<Arc<Clock>> {
@@ -161,6 +173,8 @@ pub(super) struct Recovery {
     pool: ReplayPool,
     /// The latest checkpoint so far, with its omitted parts filled in from earlier ones.
     last: Option<CheckpointRecord>,
+    /// The reports of that checkpoint.
+    losses: Option<LossReports>,
     last_of_format1: Option<format1::CheckpointV1>,
 }
 
@@ -170,6 +184,7 @@ impl Recovery {
             generation: Generation::UNKNOWN,
             pool: ReplayPool::start(),
             last: None,
+            losses: None,
             last_of_format1: None,
         }
     }
@@ -186,11 +201,20 @@ impl Recovery {
                 self.last_of_format1 = Some(checkpoint.inherit(self.last_of_format1.take()));
             }
             Record::Checkpoint(checkpoint) => {
-                self.pool.push(checkpoint.changes.clone(), superseded);
-                self.generation = self.generation.max(checkpoint.generation);
-                self.last = Some(checkpoint.inherit(self.last.take()));
+                self.replay_checkpoint(checkpoint, superseded);
+                self.losses = None;
+            }
+            Record::CheckpointWithLosses(checkpoint, losses) => {
+                self.replay_checkpoint(checkpoint, superseded);
+                self.losses = Some(losses.into_reports(self.losses.take()));
             }
         }
+    }
+
+    fn replay_checkpoint(&mut self, checkpoint: CheckpointRecord, superseded: &Arc<SlotSet>) {
+        self.pool.push(checkpoint.changes.clone(), superseded);
+        self.generation = self.generation.max(checkpoint.generation);
+        self.last = Some(checkpoint.inherit(self.last.take()));
     }
 
     /// Finishes recovery. Returns the latest generation in the log, the last checkpoint if there is
@@ -210,6 +234,7 @@ impl Recovery {
         let checkpoint = checkpoint.map(|checkpoint| ReplicaCheckpoint {
             // Peers may know of a generation that ended before it wrote its first checkpoint.
             generation: self.generation,
+            losses: self.losses,
             ..checkpoint
         });
         Ok((self.generation, checkpoint, store))
@@ -217,6 +242,10 @@ impl Recovery {
 }
 
 impl CheckpointRecord {
+    fn stable_entries(&self) -> usize {
+        self.stable_clocks.iter().map(|clock| clock.len()).sum()
+    }
+
     /// Copies the membership state and clock entries that this checkpoint omits from the `previous`
     /// checkpoint. A checkpoint omits them if they have not changed.
     fn inherit(mut self, previous: Option<Self>) -> Self {
@@ -245,6 +274,7 @@ impl CheckpointRecord {
             cluster: self.cluster.filter(|_| is_resolved)?,
             merge_marks: self.merge_marks,
             level: Level::default(),
+            losses: None,
         })
     }
 }

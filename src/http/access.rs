@@ -74,6 +74,7 @@ fn rule(route: Route) -> Rule {
         Route::AddToView
         | Route::RemoveFromView
         | Route::RaiseLevel
+        | Route::DismissLosses
         | Route::Reshard
         | Route::AddMember
         | Route::Export
@@ -258,6 +259,7 @@ mod tests {
             Call::Report,
             Call::Feeds,
             Call::Inspect,
+            Call::Dismiss,
         ]
         .map(Route::Peer);
         [&calls[..], &[Route::Health, Route::Ready]].concat()

@@ -15,7 +15,7 @@ use actix_web::web::ServiceConfig;
 use super::error::ApiError;
 use super::handler_wrapper::{BodyKind, HandlerWrapper, RouteService};
 use super::handlers::{
-    batch, console, keys, level, list, operator, peer, readiness, shard, usage, view, watch,
+    batch, console, keys, level, list, losses, operator, peer, readiness, shard, usage, view, watch,
 };
 use super::request::Request;
 use super::route::Route;
@@ -78,6 +78,7 @@ fn handler(route: Route) -> RouteService {
         Route::RemoveFromView => wrapper.around(view::remove),
         Route::ReadLevel => wrapper.around(level::read),
         Route::RaiseLevel => wrapper.around(level::raise),
+        Route::DismissLosses => wrapper.around(losses::dismiss),
         Route::Health => wrapper.around(operator::health),
         Route::Ready => wrapper.around(readiness::ready),
         Route::Metrics => wrapper.around(operator::metrics),

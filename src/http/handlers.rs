@@ -6,6 +6,7 @@ pub(super) mod console;
 pub(super) mod keys;
 pub(super) mod level;
 pub(super) mod list;
+pub(super) mod losses;
 pub(super) mod operator;
 mod patch;
 pub(super) mod peer;

@@ -38,6 +38,8 @@ pub enum Route {
     ReadLevel,
     /// Raises the level.
     RaiseLevel,
+    /// Dismisses the reports of lost data and dropped deletes at all members.
+    DismissLosses,
     /// The liveness probe.
     Health,
     /// The readiness probe.
@@ -76,7 +78,7 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 38] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::PatchKey,
@@ -86,6 +88,7 @@ impl Route {
         Self::Peer(Call::Report),
         Self::Peer(Call::Feeds),
         Self::Peer(Call::Inspect),
+        Self::Peer(Call::Dismiss),
         Self::ListKeys,
         Self::BatchGet,
         Self::BatchWrite,
@@ -96,6 +99,7 @@ impl Route {
         Self::RemoveFromView,
         Self::ReadLevel,
         Self::RaiseLevel,
+        Self::DismissLosses,
         Self::Health,
         Self::Ready,
         Self::Metrics,
@@ -127,6 +131,7 @@ impl Route {
             Self::Usage => "/usage",
             Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
             Self::ReadLevel | Self::RaiseLevel => "/level",
+            Self::DismissLosses => "/losses",
             Self::Health => "/health",
             Self::Ready => "/ready",
             Self::Metrics => "/metrics",
@@ -158,7 +163,7 @@ impl Route {
             Self::AddToView | Self::RaiseLevel | Self::Reshard | Self::AddMember => {
                 const { &[Method::PUT] }
             }
-            Self::RemoveFromView => const { &[Method::DELETE] },
+            Self::RemoveFromView | Self::DismissLosses => const { &[Method::DELETE] },
             Self::ReadKey
             | Self::ListKeys
             | Self::Usage

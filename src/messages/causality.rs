@@ -140,6 +140,13 @@ pub struct RaiseLevel {
     pub reply: Reply<Result<Level, Vec<Address>>>,
 }
 
+/// Service → `Causality` → `Store`: ends this node's reports of lost data and dropped tombstones.
+#[derive(Debug)]
+pub struct DismissLosses {
+    /// Receives a reply once the dismissal is as durable as an acknowledged write.
+    pub reply: Reply<()>,
+}
+
 /// Service → `Causality`: asks whether the node has caught up since its start.
 #[derive(Debug)]
 pub struct ReadCatchUp {

@@ -13,7 +13,7 @@ use crate::core::gate::WriteCheck;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
-use crate::core::replica::ReplicaCheckpoint;
+use crate::core::replica::{DroppedTombstones, ReplicaCheckpoint};
 use crate::core::request::KeyOutcome;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
@@ -263,3 +263,8 @@ pub struct Persist {
     /// True if the data must be synced to the disk before the responses are sent.
     pub sync: bool,
 }
+
+/// `Causality` → `Store`: continues the report of the recovered checkpoint. It precedes the first
+/// [`Persist`].
+#[derive(Debug)]
+pub struct RestoreDropped(pub DroppedTombstones);

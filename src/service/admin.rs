@@ -159,7 +159,7 @@ pub(super) async fn reshard_after(
 }
 
 /// Fails while this node's disk hangs. It has no links then, so no peer would learn of a change.
-async fn check_disk(handle: &NodeHandle) -> Result<(), ServiceError> {
+pub(super) async fn check_disk(handle: &NodeHandle) -> Result<(), ServiceError> {
     if handle.node_status().await?.is_disk_hung {
         return Err(ServiceError::Refused(ClientRefusal::DiskHung));
     }

@@ -26,8 +26,8 @@ use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::link::VersionRange;
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientRequest, ExportSnapshot, PinTime, RaiseLevel, ReadBacklog,
-    ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    AwaitCondition, AwaitCopies, ClientRequest, DismissLosses, ExportSnapshot, PinTime, RaiseLevel,
+    ReadBacklog, ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -56,6 +56,7 @@ pub(crate) struct HandleEdges {
     pub(crate) client_request: Edge<ClientRequest>,
     pub(crate) read_status: Edge<ReadStatus>,
     pub(crate) raise_level: Edge<RaiseLevel>,
+    pub(crate) dismiss_losses: Edge<DismissLosses>,
     pub(crate) read_catch_up: Edge<ReadCatchUp>,
     pub(crate) read_waiver: Edge<ReadWaiver>,
     pub(crate) read_backlog: Edge<ReadBacklog>,

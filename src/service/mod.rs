@@ -26,6 +26,7 @@
 //! | `probe` | tests the forwarding to every shard |
 //! | `status` | this node's report on itself; gathers those of all members |
 //! | `capacity` | refuses a reshard that would fill a store, and shrinks the caches for it |
+//! | `dismissal` | ends all members' reports of losses |
 //! | `router` | [`Router`]: local or remote execution |
 //! | [`availability`] | requests that skip the writes of members that are down |
 //! | [`examination`] | the usage of all shards, and the forms of patched keys |
@@ -40,6 +41,7 @@ mod batch;
 mod capacity;
 pub mod catch_up;
 pub(crate) mod conversion;
+mod dismissal;
 mod error;
 pub mod examination;
 pub mod export;
@@ -253,6 +255,7 @@ mod tests {
             change_map: stub(actors, |actors, message: ChangeMap| {
                 let _ = message.reply.send(actors.map_outcomes.pop_front().unwrap());
             }),
+            dismiss_losses: stub(actors, |_, _| {}),
             read_catch_up: stub(actors, |_, _| {}),
             read_waiver: stub(actors, |_, _| {}),
             read_backlog: stub(actors, |_, _| {}),

@@ -97,6 +97,11 @@ pub async fn handle_call_within(
             decode::<()>(handle, call, payload)?;
             wire::encode_in(version, &export::report(handle).await?)
         }
+        Call::Dismiss => {
+            decode::<()>(handle, call, payload)?;
+            handle.dismiss_losses().await?;
+            wire::encode_in(version, &())
+        }
         Call::Inspect => {
             decode::<()>(handle, call, payload)?;
             status::own_report(handle).await?.to_json()

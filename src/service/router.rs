@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::batch::{Batch, BatchResponse, BatchWriter};
+use super::dismissal::{Dismissal, dismiss_everywhere};
 use super::error::ServiceError;
 use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
@@ -96,6 +97,11 @@ impl Router {
         let responses = self.reports(poll).await?;
         let cluster = ClusterSnapshot::new(&responses, clock.now_ms());
         Ok(as_json(&cluster, &Diagnosis::of(&cluster)))
+    }
+
+    /// Ends the reports of lost data and dropped tombstones at all members within reach.
+    pub(crate) async fn dismiss_losses(&self) -> Result<Dismissal, ServiceError> {
+        dismiss_everywhere(&self.handle, &*self.transport).await
     }
 
     fn report_source(&self) -> PeerSource<'_> {

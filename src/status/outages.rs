@@ -178,6 +178,11 @@ fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
     })
 }
 
+/// Returns a warning that lasts until the operator dismisses it, or its time is over.
+fn dismissible(what: String, next: &str) -> Finding {
+    Finding::new(what, format!("{next}; causet dismiss ends this warning"))
+}
+
 /// Warns that the return of a member that is away can undo deletes.
 pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
     let names = short_list(
@@ -196,7 +201,7 @@ pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
         )
     };
     let what = format!("{names} dropped the oldest deletes for lack of room");
-    (!names.is_empty()).then(|| Finding::new(what, next))
+    (!names.is_empty()).then(|| dismissible(what, &next))
 }
 
 /// Warns that the return of a member that is away can end the keys which it has extended.
@@ -205,7 +210,7 @@ pub(super) fn dropped_expired_keys(cluster: &ClusterSnapshot) -> Option<Finding>
     let names = short_list(nodes.map(|it| it.address));
     let what = format!("{names} dropped expired keys that a member which is away may have touched");
     let next = "those keys end when it returns; raise --store-max-bytes to keep the others";
-    (!names.is_empty()).then(|| Finding::new(what, next))
+    (!names.is_empty()).then(|| dismissible(what, next))
 }
 
 /// Warns of each shard that has lost writes which a member had reported.
@@ -220,9 +225,9 @@ pub(super) fn lost_data(cluster: &ClusterSnapshot) -> Vec<Finding> {
         *latest = (*latest).min(*age_s);
     }
     let finding = |(shard, age_s)| {
-        Finding::new(
+        dismissible(
             format!("shard {shard} lost data {} ago", format_duration(age_s)),
-            format!(
+            &format!(
                 "the nodes with its only copies started without them, or were forgotten; unless \
                  you have done either, bring back one of their disks, or else restore a backup \
                  with causet import --shard {shard} --merge"

@@ -48,17 +48,20 @@ pub enum Call {
     Feeds,
     /// The peer's description of itself, for the status of the cluster.
     Inspect,
+    /// The end of the peer's reports of losses. Protocol 11 adds it.
+    Dismiss,
 }
 
 impl Call {
     /// All of them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Write,
         Self::Join,
         Self::Forward,
         Self::Report,
         Self::Feeds,
         Self::Inspect,
+        Self::Dismiss,
     ];
 
     /// Its route's last segment, also its metric label.
@@ -70,6 +73,7 @@ impl Call {
             Self::Report => "report",
             Self::Feeds => "feeds",
             Self::Inspect => "inspect",
+            Self::Dismiss => "dismiss",
         }
     }
 }

@@ -23,6 +23,7 @@ mod garbage;
 mod harness;
 mod lifecycle;
 mod links;
+mod losses;
 mod merging;
 mod parking;
 mod patches;

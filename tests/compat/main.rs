@@ -14,4 +14,5 @@ mod protocol_8;
 mod protocol_9;
 mod samples;
 mod shape;
+mod stored_losses;
 mod variants;

@@ -53,3 +53,9 @@ fn an_earlier_release_hears_of_a_full_store_while_evictions_are_behind() {
     let response = compat::response_in(10, ForwardResponse::Failed(OwnerError::Evicting));
     assert_eq!(response, ForwardResponse::Failed(OwnerError::StoreFull));
 }
+
+#[test]
+fn a_dismissal_keeps_its_bytes() {
+    FIXTURES.assert_call("dismiss-request", &[()]);
+    FIXTURES.assert_call("dismiss-response", &[()]);
+}

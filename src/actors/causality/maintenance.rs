@@ -1,4 +1,4 @@
-//! The messages about garbage collection, and the gauges that describe the cluster.
+//! The messages about garbage collection and losses, and the gauges that describe the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,8 +11,8 @@ use crate::core::Millis;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::replica::{ReplicaEvent, TickReport};
-use crate::messages::causality::TombstoneLimitCrossed;
+use crate::core::replica::{ReplicaEvent, ShardLoss, TickReport};
+use crate::messages::causality::{DismissLosses, TombstoneLimitCrossed};
 use crate::messages::lifecycle::MemoryMeasured;
 use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
@@ -30,18 +30,18 @@ impl Causality {
     }
 
     /// Logs each new loss of data, and updates the age of all.
-    fn report_data_losses(&mut self, losses: BTreeMap<ShardId, Millis>) {
+    fn report_data_losses(&mut self, losses: BTreeMap<ShardId, ShardLoss>) {
         let gauge = &self.parts.metrics.data_loss_age;
         let known = &self.reported.data_losses;
         for shard in known.keys().filter(|it| !losses.contains_key(it)) {
             let _ = gauge.remove_label_values(&[&shard.to_string()]);
         }
-        for (shard, lost_at) in &losses {
-            let age_s = (self.now() - lost_at) / 1_000;
+        for (shard, loss) in &losses {
+            let age_s = loss.age_ms / 1_000;
             gauge
                 .with_label_values(&[&shard.to_string()])
                 .set(as_gauge(age_s));
-            if known.get(shard) < Some(lost_at) {
+            if known.get(shard).and_then(|it| it.found_at) < loss.found_at {
                 log::warn!(
                     "shard {shard} has just lost data: the nodes with its only copies started \
                      without them, or were forgotten"
@@ -165,6 +165,20 @@ impl Handler<Mail<TombstoneLimitCrossed>> for Causality {
         } else {
             log::info!("the tombstones are within their budget again");
         }
+    }
+}
+
+impl Handler<Mail<DismissLosses>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<DismissLosses>, ctx: &mut Context<Self>) {
+        for shard in self.reported.data_losses.keys() {
+            log::info!("an operator has dismissed the report of lost data in shard {shard}");
+        }
+        self.report_data_losses(BTreeMap::new());
+        // The store answers after its next checkpoint, which the event requests.
+        self.parts.edges.dismiss_losses.tell(mail.open());
+        self.pass_to_replica(ReplicaEvent::LossesDismissed, ctx);
     }
 }
 

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::Millis;
 use crate::core::id::ShardId;
 use crate::core::id::writer::Member;
-use crate::core::replica::ReplicaEvent;
+use crate::core::replica::{ReplicaEvent, ShardLoss};
 use crate::messages::causality::{DeliverBatch, PeerReported};
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::{LinkChanged, PushesDelayed};
@@ -24,8 +23,8 @@ pub(super) struct Reported {
     pub(super) clock_ahead_ms: BTreeMap<Member, u64>,
     /// The peers that have a series in the gauge of the replication lag.
     pub(super) lag_series: BTreeSet<Member>,
-    /// The time of the latest loss of data that was logged, by shard.
-    pub(super) data_losses: BTreeMap<ShardId, Millis>,
+    /// The latest loss of data that was logged, by shard.
+    pub(super) data_losses: BTreeMap<ShardId, ShardLoss>,
     /// The incompatible members that keep this node from starting.
     pub(super) bootstrap_blockers: BTreeSet<Member>,
     /// The down member that blocks the collection of tombstones, if any.

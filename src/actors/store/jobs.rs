@@ -84,7 +84,7 @@ impl Store {
         }
     }
 
-    fn report_collection(&self, collection: Collection, retention: DeleteRetention) {
+    fn report_collection(&mut self, collection: Collection, retention: DeleteRetention) {
         if let Some(tap) = &self.parts.tap {
             let deletes = self.versions.recent_deletes().newest_first();
             for (key, ended) in deletes.take(collection.tombstones) {
@@ -95,21 +95,17 @@ impl Store {
         metrics
             .tombstones_collected
             .inc_by(collection.tombstones as u64);
-        if retention == DeleteRetention::Unneeded {
-            metrics.deletes_dropped.set(0);
-            metrics.expired_dropped.set(0);
-        }
         let kept_bytes = self.versions.usage().kept_bytes();
         metrics.expired_kept_bytes.set(as_gauge(kept_bytes));
-        if collection.has_dropped_expired && metrics.expired_dropped.get() == 0 {
-            metrics.expired_dropped.set(1);
+        let before = self.awaiting_persist.dropped;
+        self.set_dropped(before.after(collection, retention));
+        if collection.has_dropped_expired && !before.expired {
             log::warn!(
                 "dropping the oldest expired keys for lack of room; keys that were touched at a \
                  member that is away may end when it returns"
             );
         }
-        if collection.has_dropped_deletes && metrics.deletes_dropped.get() == 0 {
-            metrics.deletes_dropped.set(1);
+        if collection.has_dropped_deletes && !before.deletes {
             log::warn!(
                 "dropping the oldest deletes for lack of room; keys that were written at a member \
                  that is away may return with it"

@@ -7,23 +7,27 @@ use tokio::time::Instant;
 
 use super::Store;
 use crate::core::gate::ClientOutcome;
+use crate::core::replica::DroppedTombstones;
 use crate::disk::{PersistBatch, PersistOutcome};
-use crate::messages::causality::{ClientReply, Persisted};
+use crate::messages::causality::{ClientReply, DismissLosses, Persisted};
 use crate::messages::mailbox::{DepthGuard, Mail, Reply};
-use crate::messages::store::{AcknowledgePush, Persist};
+use crate::messages::store::{AcknowledgePush, Persist, RestoreDropped};
 
 /// The responses that wait until the next batch of changes is on disk. Until then, the messages
 /// that caused those changes still count towards the limit of the store's mailbox.
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
-    /// The signals for the writes of batches, whose responses were sent at once.
+    /// The signals for the writes of batches, whose responses were sent at once, and for
+    /// dismissals.
     batch_signals: Vec<Reply<()>>,
     push_acknowledgements: Vec<AcknowledgePush>,
     /// One guard for each message whose changes are not yet on disk. A guard makes its message
     /// count towards the mailbox's limit. If the disk cannot keep up, the mailbox therefore fills,
     /// and the node refuses new writes.
     depth_guards: Vec<DepthGuard>,
+    /// The report that goes into the next batch. Unlike the responses, it stays for later ones.
+    pub(super) dropped: DroppedTombstones,
 }
 
 impl AwaitingPersist {
@@ -59,11 +63,7 @@ impl Store {
     ) {
         if let Some(signal) = reply.take_persisted() {
             reply.send(outcome);
-            if self.parts.disk.is_some() {
-                self.awaiting_persist.batch_signals.push(signal);
-            } else {
-                let _ = signal.send(());
-            }
+            self.signal_when_persisted(signal);
         } else if self.parts.disk.is_some() {
             self.awaiting_persist
                 .client_responses
@@ -73,13 +73,37 @@ impl Store {
         }
     }
 
+    fn signal_when_persisted(&mut self, signal: Reply<()>) {
+        if self.parts.disk.is_some() {
+            self.awaiting_persist.batch_signals.push(signal);
+        } else {
+            let _ = signal.send(());
+        }
+    }
+
+    /// Sets the report of dropped tombstones, for the gauges and for all further batches.
+    pub(super) fn set_dropped(&mut self, dropped: DroppedTombstones) {
+        self.awaiting_persist.dropped = dropped;
+        let metrics = &self.parts.metrics;
+        metrics.deletes_dropped.set(dropped.deletes.into());
+        metrics.expired_dropped.set(dropped.expired.into());
+    }
+
     /// Writes the changes since the previous batch to disk, then sends the responses that waited
     /// for them and notifies `Causality`.
-    fn persist(&mut self, Persist { checkpoint, sync }: Persist, ctx: &mut Context<Self>) {
+    fn persist(&mut self, message: Persist, ctx: &mut Context<Self>) {
+        let Persist {
+            mut checkpoint,
+            sync,
+        } = message;
         let Some(disk) = self.parts.disk.clone() else {
             return;
         };
         let awaiting = std::mem::take(&mut self.awaiting_persist);
+        self.awaiting_persist.dropped = awaiting.dropped;
+        if let Some(losses) = &mut checkpoint.losses {
+            losses.dropped = awaiting.dropped;
+        }
         let report = checkpoint.report.clone();
         let level = checkpoint.level;
         let started_at = Instant::now();
@@ -137,5 +161,26 @@ impl Handler<Mail<Persist>> for Store {
 
     fn handle(&mut self, mail: Mail<Persist>, ctx: &mut Context<Self>) {
         self.persist(mail.open(), ctx);
+    }
+}
+
+impl Handler<Mail<RestoreDropped>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<RestoreDropped>, _: &mut Context<Self>) {
+        self.set_dropped(mail.open().0);
+    }
+}
+
+impl Handler<Mail<DismissLosses>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<DismissLosses>, _: &mut Context<Self>) {
+        let DismissLosses { reply } = self.open_mutation(mail);
+        if !self.awaiting_persist.dropped.is_empty() {
+            log::info!("an operator has dismissed the report of dropped deletes or expired keys");
+        }
+        self.set_dropped(DroppedTombstones::default());
+        self.signal_when_persisted(reply);
     }
 }

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::data_losses::DataLosses;
 use super::level::Levels;
+use super::loss_reports::{DroppedTombstones, LossReports};
 use super::member_progress::is_ready;
 use super::merging::{MergeMarks, Merging};
 use super::{Replica, ReplicaConfig};
@@ -46,6 +48,9 @@ pub struct ReplicaCheckpoint {
     pub merge_marks: MergeMarks,
     /// The kinds of write that the store may hold.
     pub level: Level,
+    /// The reports for the operator. `None` below level 4, whose formats cannot hold any, and if
+    /// recovery has found none.
+    pub losses: Option<LossReports>,
 }
 
 impl ReplicaCheckpoint {
@@ -90,6 +95,9 @@ impl Replica {
         replica.merging = Merging::resumed(checkpoint.merge_marks);
         replica.levels = Levels::resumed(checkpoint.level, replica.slots.has_writes());
         replica.persisted_report = Some(report.clone());
+        if let Some(losses) = &checkpoint.losses {
+            replica.data_losses = DataLosses::resumed(losses.lost.clone(), now);
+        }
         replica.watch_history.record_ended_run(
             &replica.slots,
             &checkpoint.stable,
@@ -128,6 +136,10 @@ impl Replica {
             cluster: self.cluster().clone(),
             merge_marks: self.merging.marks(),
             level: self.level(),
+            losses: (self.level() >= Level::Strings).then(|| LossReports {
+                lost: self.data_losses.lost().clone(),
+                dropped: DroppedTombstones::default(),
+            }),
         }
     }
 

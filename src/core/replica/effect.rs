@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::checkpoint::ReplicaCheckpoint;
+use super::data_losses::ShardLoss;
 use super::event::{Continuation, Replies};
 use crate::core::Millis;
 use crate::core::clock::wall_time::WallTime;
@@ -164,6 +165,6 @@ pub struct TickReport {
     pub is_at_tombstone_limit: bool,
     /// For how long each recipient of this node's pushes has lacked a write.
     pub lags_ms: BTreeMap<Member, Millis>,
-    /// The time of each shard's latest loss of data, by the monotonic clock.
-    pub data_losses: BTreeMap<ShardId, Millis>,
+    /// Each shard's latest loss of data, while it is reported.
+    pub data_losses: BTreeMap<ShardId, ShardLoss>,
 }

@@ -72,6 +72,8 @@ pub enum ReplicaEvent<R: Replies> {
     LevelRequested(Level, R::Level),
     /// The gate has passed on writes that have raised the level.
     LevelRaised,
+    /// An operator has dismissed the reports of losses. With a disk, a checkpoint always follows.
+    LossesDismissed,
     /// An export asks for all owned keys. The channel is dropped unless the node is serving and
     /// its slots are consistent with each other.
     ExportRequested(R::Export),

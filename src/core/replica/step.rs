@@ -64,6 +64,7 @@ impl<R: Replies> Step<'_, R> {
             ReplicaEvent::RepairEnded(ended) => self.end_repair(*ended),
             ReplicaEvent::LevelRequested(level, reply) => self.raise_level(level, reply),
             ReplicaEvent::LevelRaised => self.publish_level(),
+            ReplicaEvent::LossesDismissed => self.dismiss_losses(),
             ReplicaEvent::ExportRequested(reply) => self.serve_export(reply),
             ReplicaEvent::SummaryRequested(reply) => self.serve_summary(reply),
             ReplicaEvent::CheckpointTick => self.persist_if_due(),

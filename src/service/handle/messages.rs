@@ -26,8 +26,8 @@ use crate::core::wire::{
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClusterCondition, DigestReport,
-    ExportSnapshot, NodeStatus, PinTime, RaiseLevel, ReadBacklog, ReadCatchUp, ReadDigest,
-    ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    DismissLosses, ExportSnapshot, NodeStatus, PinTime, RaiseLevel, ReadBacklog, ReadCatchUp,
+    ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -159,6 +159,12 @@ impl NodeHandle {
         let message = |reply| RaiseLevel { level, reply };
         let raised = self.ask(&self.parts.edges.raise_level, message).await?;
         raised.map_err(|members| ClientRefusal::LevelBlocked(members).into())
+    }
+
+    /// Ends this node's reports of losses, and waits until that is persisted.
+    pub(in crate::service) async fn dismiss_losses(&self) -> Result<(), ServiceError> {
+        let message = |reply| DismissLosses { reply };
+        self.ask(&self.parts.edges.dismiss_losses, message).await
     }
 
     pub(in crate::service) async fn catch_up_status(&self) -> Result<CatchUpStatus, ServiceError> {

@@ -38,7 +38,7 @@ impl Body {
 }
 
 /// True if a causet node has responded that it lacks the route. Any server may respond with 404.
-fn lacks_route(response: &Response) -> bool {
+pub(super) fn lacks_route(response: &Response) -> bool {
     response.status == 404 && response.error_text().as_deref() == Some("No such route")
 }
 

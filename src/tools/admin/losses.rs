@@ -1,12 +1,40 @@
-//! Finds the shards for which the cluster reports lost data.
+//! Finds the shards for which the cluster reports lost data, and dismisses such reports.
 
 use std::collections::BTreeSet;
+
+use hyper::Method;
+use serde::{Deserialize, Serialize};
 
 use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
+use super::level::lacks_route;
+use crate::core::id::Address;
+
+/// The response of `DELETE /losses`: the members by their outcome.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DismissOutcome {
+    pub(crate) dismissed: Vec<Address>,
+    pub(crate) unreached: Vec<Address>,
+    pub(crate) outdated: Vec<Address>,
+}
 
 impl AdminClient {
+    /// Has `node` dismiss the reports of all members. Returns `None` if its release cannot. The
+    /// node waits for silent members, so the client's timeout does not apply.
+    pub(crate) async fn dismiss_losses(
+        &self,
+        node: &Endpoint,
+    ) -> Result<Option<DismissOutcome>, AdminError> {
+        let client = self.without_timeout();
+        let response = client.call(Method::DELETE, node, "/losses", None).await?;
+        match (response.status, serde_json::from_str(&response.body)) {
+            (200, Ok(outcome)) => Ok(Some(outcome)),
+            _ if lacks_route(&response) => Ok(None),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+
     /// Only a node that has outlived a loss knows of it, so an empty set proves nothing.
     pub(crate) async fn shards_with_losses(
         &self,

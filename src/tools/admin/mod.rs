@@ -46,6 +46,7 @@ pub(crate) use self::export::ExportStream;
 pub(crate) use self::keys::{KeyRequest, KeyResponse};
 pub(crate) use self::layout::ClusterLayout;
 pub(crate) use self::level::LevelOutcome;
+pub(crate) use self::losses::DismissOutcome;
 pub(crate) use self::node::NodeConnections;
 pub(crate) use self::response::Response;
 pub(crate) use self::target::{NODE_HINT, Target, with_hint};

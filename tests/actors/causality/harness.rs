@@ -28,7 +28,7 @@ use causet::core::wire::{
 };
 use causet::core::write::Write;
 use causet::messages::causality::{
-    ClientReply, ClientRequest, DeliverBatch, PeerReported, PersistTick, ReadStatus,
+    ClientReply, ClientRequest, DeliverBatch, DismissLosses, PeerReported, PersistTick, ReadStatus,
 };
 use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
@@ -36,7 +36,7 @@ use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartb
 use causet::messages::store::{
     AcknowledgePush, AdvanceFeeds, ApplyEvictions, ApplyLocalWrite, ApplyPage, ApplyWrites,
     CheckWrite, CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadFragment, ReadKey, ReadPage,
-    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, StageCells,
+    ReadPart, ReadSnapshot, ReadSummary, ReleaseSlots, RestoreDropped, StageCells,
 };
 use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -48,7 +48,7 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 
 sum_of_messages! {
     /// The messages to `Store`.
-    ToStore: ReadFragment, StageCells,
+    ToStore: ReadFragment, StageCells, DismissLosses, RestoreDropped,
     ApplyEvictions, ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckWrite, ReadPart, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
@@ -172,6 +172,8 @@ impl Setup {
             read_summary: store_mailbox.edge(),
             release_slots: store_mailbox.edge(),
             persist: store_mailbox.edge(),
+            restore_dropped: store_mailbox.edge(),
+            dismiss_losses: store_mailbox.edge(),
             collect_garbage: periodic_mailbox.edge(),
             compute_digest: periodic_mailbox.edge(),
             persist_tick,

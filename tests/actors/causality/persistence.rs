@@ -34,7 +34,7 @@ async fn serving_with_disk(policy: SyncPolicy) -> Harness {
 
 /// Delivers the one `PersistTick` that the actor has scheduled, and takes the `Persist` request
 /// that the actor then sends to `Store`.
-async fn tick(node: &Harness) -> Persist {
+pub(super) async fn tick(node: &Harness) -> Persist {
     only(node.persist_ticks.take());
     node.send(PersistTick).await;
     only(take!(node.store, ToStore::Persist))
@@ -49,7 +49,7 @@ fn persisted(report: Arc<ProgressReport>) -> Persisted {
     }
 }
 
-async fn complete(node: &Harness, persist: &Persist) {
+pub(super) async fn complete(node: &Harness, persist: &Persist) {
     let report = persist.checkpoint.report.clone();
     node.send(Persisted {
         level: persist.checkpoint.level,

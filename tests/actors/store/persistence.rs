@@ -7,20 +7,22 @@ use std::sync::Arc;
 
 use causet::core::membership::cluster::ClusterState;
 use causet::core::replica::persistence::DiskRoom;
-use causet::core::replica::{MergeMarks, ReplicaCheckpoint};
+use causet::core::replica::{DroppedTombstones, LossReports, MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::placement::SLOTS;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{LogUsage, SegmentUsage, StoreReplay};
+use causet::core::store::{DeleteRetention, LogUsage, SegmentUsage, StoreReplay};
 use causet::core::wire::{Level, PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
-use causet::messages::causality::ClientReply;
-use causet::messages::store::{AcknowledgePush, ApplyLocalWrite, ApplyPage, Persist};
+use causet::messages::causality::{ClientReply, DismissLosses};
+use causet::messages::store::{
+    AcknowledgePush, ApplyLocalWrite, ApplyPage, CollectGarbage, Persist, RestoreDropped,
+};
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use super::Outcome::{Created, Found};
-use super::{Fixture, Outcome, Setup};
+use super::{Fixture, Outcome, Setup, collect_upto};
 use crate::builders::{at, generation, member, put, report, times_of};
 use crate::support::{answered, in_virtual_time, pass};
 
@@ -88,6 +90,7 @@ fn checkpoint(number: u64) -> ReplicaCheckpoint {
         cluster: Arc::new(cluster),
         merge_marks: MergeMarks::default(),
         level: Level::Plain,
+        losses: None,
     }
 }
 
@@ -280,5 +283,43 @@ fn a_store_without_a_disk_ignores_persist() {
         store.persist(1, true).await;
         assert!(store.persisted.borrow().is_empty());
         assert_eq!(store.actor.depth.waiting(), 0);
+    });
+}
+
+#[test]
+fn dropped_deletes_are_in_every_checkpoint_until_their_dismissal() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        let persist = async || {
+            let checkpoint = ReplicaCheckpoint {
+                losses: Some(LossReports::default()),
+                ..checkpoint(1)
+            };
+            let sync = true;
+            store.actor.tell(Persist { checkpoint, sync });
+            pass(1).await;
+            let batch = disk.complete(SUCCESS).await;
+            batch.checkpoint.losses.unwrap().dropped
+        };
+        let dropped = DroppedTombstones {
+            deletes: true,
+            expired: false,
+        };
+        store.actor.tell(RestoreDropped(dropped));
+        store.actor.tell(CollectGarbage {
+            delete_retention: DeleteRetention::MemberAway,
+            ..collect_upto(1)
+        });
+        assert_eq!([persist().await, persist().await], [dropped; 2]);
+        assert_eq!(store.metrics.deletes_dropped.get(), 1);
+
+        store.persist(2, true).await;
+        let mut done = store.actor.request(|reply| DismissLosses { reply });
+        pass(1).await;
+        disk.complete(SUCCESS).await;
+        assert_eq!(answered(&mut done), None, "that batch began earlier");
+        assert!(persist().await.is_empty());
+        assert_eq!(answered(&mut done), Some(()));
+        assert_eq!(store.metrics.deletes_dropped.get(), 0);
     });
 }

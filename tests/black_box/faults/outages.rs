@@ -3,5 +3,6 @@
 //! A low limit stands in for a large store.
 
 mod hung_disk;
+mod loss_reports;
 mod lost_data;
 mod sessions;

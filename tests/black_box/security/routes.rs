@@ -65,6 +65,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::Peer(Call::Report) => ("POST", "/internal/v1/report", Allowed::Peers),
         Route::Peer(Call::Feeds) => ("POST", "/internal/v1/feeds", Allowed::Peers),
         Route::Peer(Call::Inspect) => ("POST", "/internal/v1/inspect", Allowed::Peers),
+        Route::Peer(Call::Dismiss) => ("POST", "/internal/v1/dismiss", Allowed::Peers),
         // The cursor is malformed, so that a permitted request ends.
         Route::Watch => ("GET", "/watch?prefix=app&cursor=-", READ),
         Route::ReadKey => (GET, "/kvs/app1", READ),
@@ -78,6 +79,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
             Allowed::Callers(&["monitor", "admin", "writer", "neighbour"]),
         ),
         Route::RaiseLevel => ("PUT", "/level", ADMIN),
+        Route::DismissLosses => ("DELETE", "/losses", ADMIN),
         Route::BatchGet => (
             "POST",
             "/batch/get",
@@ -141,6 +143,7 @@ fn status_if_permitted(method: &str, target: &str) -> u16 {
         (None, _) => 405,
         (Some(_), "GET" | "HEAD" | "DELETE") if target == "/kvs/app1" => 404,
         (Some(_), "GET" | "HEAD") if !target.starts_with("/watch") => 200,
+        (Some(_), "DELETE") if target == "/losses" => 200,
         (Some(_), _) => 400,
     }
 }

@@ -11,7 +11,9 @@ use crate::samples::{self, calls};
 fn the_calls_keep_their_names() {
     let mut names = Call::ALL.map(Call::name);
     names.sort_unstable();
-    let released = ["feeds", "forward", "inspect", "join", "report", "write"];
+    let released = [
+        "dismiss", "feeds", "forward", "inspect", "join", "report", "write",
+    ];
     assert_eq!(names.as_slice(), released);
 }
 

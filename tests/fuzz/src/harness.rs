@@ -69,6 +69,7 @@ fn check_sent(call: Call, body: &[u8]) {
         Call::Join => drop(wire::decode::<RepairRequest>(body).expect("a repair request")),
         Call::Forward => drop(wire::decode::<ForwardRequest>(body).expect("a forwarded request")),
         Call::Feeds => drop(wire::decode::<causet::core::watch::FeedPoll>(body).expect("a poll")),
+        Call::Dismiss => wire::decode::<()>(body).expect("a dismissal"),
         Call::Report | Call::Inspect => wire::decode::<()>(body).expect("a request for a report"),
     }
 }

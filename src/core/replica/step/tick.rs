@@ -59,7 +59,7 @@ impl<R: Replies> Step<'_, R> {
         if let Some(map) = due.activate_map {
             self.emit(ReplicaEffect::ActivateMap(map));
         }
-        if due.has_merged {
+        if due.has_merged || due.have_losses_changed {
             self.request_checkpoint();
         }
         let blocked_ms = self.replica.garbage.measure_blockage(is_held_back, now);
@@ -76,13 +76,19 @@ impl<R: Replies> Step<'_, R> {
             held_back_by,
             is_at_tombstone_limit: blocked_ms.is_some(),
             lags_ms: self.replica.measure_lags(recipients, wall.ms, now),
-            data_losses: self
-                .replica
-                .data_losses
-                .by_shard(self.replica.cluster().active_map()),
+            data_losses: self.replica.data_losses.by_shard(
+                self.replica.cluster().active_map(),
+                now,
+                wall.ms,
+            ),
         };
         self.report(Observation::Ticked(Box::new(report)));
         self.notify_gate(GateNotice::Tick, Remainder::EndWaits);
+    }
+
+    pub(super) fn dismiss_losses(&mut self) {
+        self.replica.data_losses.dismiss();
+        self.request_checkpoint();
     }
 
     pub(super) fn end_waits(&mut self) {

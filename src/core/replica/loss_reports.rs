@@ -1,0 +1,66 @@
+//! The reports of lost data and dropped tombstones, as a checkpoint holds them (protocol §7, §8).
+//!
+//! The replica knows the lost writes, and the store the dropped tombstones. The store adds its part
+//! when it persists a checkpoint, so no crash can keep a drop and lose its report.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::clock::vector_clock::VectorClock;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{Collection, DeleteRetention};
+
+/// The reports that a node keeps across restarts, and that an operator can dismiss.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct LossReports {
+    /// The losses of data. Checkpoints share the list while it is unchanged.
+    pub lost: Arc<[LostWrites]>,
+    /// The tombstones that the store had no room for.
+    pub dropped: DroppedTombstones,
+}
+
+impl LossReports {
+    /// True if there is nothing to report.
+    pub fn is_empty(&self) -> bool {
+        self.lost.is_empty() && self.dropped.is_empty()
+    }
+}
+
+/// Writes that a member once reported, and that no member has. Part of the stored format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostWrites {
+    /// The slots that lack the writes.
+    pub slots: SlotSet,
+    /// The writes have returned once a member's clock covers this one.
+    pub clock: VectorClock,
+    /// The wall time at which the node noticed the loss.
+    pub found_wall_ms: u64,
+}
+
+/// The kinds of tombstone that were dropped although a member that is away may need them. Part of
+/// the stored format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct DroppedTombstones {
+    /// True if the member can undo a DELETE.
+    pub deletes: bool,
+    /// True if a key that the member has touched may end.
+    pub expired: bool,
+}
+
+impl DroppedTombstones {
+    /// True if nothing was dropped.
+    pub fn is_empty(self) -> bool {
+        !self.deletes && !self.expired
+    }
+
+    /// Returns the report after a collection. Earlier drops count until all members are back.
+    #[must_use]
+    pub fn after(self, collection: Collection, retention: DeleteRetention) -> Self {
+        let lasts = retention != DeleteRetention::Unneeded;
+        Self {
+            deletes: self.deletes && lasts || collection.has_dropped_deletes,
+            expired: self.expired && lasts || collection.has_dropped_expired,
+        }
+    }
+}
