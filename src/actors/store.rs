@@ -24,6 +24,7 @@ use self::jobs::PendingCount;
 use self::persistence::AwaitingPersist;
 use self::watching::Watching;
 use crate::core::gate::{ClientOutcome, RoomReporter};
+use crate::core::replica::DroppedTombstones;
 use crate::core::store::{
     EvictionTrigger, Job, JobPace, Jobs, KeyPrefixes, LimitReporter, PageLimits, ServedPages,
     Store as VersionStore, StoreLimits, StoreSnapshot,
@@ -100,6 +101,8 @@ pub struct Store {
     jobs: Jobs,
     counts: VecDeque<PendingCount>,
     awaiting_persist: AwaitingPersist,
+    /// The report for the operator, which every checkpoint holds.
+    dropped: DroppedTombstones,
     watching: Watching,
     served_pages: ServedPages,
     parts: StoreParts,
@@ -120,6 +123,7 @@ impl Store {
             jobs: Jobs::new(parts.pace, parts.limits),
             counts: VecDeque::new(),
             awaiting_persist: AwaitingPersist::default(),
+            dropped: DroppedTombstones::default(),
             watching: Watching::new(Feeds::new(parts.feed_limits, parts.first_feed_id)),
             limits: LimitReporter::default(),
             served_pages: ServedPages::numbered_after(parts.first_feed_id),

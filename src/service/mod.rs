@@ -26,6 +26,7 @@
 //! | `probe` | tests the forwarding to every shard |
 //! | `status` | this node's report on itself; gathers those of all members |
 //! | `capacity` | refuses a reshard that would fill a store, and shrinks the caches for it |
+//! | `conversion` | compresses, expands and prints large strings on another thread |
 //! | `dismissal` | ends all members' reports of losses |
 //! | `router` | [`Router`]: local or remote execution |
 //! | [`availability`] | requests that skip the writes of members that are down |

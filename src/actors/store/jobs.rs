@@ -97,7 +97,7 @@ impl Store {
             .inc_by(collection.tombstones as u64);
         let kept_bytes = self.versions.usage().kept_bytes();
         metrics.expired_kept_bytes.set(as_gauge(kept_bytes));
-        let before = self.awaiting_persist.dropped;
+        let before = self.dropped;
         self.set_dropped(before.after(collection, retention));
         if collection.has_dropped_expired && !before.expired {
             log::warn!(

@@ -26,8 +26,6 @@ pub(super) struct AwaitingPersist {
     /// count towards the mailbox's limit. If the disk cannot keep up, the mailbox therefore fills,
     /// and the node refuses new writes.
     depth_guards: Vec<DepthGuard>,
-    /// The report that goes into the next batch. Unlike the responses, it stays for later ones.
-    pub(super) dropped: DroppedTombstones,
 }
 
 impl AwaitingPersist {
@@ -83,7 +81,7 @@ impl Store {
 
     /// Sets the report of dropped tombstones, for the gauges and for all further batches.
     pub(super) fn set_dropped(&mut self, dropped: DroppedTombstones) {
-        self.awaiting_persist.dropped = dropped;
+        self.dropped = dropped;
         let metrics = &self.parts.metrics;
         metrics.deletes_dropped.set(dropped.deletes.into());
         metrics.expired_dropped.set(dropped.expired.into());
@@ -100,9 +98,8 @@ impl Store {
             return;
         };
         let awaiting = std::mem::take(&mut self.awaiting_persist);
-        self.awaiting_persist.dropped = awaiting.dropped;
         if let Some(losses) = &mut checkpoint.losses {
-            losses.dropped = awaiting.dropped;
+            losses.dropped = self.dropped;
         }
         let report = checkpoint.report.clone();
         let level = checkpoint.level;
@@ -177,7 +174,7 @@ impl Handler<Mail<DismissLosses>> for Store {
 
     fn handle(&mut self, mail: Mail<DismissLosses>, _: &mut Context<Self>) {
         let DismissLosses { reply } = self.open_mutation(mail);
-        if !self.awaiting_persist.dropped.is_empty() {
+        if !self.dropped.is_empty() {
             log::info!("an operator has dismissed the report of dropped deletes or expired keys");
         }
         self.set_dropped(DroppedTombstones::default());

@@ -244,7 +244,7 @@ mod tests {
         replica.set_cluster(cluster.into(), [].into(), 0);
         let link = LinkStatus {
             contact: Contact::Steady,
-            version: Some(LIVES_VERSION),
+            version: Some(Level::HIGHEST.oldest_version()),
             ..LinkStatus::default()
         };
         replica.set_link(heartbeat.from.member, Some(link));
