@@ -121,7 +121,8 @@ impl Replica {
             return None;
         }
         let round_trip_ms = self.peers.link(source.peer).round_trip_ms;
-        source.slots = self.requests.claim(&source, round_trip_ms)?;
+        let is_wide = self.starts_wide(source.purpose);
+        source.slots = self.requests.claim(&source, round_trip_ms, is_wide)?;
         let ranges = self.requested_ranges(&source.slots, reports);
         let full = source.purpose == Purpose::Compare;
         if ranges.is_empty() {
@@ -130,6 +131,18 @@ impl Replica {
             Some((source, RepairQuery::PagedWrites { ranges, full }))
         } else {
             Some((source, RepairQuery::Writes { ranges, full }))
+        }
+    }
+
+    /// True if a repair with a distant peer begins with several requests.
+    fn starts_wide(&self, purpose: Purpose) -> bool {
+        let cluster = self.peers.cluster();
+        match purpose {
+            Purpose::Bootstrap => true,
+            // Most of these fit into one page.
+            Purpose::CatchUp => false,
+            // A reshard waits for catch-ups, and those wait for all requests in flight.
+            Purpose::Compare => cluster.newest_map().id() == cluster.active_map().id(),
         }
     }
 

@@ -91,9 +91,6 @@ pub(super) struct RepairRequests {
     number: u64,
     /// When each peer last completed a round or failed.
     had_turn: BTreeMap<Member, Millis>,
-    /// The window with which the last full repair ended, until a failure or until no repair is due.
-    /// A merge makes one with each owner, and each would otherwise have to grow its own.
-    compared_with: Option<Window>,
 }
 
 impl RepairRequests {
@@ -103,7 +100,6 @@ impl RepairRequests {
             round: None,
             number,
             had_turn: BTreeMap::new(),
-            compared_with: None,
         }
     }
 
@@ -155,20 +151,19 @@ impl RepairRequests {
     pub(super) fn reset_turns(&mut self) {
         self.round = None;
         self.had_turn.clear();
-        self.compared_with = None;
     }
 
     /// Takes the slots for the next request to `source`. Returns `None` if the requests in flight
-    /// must end first.
-    pub(super) fn claim(&mut self, source: &Source, round_trip_ms: u64) -> Option<SlotSet> {
+    /// must end first. A new round with a distant peer begins with several requests if it `is_wide`.
+    pub(super) fn claim(
+        &mut self,
+        source: &Source,
+        round_trip_ms: u64,
+        is_wide: bool,
+    ) -> Option<SlotSet> {
         if self.is_idle() {
             let unfinished = self.round.take().filter(|round| round.serves(source));
-            let initial = Window::initial(round_trip_ms, source.purpose == Purpose::Bootstrap);
-            let learned = self
-                .compared_with
-                .filter(|_| source.purpose == Purpose::Compare);
-            let initial =
-                initial.map(|it| learned.map_or(it, |learned| it.as_parallel_as(learned)));
+            let initial = Window::initial(round_trip_ms, is_wide);
             let window = unfinished.and_then(|round| round.window).or(initial);
             let rest = source.clone();
             self.round = Some(RepairRound { rest, window });
@@ -269,18 +264,14 @@ impl RepairRequests {
             });
         }
         round.rest.slots = round.rest.slots.union(&rest);
-        if round.rest.slots.is_empty() && self.in_flight.is_empty() {
-            let window = round.window.filter(|_| request.purpose == Purpose::Compare);
-            let learned = window.or(self.compared_with);
+        if round.rest.slots.is_empty() && self.is_idle() {
             self.end_turn(request.peer.member, now);
-            self.compared_with = learned;
         }
     }
 
     /// Ends the round, and lets the other peers come before `peer`.
     pub(super) fn end_turn(&mut self, peer: Member, now: Millis) {
         self.round = None;
-        self.compared_with = None;
         self.had_turn.insert(peer, now);
     }
 
@@ -321,47 +312,13 @@ mod tests {
         let peer = replica(2, &[]).identity();
         let mut requested = SlotSet::empty();
         while requests.room() > 0 {
-            let slots = requests.claim(&source(2), DISTANT_MS).unwrap();
+            let slots = requests.claim(&source(2), DISTANT_MS, true).unwrap();
             assert!(!slots.intersects(&requested));
             requested = requested.union(&slots);
             requests.send(peer, Purpose::Bootstrap, slots, 0);
         }
         assert!(requests.in_flight().len() > 1);
         assert_eq!(requested, SlotSet::all());
-    }
-
-    #[test]
-    fn a_full_repair_starts_with_as_many_requests_as_the_previous_one_ended_with() {
-        let mut requests = RepairRequests::numbered_after(0);
-        let send = |requests: &mut RepairRequests, n| {
-            let purpose = Purpose::Compare;
-            let slots = requests
-                .claim(
-                    &Source {
-                        purpose,
-                        ..source(n)
-                    },
-                    600,
-                )
-                .unwrap();
-            requests
-                .send(replica(n, &[]).identity(), purpose, slots, 0)
-                .number
-        };
-        let mut repaired = SlotSet::between(0, 9);
-        while requests.had_turn.is_empty() {
-            let mut numbers = Vec::new();
-            while requests.room() > 0 {
-                numbers.push(send(&mut requests, 2));
-            }
-            for number in numbers {
-                let request = requests.take(number).unwrap();
-                requests.record_page(&request, &repaired, 600, 600);
-            }
-            repaired = SlotSet::all();
-        }
-        send(&mut requests, 3);
-        assert_eq!(requests.room(), 3);
     }
 
     #[test]

@@ -47,23 +47,13 @@ pub(super) struct PageSample {
 }
 
 impl Window {
-    /// Returns the first window of a repair, or `None` if the peer is near. Most repairs fit into
-    /// one page, so only a bootstrap starts with several requests.
-    pub(super) fn initial(round_trip_ms: u64, is_bootstrap: bool) -> Option<Self> {
+    /// Returns the first window of a repair, or `None` if the peer is near.
+    pub(super) fn initial(round_trip_ms: u64, is_wide: bool) -> Option<Self> {
         (round_trip_ms >= DISTANT_MS).then_some(Self {
             round_trip_ms,
-            requests: if is_bootstrap { REQUESTS_MAX } else { 1 },
+            requests: if is_wide { REQUESTS_MAX } else { 1 },
             bytes: BYTES_INITIAL,
         })
-    }
-
-    /// Takes the number of requests from the window of another link. The bytes must grow anew,
-    /// because this link may be slower.
-    pub(super) fn as_parallel_as(self, other: Self) -> Self {
-        Self {
-            requests: other.requests,
-            ..self
-        }
     }
 
     /// Fragments follow each other, so each may fill the window. Their cells count with their
@@ -118,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_near_peer_has_no_window_and_only_a_bootstrap_starts_with_several_requests() {
+    fn a_near_peer_has_no_window_and_only_a_wide_repair_starts_with_several_requests() {
         assert_eq!(Window::initial(DISTANT_MS - 1, true), None);
         let requests = [false, true].map(|it| Window::initial(120, it).unwrap().requests);
         assert_eq!(requests, [1, REQUESTS_MAX]);
