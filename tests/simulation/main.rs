@@ -25,6 +25,7 @@ mod seeds;
 mod several_faults;
 mod sites;
 mod steady;
+mod strings;
 mod waiting;
 mod watch;
 mod wrong_clocks;

@@ -5,8 +5,9 @@ use causet::core::sharding::placement::{shard_of, slot_of_str};
 use causet_simulator::clients::key_name;
 use causet_simulator::network::NetworkConditions;
 use causet_simulator::plan::{
-    Action, Durability, Edit, Fault, MetadataSource, PatchAction, Plan, PlannedPatchRequest,
-    PlannedRequest, PlannedWrite, ShardLayout, Timed, WriteOptions,
+    Action, CACHED_STRING_PREFIX, Durability, Edit, Fault, MetadataSource, PatchAction, Plan,
+    PlannedPatchRequest, PlannedRequest, PlannedStringRequest, PlannedWrite, ShardLayout,
+    StringCommand, Timed, WriteOptions,
 };
 use causet_simulator::run::{RunReport, run};
 
@@ -117,6 +118,23 @@ impl Script {
         let at_ms = self.now_ms;
         self.plan.cluster.raises_level = true;
         self.plan.patch_requests.push(Timed { at_ms, event });
+        self.wait(20)
+    }
+
+    /// Sends a request of a string client without dependencies, in a new cluster.
+    pub(crate) fn send_string(mut self, node: usize, key: u32, command: StringCommand) -> Self {
+        let event = PlannedStringRequest {
+            client: 0,
+            node,
+            key,
+            command,
+            metadata: MetadataSource::Fresh,
+            prefers_available: false,
+        };
+        let at_ms = self.now_ms;
+        self.plan.cluster.is_new = true;
+        self.plan.cluster.evictable = vec![CACHED_STRING_PREFIX.to_owned()];
+        self.plan.string_requests.push(Timed { at_ms, event });
         self.wait(20)
     }
 

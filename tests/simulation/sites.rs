@@ -5,6 +5,8 @@ use std::ops::Range;
 use causet_simulator::batch::BatchSummary;
 use causet_simulator::site::simulation::SitePlan;
 
+use crate::seeds::assert_occur;
+
 fn run_all(seeds: Range<u64>) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {
@@ -18,6 +20,16 @@ fn run_all(seeds: Range<u64>) -> BatchSummary {
 #[test]
 fn a_site_meets_the_expectations_of_its_users() {
     assert!(run_all(4..12).counts["merges"] > 0);
+}
+
+#[test]
+fn a_site_whose_logins_are_strings_meets_the_expectations_of_its_users() {
+    let mut batch = BatchSummary::default();
+    for seed in 4..8 {
+        batch.add_report(seed, SitePlan::from_seed(seed).with_strings().run());
+    }
+    assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
+    assert_occur(&batch, &["merges", "stray logins", "contested logouts"]);
 }
 
 mod long {

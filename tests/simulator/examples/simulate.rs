@@ -52,12 +52,35 @@ struct Arguments {
     /// Run a web site in two regions with tiny budgets, and judge it by what its users expect
     #[arg(long, conflicts_with = "PlanKind")]
     site: bool,
+    /// Add clients of Redis strings, and raise the level during some runs; combines with all flags
+    #[arg(long)]
+    strings: bool,
     /// Stop at the first seed that fails
     #[arg(long)]
     first: bool,
     /// Maximum number of runs spent on minimizing a failing plan
     #[arg(long, default_value_t = 400)]
     tries: usize,
+}
+
+impl Arguments {
+    fn plan(&self, seed: u64) -> Plan {
+        let plan = self.kind.plan(seed);
+        if self.strings {
+            plan.with_strings()
+        } else {
+            plan
+        }
+    }
+
+    fn site_plan(&self, seed: u64) -> SitePlan {
+        let plan = SitePlan::from_seed(seed);
+        if self.strings {
+            plan.with_strings()
+        } else {
+            plan
+        }
+    }
 }
 
 /// Selects the plans. The default is an unsharded cluster without disks.
@@ -227,14 +250,14 @@ fn main() -> ExitCode {
         .format_timestamp(None)
         .init();
     match arguments.seed {
-        Some(seed) if arguments.site => replay_site(seed),
+        Some(seed) if arguments.site => replay_site(&arguments, seed),
         Some(seed) => replay(&arguments, seed),
         None => run_all(&arguments),
     }
 }
 
-fn replay_site(seed: u64) -> ExitCode {
-    let plan = SitePlan::from_seed(seed);
+fn replay_site(arguments: &Arguments, seed: u64) -> ExitCode {
+    let plan = arguments.site_plan(seed);
     let report = plan.run();
     println!("{:#?}\n{plan:?}", report.counts);
     if let Some(violation) = report.violations.first() {
@@ -248,16 +271,16 @@ fn replay_site(seed: u64) -> ExitCode {
 fn run_one(arguments: &Arguments, seed: u64) -> BatchSummary {
     let mut result = BatchSummary::default();
     if arguments.site {
-        result.add_report(seed, SitePlan::from_seed(seed).run());
+        result.add_report(seed, arguments.site_plan(seed).run());
     } else {
-        let plan = arguments.kind.plan(seed);
+        let plan = arguments.plan(seed);
         result.add(&plan, run(&plan));
     }
     result
 }
 
 fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
-    let plan = arguments.kind.plan(seed);
+    let plan = arguments.plan(seed);
     let tries = arguments.tries;
     let report = run(&plan);
     println!("{:#?}", report.counts);
@@ -311,6 +334,9 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
         println!("  {:>6} ms  {:?}", request.at_ms, request.event);
     }
     for request in &short.patch_requests {
+        println!("  {:>6} ms  {:?}", request.at_ms, request.event);
+    }
+    for request in &short.string_requests {
         println!("  {:>6} ms  {:?}", request.at_ms, request.event);
     }
     let report = run(&short);
@@ -373,11 +399,12 @@ fn run_all(arguments: &Arguments) -> ExitCode {
 
 fn report_failures(result: &BatchSummary, arguments: &Arguments) {
     let site = if arguments.site { " --site" } else { "" };
+    let strings = if arguments.strings { " --strings" } else { "" };
     let flags = arguments.kind.flags();
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));
-        println!("  replay: cargo simulate --seed {seed}{site}{flags}");
+        println!("  replay: cargo simulate --seed {seed}{site}{flags}{strings}");
     }
 }
 

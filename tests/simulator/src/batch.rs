@@ -91,6 +91,20 @@ const PATCH_EVENTS: [&str; 8] = [
     "increments erased by a concurrent reset",
 ];
 
+/// Events that must also occur if the batch has string clients.
+const STRING_EVENTS: [&str; 10] = [
+    "saves that began a life",
+    "saves over a string cell",
+    "saves over a version",
+    "saves into a box",
+    "saves that were touches",
+    "saves that were PUTs",
+    "saves that ended other lives",
+    "snapshots of strings",
+    "strings in final reads",
+    "evictions for a conflict",
+];
+
 /// Events that must occur in a batch of sites.
 const SITE_EVENTS: [&str; 8] = [
     "members_forgotten reason=\"room\"",
@@ -112,6 +126,8 @@ pub struct BatchSummary {
     pub watchers: usize,
     /// The number of requests of patch clients in all runs.
     pub patch_requests: usize,
+    /// The number of requests of string clients in all runs.
+    pub string_requests: usize,
     /// The total virtual time, in milliseconds.
     pub simulated_ms: u64,
     /// The number of occurrences of each event, by name.
@@ -127,6 +143,7 @@ impl BatchSummary {
     pub fn add(&mut self, plan: &Plan, report: RunReport) {
         self.watchers += plan.watchers.len();
         self.patch_requests += plan.patch_requests.len();
+        self.string_requests += plan.string_requests.len();
         for kind in &plan.kinds {
             *self.kinds.entry(format!("{kind:?}")).or_default() += 1;
         }
@@ -150,6 +167,7 @@ impl BatchSummary {
         self.seeds += other.seeds;
         self.watchers += other.watchers;
         self.patch_requests += other.patch_requests;
+        self.string_requests += other.string_requests;
         self.simulated_ms += other.simulated_ms;
         for (name, value) in other.counts {
             *self.counts.entry(name).or_default() += value;
@@ -197,6 +215,9 @@ impl BatchSummary {
         }
         if self.patch_requests > 0 {
             events.extend(PATCH_EVENTS);
+        }
+        if self.string_requests > 0 {
+            events.extend(STRING_EVENTS);
         }
         events.retain(|name| self.lacks(name));
         kinds.retain(|kind| !occurred(kind));

@@ -15,11 +15,13 @@ use causet::core::store::{LateEviction, version_weight};
 use causet::core::write::cell::{CellChange, CellContent, CellName};
 use causet::core::write::life::{Life, LifeTag};
 use causet::core::write::patch::Patch;
-use causet::core::write::{Content, Value, Write};
+use causet::core::write::{Content, Value, Version, Write};
 use causet::messages::write_tap::{TapEvent, WriteTap};
 use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
+use super::patches::is_patch_key;
+use super::strings::is_string_key;
 
 /// Bounds on the bytes that a patch takes in a store beyond its weight in a message: for its key,
 /// and for each cell.
@@ -32,6 +34,8 @@ pub(super) struct RecordedWrite {
     pub(super) id: WriteId,
     pub(super) key: Key,
     pub(super) slot: Slot,
+    /// The content and the dependencies, as the peers get them.
+    pub(super) version: Arc<Version>,
     /// The virtual time of the write, in milliseconds from the start of the run.
     pub(super) at_ms: u64,
     /// The timestamp in the request's metadata.
@@ -74,13 +78,14 @@ impl RecordedWrite {
             id: write.id(),
             key: write.key.clone(),
             slot: slot_of(&write.key),
+            version: write.version.clone(),
             at_ms,
             sent_timestamp: sent.timestamp,
             sent_token: sent.read_token,
             is_eviction: matches!(write.version.content, Content::Expired(_)),
             may_be_reverted: false,
             patch: patch.cloned(),
-            value: value.map(|value| abbreviated(value.json())),
+            value: value.map(|value| abbreviated(value.to_json().json())),
             deadline: match &write.version.content {
                 Content::Expiring(_, deadline) => Some(*deadline),
                 _ => cells.iter().find_map(|cell| cell.deadline),
@@ -98,7 +103,7 @@ impl RecordedWrite {
 
     /// Returns a DELETE at the start of a run.
     pub(super) fn blank(id: WriteId, key: Key) -> Self {
-        let version = Arc::new(causet::core::write::Version {
+        let version = Arc::new(Version {
             id,
             deps: Arc::default(),
             content: Content::Tombstone,
@@ -110,7 +115,7 @@ impl RecordedWrite {
     pub(super) fn is_delete(&self) -> bool {
         match &self.patch {
             Some(patch) => patch.parts().any(|(_, it)| it == CellContent::Removed),
-            None => self.value.is_none() && self.leases.is_empty(),
+            None => self.version.content.only_removes(),
         }
     }
 
@@ -202,6 +207,11 @@ impl Ledger {
     pub(super) fn writes(&self) -> Ref<'_, [RecordedWrite]> {
         Ref::map(self.writes.borrow(), Vec::as_slice)
     }
+}
+
+/// True for the keys that an oracle judges. The history checker takes all others.
+pub(super) fn may_have_cells(key: &Key) -> bool {
+    is_patch_key(key) || is_string_key(key)
 }
 
 /// Replaces the padding of a value by its length, which keeps the history small and readable.

@@ -25,9 +25,11 @@ mod propagation;
 mod reach;
 pub mod run;
 mod samples;
+mod sessions;
 pub mod shrink;
 pub mod site;
 pub mod steady;
+mod strings;
 #[cfg(test)]
 mod testing;
 pub mod violation;

@@ -18,7 +18,7 @@ mod writes;
 
 pub(super) use self::clients::{PatchClients, Sent};
 pub(super) use self::history::Sighting;
-pub(super) use self::oracle::judge;
+pub(super) use self::oracle::{Verdict, judge};
 pub(super) use self::parts::{is_patch_key, patch_key};
 pub(super) use self::times::TimeBounds;
 pub(super) use self::writes::Excuses;

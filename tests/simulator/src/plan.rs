@@ -14,6 +14,7 @@ mod kind;
 mod outages;
 mod patches;
 mod sharded;
+mod strings;
 mod watchers;
 
 use std::collections::BTreeSet;
@@ -33,6 +34,10 @@ pub use self::events::{Action, DiskState, Fault, MetadataSource, PlannedRequest,
 pub use self::kind::FaultKind;
 pub use self::patches::{
     Edit, PATCH_KEYS, PATCH_PREFIX, PatchAction, PlannedPatchRequest, PlannedWrite, ValueType,
+};
+pub use self::strings::{
+    CACHED_STRING_KEYS, CACHED_STRING_PREFIX, LASTING_TTL_MS, PlannedStringRequest, STRING_KEYS,
+    STRING_PREFIX, StringCommand, Text,
 };
 pub use self::watchers::{PlannedWatcher, WatchPeriod};
 use super::network::NetworkConditions;
@@ -56,6 +61,8 @@ pub struct Plan {
     pub operations: Vec<Timed<PlannedRequest>>,
     /// The requests of the patch clients, sorted by time.
     pub patch_requests: Vec<Timed<PlannedPatchRequest>>,
+    /// The requests of the string clients, sorted by time.
+    pub string_requests: Vec<Timed<PlannedStringRequest>>,
     /// The clients that watch keys.
     pub watchers: Vec<PlannedWatcher>,
 }
@@ -297,7 +304,7 @@ impl Plan {
         automatic.is_some() || faults.any(|it| matches!(it.event, Fault::Forget(..)))
     }
 
-    /// Returns an upper bound on the time to live of the plan's values.
+    /// Returns an upper bound on the time to live of the values that expire during the run.
     pub fn ttl_max_ms(&self) -> u64 {
         let bounds = self.operations.iter().map(|it| {
             let stated = it.event.options.and_then(|options| options.ttl_ms);
@@ -308,7 +315,14 @@ impl Plan {
             Some(Expire::After(ms)) => Some(ms),
             _ => it.ttl_ms,
         });
-        bounds.chain(of_patches).fold(TTL_MAX_MS, u64::max)
+        let of_strings = self
+            .string_requests
+            .first()
+            .map(|_| strings::SHORT_TTL_MAX_MS);
+        bounds
+            .chain(of_patches)
+            .chain(of_strings)
+            .fold(TTL_MAX_MS, u64::max)
     }
 
     /// True if an operator asks for another shard map in this plan.
@@ -482,6 +496,13 @@ impl Plan {
     #[must_use]
     pub fn with_touches(self) -> Self {
         patches::with_touches(self)
+    }
+
+    /// Adds clients that use strings as the Redis port does, a watcher of their keys if the plan
+    /// has watchers, and an operator who raises the level. Call it last.
+    #[must_use]
+    pub fn with_strings(self) -> Self {
+        strings::with_strings(self)
     }
 
     /// Adds simultaneous increments of one key to a plan with patches.

@@ -16,6 +16,7 @@ mod patching;
 mod requests;
 mod room_history;
 mod size_bound;
+mod strings;
 mod watching;
 
 use std::cell::RefCell;
@@ -42,8 +43,11 @@ use super::ledger::Ledger;
 use super::losses::LossTracker;
 use super::network::{Network, NetworkStats};
 use super::patches::{PatchClients, TimeBounds};
-use super::plan::{DiskState, Fault, Plan, PlannedPatchRequest, PlannedRequest, Timed};
+use super::plan::{
+    DiskState, Fault, Plan, PlannedPatchRequest, PlannedRequest, PlannedStringRequest, Timed,
+};
 use super::reach::ReachTracker;
+use super::strings::StringClients;
 use super::violation::Violation;
 use super::watcher::Watcher;
 
@@ -78,6 +82,7 @@ struct Run {
     network: Network,
     clients: Rc<RefCell<Clients>>,
     patch_clients: Rc<RefCell<PatchClients>>,
+    string_clients: Rc<RefCell<StringClients>>,
     watchers: Vec<Rc<Watcher>>,
     losses: LossTracker,
     ledger: Rc<Ledger>,
@@ -136,6 +141,7 @@ enum Step {
     Fault(Fault),
     Request(PlannedRequest),
     PatchRequest(PlannedPatchRequest),
+    StringRequest(PlannedStringRequest),
 }
 
 impl Run {
@@ -156,6 +162,7 @@ impl Run {
         }
         Self {
             patch_clients: Rc::new(RefCell::new(PatchClients::new(TimeBounds::of(&plan)))),
+            string_clients: Rc::new(RefCell::new(StringClients::new(TimeBounds::of(&plan)))),
             plan,
             started,
             cluster,
@@ -200,6 +207,8 @@ impl Run {
         let mut steps: Vec<_> = starts.chain(faults).chain(requests).collect();
         let patch_requests = self.plan.patch_requests.iter();
         steps.extend(patch_requests.map(|it| (it.at_ms, Step::PatchRequest(it.event.clone()))));
+        let string_requests = self.plan.string_requests.iter();
+        steps.extend(string_requests.map(|it| (it.at_ms, Step::StringRequest(it.event.clone()))));
         steps.sort_by_key(|(at_ms, _)| *at_ms);
         steps
     }
@@ -214,6 +223,7 @@ impl Run {
                 Step::Fault(fault) => self.inject(fault).await,
                 Step::Request(request) => self.request(request),
                 Step::PatchRequest(request) => self.request_patch(request),
+                Step::StringRequest(request) => self.request_string(request),
             }
         }
         let faults_end = self.started + Duration::from_millis(self.plan.faults_end_ms);

@@ -12,6 +12,7 @@ enum Part {
     Faults,
     Operations,
     PatchRequests,
+    StringRequests,
     Watchers,
 }
 
@@ -26,6 +27,7 @@ pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> boo
             Part::Watchers,
             Part::Operations,
             Part::PatchRequests,
+            Part::StringRequests,
             Part::Faults,
         ] {
             shrink_part(&mut best, part, tries_max, &mut tries, &mut fails);
@@ -37,7 +39,11 @@ pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> boo
 }
 
 fn size(plan: &Plan) -> usize {
-    plan.faults.len() + plan.operations.len() + plan.patch_requests.len() + plan.watchers.len()
+    plan.faults.len()
+        + plan.operations.len()
+        + plan.patch_requests.len()
+        + plan.string_requests.len()
+        + plan.watchers.len()
 }
 
 fn len(plan: &Plan, part: Part) -> usize {
@@ -45,6 +51,7 @@ fn len(plan: &Plan, part: Part) -> usize {
         Part::Faults => plan.faults.len(),
         Part::Operations => plan.operations.len(),
         Part::PatchRequests => plan.patch_requests.len(),
+        Part::StringRequests => plan.string_requests.len(),
         Part::Watchers => plan.watchers.len(),
     }
 }
@@ -79,6 +86,7 @@ fn without(plan: &Plan, part: Part, from: usize, count: usize) -> Plan {
         Part::Faults => drop(shorter.faults.drain(from..to)),
         Part::Operations => drop(shorter.operations.drain(from..to)),
         Part::PatchRequests => drop(shorter.patch_requests.drain(from..to)),
+        Part::StringRequests => drop(shorter.string_requests.drain(from..to)),
         Part::Watchers => drop(shorter.watchers.drain(from..to)),
     }
     shorter

@@ -4,6 +4,7 @@
 //! merge. This one knows no merge. Its expectations are:
 //!
 //! - A login that was kept alive exists, and a logout holds (`logins`).
+//! - A login that is a string has its last save, even after a stray visit (`logins`).
 //! - An invalidated cache value never returns (`cache`).
 //! - Increments add up (`counters`).
 //! - A region whose nodes run takes every request (`client`).
@@ -26,7 +27,7 @@ use rand::RngExt;
 
 use self::cache::Cache;
 use self::client::Client;
-pub use self::client::{Action, Answer, Call, Connections, Failure};
+pub use self::client::{Action, Answer, Call, Connections, Failure, LoginForm};
 use self::counters::Counters;
 use self::logins::Logins;
 pub use self::operator::{Incident, Machines, Operator, Region, Situation};

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use self::mirror::Mirror;
 use super::clock::elapsed_ms;
 use super::cluster::Cluster;
+use super::ledger::may_have_cells;
 use super::network::Network;
 use super::patches::{Sighting, is_patch_key};
 use super::plan::{PlannedWatcher, WatchPeriod};
@@ -59,7 +60,7 @@ struct State {
     /// later reset.
     syncs_at_rest: usize,
     resets: u64,
-    /// The events for the oracle of patches.
+    /// The events for the oracles of patches and strings.
     sightings: Vec<Sighting>,
     counts: BTreeMap<&'static str, u64>,
     /// The first violation.
@@ -77,7 +78,11 @@ impl State {
             KeyState::Present(value) => value.clone(),
             KeyState::Absent => None,
         };
-        self.count("watch changes of patched keys");
+        self.count(if is_patch_key(&change.key) {
+            "watch changes of patched keys"
+        } else {
+            "watch changes of strings"
+        });
         self.sightings.push(Sighting {
             key: change.key.clone(),
             value,
@@ -241,7 +246,7 @@ impl Watcher {
             WatchEvent::Changes(changes) => {
                 let applied = changes.into_iter().try_for_each(|change| {
                     state.count("watch changes");
-                    if is_patch_key(&change.key) {
+                    if may_have_cells(&change.key) {
                         state.record_sighting(&change, elapsed_ms(self.started));
                     }
                     state.mirror.apply(change, &self.query)
@@ -293,9 +298,11 @@ impl Watcher {
         self.state.borrow_mut().violation.get_or_insert(violation);
     }
 
-    /// Removes and returns the events about the patch clients' keys.
-    pub(super) fn take_sightings(&self) -> Vec<Sighting> {
-        std::mem::take(&mut self.state.borrow_mut().sightings)
+    /// Returns the events about the keys of one oracle.
+    pub(super) fn sightings(&self, is_judged: fn(&Key) -> bool) -> Vec<Sighting> {
+        let mut sightings = self.state.borrow().sightings.clone();
+        sightings.retain(|it| is_judged(&it.key));
+        sightings
     }
 
     pub(super) fn violation(&self) -> Option<Violation> {

@@ -20,23 +20,8 @@ use super::times::TimeBounds;
 use super::writes::{request_of, tag_of};
 use crate::clients::value_in;
 use crate::ledger::RecordedWrite;
-use crate::plan::{CLIENTS, MetadataSource, PATCH_KEYS, PatchAction, PlannedPatchRequest};
-
-/// A client's causal metadata, and the answers that supplied it.
-#[derive(Debug, Clone, Default)]
-struct Session {
-    metadata: Metadata,
-    parents: Vec<AnswerId>,
-}
-
-impl Session {
-    fn merge(&mut self, other: &Self) {
-        self.metadata.merge(&other.metadata);
-        self.parents.extend(&other.parents);
-        self.parents.sort_unstable();
-        self.parents.dedup();
-    }
-}
+use crate::plan::{MetadataSource, PATCH_KEYS, PatchAction, PlannedPatchRequest};
+use crate::sessions::{Session, Sessions};
 
 /// A request that has no response yet.
 #[derive(Debug)]
@@ -62,10 +47,7 @@ impl Sent {
 #[derive(Debug)]
 pub(crate) struct PatchClients {
     pub(crate) history: History,
-    /// The latest session of each client.
-    newest: Vec<Session>,
-    /// The session after each response so far.
-    issued: Vec<Session>,
+    sessions: Sessions,
     /// The session after each client's last response about each key.
     last_read: BTreeMap<(usize, Key), Session>,
     counts: BTreeMap<&'static str, u64>,
@@ -75,8 +57,7 @@ impl PatchClients {
     pub(crate) fn new(times: TimeBounds) -> Self {
         Self {
             history: History::new(times),
-            newest: vec![Session::default(); CLIENTS],
-            issued: Vec::new(),
+            sessions: Sessions::default(),
             last_read: BTreeMap::new(),
             counts: BTreeMap::new(),
         }
@@ -87,7 +68,7 @@ impl PatchClients {
         let writes = planned.action.writes();
         let is_batched = matches!(planned.action, PatchAction::Batch(..));
         let is_ordered = matches!(planned.action, PatchAction::Batch(_, true));
-        let mut session = self.session_for(planned);
+        let mut session = self.sessions.select(planned.client, planned.metadata);
         let mut expected_token = None;
         if let Some(write) = writes.iter().find(|it| it.is_conditional) {
             let key = patch_key(write.key);
@@ -117,23 +98,6 @@ impl PatchClients {
             expected_token,
             wait_s: planned.wait_s,
             earliest_ms,
-        }
-    }
-
-    fn session_for(&self, planned: &PlannedPatchRequest) -> Session {
-        let mut own = self.newest[planned.client].clone();
-        match planned.metadata {
-            MetadataSource::Own => own,
-            MetadataSource::Fresh => Session::default(),
-            MetadataSource::Borrowed(other) => self.newest[other].clone(),
-            MetadataSource::Merged(other) => {
-                own.merge(&self.newest[other]);
-                own
-            }
-            MetadataSource::Replayed(n) => {
-                let index = n.checked_rem(self.issued.len());
-                index.map_or_else(Session::default, |index| self.issued[index].clone())
-            }
         }
     }
 
@@ -194,8 +158,8 @@ impl PatchClients {
         if parents.is_empty() || sent.parents.is_empty() {
             parents.extend(&sent.session.parents);
         }
-        self.newest[sent.client] = Session { metadata, parents };
-        self.issued.push(self.newest[sent.client].clone());
+        self.sessions
+            .advance(sent.client, Session { metadata, parents });
     }
 
     fn record_error(&mut self, writes: Range<RequestId>, error: &ServiceError) {
@@ -261,7 +225,7 @@ impl PatchClients {
         }
         let answer = self.history.push(answer);
         self.continue_session(sent, metadata.clone(), vec![answer]);
-        let session = self.newest[sent.client].clone();
+        let session = self.sessions.select(sent.client, MetadataSource::Own);
         self.last_read.insert((sent.client, key.clone()), session);
     }
 
@@ -414,7 +378,7 @@ impl PatchClients {
 
     /// Returns the metadata of every response so far.
     pub(crate) fn issued(&self) -> impl Iterator<Item = &Metadata> {
-        self.issued.iter().map(|session| &session.metadata)
+        self.sessions.issued()
     }
 
     /// True if a patch client made this write and received a success response.

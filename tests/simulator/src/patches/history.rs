@@ -74,7 +74,7 @@ pub(super) struct Answer {
     pub(super) is_final: bool,
 }
 
-/// An event of a watch with values, about a key of the patch clients.
+/// An event of a watch with values, about a key of the patch clients or the string clients.
 #[derive(Debug, Clone)]
 pub(crate) struct Sighting {
     pub(crate) key: Key,

@@ -36,14 +36,14 @@ impl TimeBounds {
     }
 
     /// Returns the earliest time of a request that was sent at `sent_ms` with this `stamp`.
-    pub(super) fn earliest_ms(self, sent_ms: u64, stamp: Timestamp) -> u64 {
+    pub(crate) fn earliest_ms(self, sent_ms: u64, stamp: Timestamp) -> u64 {
         let slowest_ms = (EPOCH_MS + self.lowest_ms).unsigned_abs() + sent_ms;
         let is_near = stamp.ms() <= slowest_ms + DRIFT_MS.unsigned_abs();
         slowest_ms.max(if is_near { stamp.ms() } else { 0 })
     }
 
     /// Returns the latest time of a request that was answered at `at_ms`.
-    pub(super) fn latest_ms(self, at_ms: u64) -> u64 {
+    pub(crate) fn latest_ms(self, at_ms: u64) -> u64 {
         (EPOCH_MS + self.highest_ms).unsigned_abs() + at_ms
     }
 }

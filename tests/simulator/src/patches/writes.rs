@@ -39,7 +39,7 @@ pub(crate) struct Excuses {
 
 impl Excuses {
     /// True if a replica has collected a part of the key whose end was within `span_ms`.
-    pub(super) fn was_collected(&self, span_ms: impl RangeBounds<u64>) -> bool {
+    pub(crate) fn was_collected(&self, span_ms: impl RangeBounds<u64>) -> bool {
         self.collected_ends_ms.iter().any(|it| span_ms.contains(it))
     }
 }
@@ -112,7 +112,7 @@ pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<Req
             let sent = request_for(&request.planned);
             let value = match &sent.change {
                 Change::Put(value) => Some(value.json()),
-                Change::Delete | Change::Patch(_) | Change::Touch => None,
+                Change::Delete | Change::Patch(_) | Change::Touch | Change::Save(_) => None,
             };
             sent.key == write.key
                 && value == write.value.as_deref()

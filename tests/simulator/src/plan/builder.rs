@@ -70,6 +70,7 @@ impl PlanBuilder {
             faults: Vec::new(),
             operations: Vec::new(),
             patch_requests: Vec::new(),
+            string_requests: Vec::new(),
             watchers: Vec::new(),
         };
         Self::extending(rng, plan)

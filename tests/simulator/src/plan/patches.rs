@@ -14,6 +14,7 @@ use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
 pub(super) use self::bursts::with_bursts;
+pub(super) use self::contests::opponents;
 pub(super) use self::touches::with_touches;
 use super::builder::PlanBuilder;
 use super::{MetadataSource, Plan, Timed};
@@ -164,7 +165,7 @@ pub(super) fn with_patches(plan: Plan) -> Plan {
     let mut generator = Generator::new(plan.seed);
     let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(plan.seed ^ 0x9A7D), plan);
     if !builder.plan.watchers.is_empty() {
-        builder.add_patch_watcher();
+        builder.add_watcher_of(PATCH_PREFIX);
     }
     let PlanBuilder {
         mut rng, mut plan, ..

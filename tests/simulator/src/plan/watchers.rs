@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
 use super::builder::PlanBuilder;
-use super::{Action, PATCH_PREFIX, Plan};
+use super::{Action, Plan};
 
 /// The number of watchers in a plan. Each has another habit.
 const WATCHERS: usize = 3;
@@ -94,12 +94,12 @@ impl PlanBuilder {
         self.plan.watchers.push(watcher);
     }
 
-    /// Adds a watcher of the patch clients' keys, with their values.
-    pub(super) fn add_patch_watcher(&mut self) {
+    /// Adds a watcher of the keys with this prefix, and of their values.
+    pub(super) fn add_watcher_of(&mut self, prefix: &str) {
         let habit = HABITS[self.rng.random_range(0..HABITS.len())];
         self.add_watcher(habit);
         if let Some(watcher) = self.plan.watchers.last_mut() {
-            PATCH_PREFIX.clone_into(&mut watcher.prefix);
+            prefix.clone_into(&mut watcher.prefix);
             watcher.values = true;
         }
     }

@@ -240,6 +240,9 @@ impl Run {
         for metadata in (clients.borrow().issued()).chain(self.patch_clients.borrow().issued()) {
             latest = latest.max(metadata.deps.latest());
         }
+        for metadata in self.string_clients.borrow().sessions.issued() {
+            latest = latest.max(metadata.deps.latest());
+        }
         for node in 0..self.cluster.addresses.len() {
             let digest = self.cluster.digest(node).await;
             let mark = digest.as_ref().and_then(|digest| digest.merge_mark);

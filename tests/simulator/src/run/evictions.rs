@@ -11,6 +11,7 @@ use causet::core::store::{KeyPrefixes, StoreLimits};
 
 use super::super::clock::EPOCH_MS;
 use super::super::ledger::RecordedWrite;
+use super::super::strings::is_string_key;
 use super::super::violation::Violation;
 use super::Run;
 use super::size_bound::SizeBound;
@@ -63,6 +64,11 @@ impl Run {
             tombstones: u64::MAX,
         };
         let evictable = self.plan.cluster.evictable();
+        for (index, write) in writes.iter().enumerate() {
+            if resolves_conflict(write, &writes[..index]) {
+                self.count("evictions for a conflict");
+            }
+        }
         (self.violations).extend(unjustified_eviction(writes, &evictable, limits));
         for node in 0..self.cluster.addresses.len() {
             let summary = self.cluster.digest(node).await.map(|it| it.summary);
@@ -76,20 +82,22 @@ impl Run {
 }
 
 /// Reports the first eviction of a key that is not evictable, or from a store that the earlier
-/// writes cannot have filled.
+/// writes cannot have filled, unless it resolves a conflict.
 fn unjustified_eviction(
     writes: &[RecordedWrite],
     evictable: &KeyPrefixes,
     limits: StoreLimits,
 ) -> Option<Violation> {
     let mut sizes = SizeBound::default();
-    for write in writes {
+    for (index, write) in writes.iter().enumerate() {
         let name = if !write.is_eviction {
             sizes.count(&write.key, write.bytes);
             continue;
         } else if !evictable.contains(&write.key) {
             "evicted a lasting key"
-        } else if sizes.total() <= limits.eviction_target() {
+        } else if sizes.total() <= limits.eviction_target()
+            && !resolves_conflict(write, &writes[..index])
+        {
             "evicted despite room"
         } else {
             continue;
@@ -97,6 +105,41 @@ fn unjustified_eviction(
         return Some(Violation::new(name, format!("{write:?}")));
     }
     None
+}
+
+/// True if `write` evicts a Redis key that has two concurrent, different versions, of which a value
+/// wins. The evicting node must not have replaced that value before.
+fn resolves_conflict(write: &RecordedWrite, earlier: &[RecordedWrite]) -> bool {
+    if !write.is_eviction || !is_string_key(&write.key) {
+        return false;
+    }
+    let mut versions: Vec<_> = earlier.iter().filter(|it| it.key == write.key).collect();
+    versions.retain(|it| it.version.content.cell_changes().is_none());
+    let own =
+        (versions.iter()).filter(|it| it.id.writer == write.id.writer && it.at_ms < write.at_ms);
+    let last_own = own.map(|it| it.id).max();
+    let mut winners = (versions.iter()).filter(|it| it.value.is_some() && Some(it.id) >= last_own);
+    winners.any(|winner| {
+        let seen = seen_by(winner, &versions);
+        versions
+            .iter()
+            .any(|it| it.id < winner.id && it.value != winner.value && !seen.contains(&it.id))
+    })
+}
+
+/// Returns the IDs of the `versions` that `write` follows, directly or through others of them.
+fn seen_by(write: &RecordedWrite, versions: &[&RecordedWrite]) -> Vec<WriteId> {
+    let mut seen = vec![write];
+    for version in versions.iter().rev() {
+        let follows = |it: &&RecordedWrite| {
+            it.id.writer == version.id.writer && it.id > version.id
+                || it.version.deps.clock.covers(&version.id)
+        };
+        if seen.iter().any(follows) {
+            seen.push(version);
+        }
+    }
+    seen.iter().map(|it| it.id).collect()
 }
 
 #[cfg(test)]

@@ -11,15 +11,16 @@ use causet::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse, LossRep
 use causet::service::NodeHandle;
 
 use super::super::clients::{key_name, returned_value};
-use super::super::ledger::RecordedWrite;
+use super::super::ledger::{RecordedWrite, may_have_cells};
 use super::super::losses::Damage;
 use super::super::patches::is_patch_key;
-use super::super::plan::{Durability, PATCH_PREFIX};
+use super::super::plan::{Durability, PATCH_PREFIX, STRING_PREFIX};
 use super::super::propagation;
 use super::super::samples::{counter_name, parse_samples};
 use super::{Run, RunReport};
 use crate::expiry::ExpiryJudge;
 use crate::patches::TimeBounds;
+use crate::strings::is_string_key;
 
 /// The final checks resend the metadata of at most this many earlier responses.
 const METADATA_SAMPLES: usize = 100;
@@ -32,7 +33,7 @@ impl Run {
         let writes = self.ledger.writes().to_vec();
         let changes = [writes.clone(), self.judge_late_evictions(&writes)].concat();
         let mut plain = changes.clone();
-        plain.retain(|it| !is_patch_key(&it.key));
+        plain.retain(|it| !may_have_cells(&it.key));
         let mut excused = self.undone(&plain, &final_states);
         self.count_excuses(&writes, &excused);
         excused.extend(self.losses.lost());
@@ -45,6 +46,7 @@ impl Run {
         self.judge_disks(&writes);
         self.judge_losses(&changes, &final_states, &excused);
         self.judge_patches(&changes).await;
+        self.judge_strings(&changes).await;
         self.judge_digests(&writes);
         self.judge_loss_reports(&writes).await;
         self.judge_map();
@@ -118,7 +120,7 @@ impl Run {
     /// Reads every plain key at every node with the merged latest metadata of all clients.
     async fn final_states(&mut self) -> Vec<FinalState> {
         let mut keys = self.key_names();
-        keys.retain(|it| !it.starts_with(PATCH_PREFIX));
+        keys.retain(|it| !it.starts_with(PATCH_PREFIX) && !it.starts_with(STRING_PREFIX));
         let newest = self.clients.borrow().newest();
         let mut states = Vec::new();
         for node in 0..self.cluster.addresses.len() {
@@ -201,6 +203,9 @@ impl Run {
     fn is_acknowledged(&self, write: &RecordedWrite) -> bool {
         if write.is_eviction {
             return false;
+        }
+        if is_string_key(&write.key) {
+            return self.string_clients.borrow().is_acknowledged(write);
         }
         if is_patch_key(&write.key) {
             return self.patch_clients.borrow().is_acknowledged(write);

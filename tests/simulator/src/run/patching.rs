@@ -13,7 +13,7 @@ use causet::service::{Batch, NodeHandle, RequestContext, Router, ServiceError, a
 
 use super::super::clients::value_in;
 use super::super::ledger::RecordedWrite;
-use super::super::patches::{self, Excuses, PatchClients, Sent, patch_key};
+use super::super::patches::{self, Excuses, PatchClients, Sent, Verdict, is_patch_key, patch_key};
 use super::super::plan::{PATCH_KEYS, PATCH_PREFIX, PatchAction, PlannedPatchRequest};
 use super::requests::{ClientConnection, waiver_for};
 use super::{Claim, Run};
@@ -50,19 +50,29 @@ impl Run {
         }
         let history = &mut clients.borrow_mut().history;
         for (index, watcher) in self.watchers.iter().enumerate() {
-            history.add_sightings(index, &watcher.take_sightings());
+            history.add_sightings(index, &watcher.sightings(is_patch_key));
         }
+        let verdict = patches::judge(history, writes, self.excuses(writes));
+        self.accept(verdict);
+    }
+
+    /// Returns a function that gives the excuses of each of the run's `writes`.
+    pub(super) fn excuses(&self, writes: &[RecordedWrite]) -> impl Fn(&RecordedWrite) -> Excuses {
         let has_merged = |node: &NodeHandle| node.metrics().merges.get() > 0;
         let may_be_late = self.cluster.processes().any(has_merged)
             || writes.iter().any(|it| !self.separations(it).is_empty());
-        let verdict = patches::judge(history, writes, |write| Excuses {
+        move |write| Excuses {
             is_lost: self.losses.lost().contains(&write.id),
             may_be_reverted: write.may_be_reverted,
             separations: self.separations(write),
             was_over_budget: self.reach.was_over_budget(&write.id),
             may_be_late,
             collected_ends_ms: self.ledger.collected_ends_ms(&write.key),
-        });
+        }
+    }
+
+    /// Adds the result of an oracle to that of the run.
+    pub(super) fn accept(&mut self, verdict: Verdict) {
         self.violations.extend(verdict.violations);
         let counts = verdict.counts.into_iter();
         (self.events).extend(counts.map(|(name, count)| (name.to_owned(), count)));

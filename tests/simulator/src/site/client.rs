@@ -43,7 +43,7 @@ pub enum Action {
 pub struct Answer {
     /// False for a 404.
     pub exists: bool,
-    /// The value, if it is a number.
+    /// The value, if it is a number, or the number in the string of a login.
     pub number: Option<u64>,
     /// The JSON text of the causal metadata.
     pub metadata: String,
@@ -62,6 +62,17 @@ pub enum Failure {
     Unknown(String),
 }
 
+/// The form in which a site keeps its logins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LoginForm {
+    /// Objects, which are touched and patched.
+    Object,
+    /// Strings below level 4. Each [`Action::Put`] is a SET.
+    Boxed,
+    /// Strings at level 4, which survive a stray visit to the other region.
+    String,
+}
+
 /// A site's access to the nodes.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Connections: Timer {
@@ -70,6 +81,11 @@ pub trait Connections: Timer {
     /// # Errors
     /// If the node gives no [`Answer`].
     async fn send(&mut self, node: usize, call: &Call<'_>) -> Result<Answer, Failure>;
+
+    /// Returns the present form of logins.
+    fn login_form(&self) -> LoginForm {
+        LoginForm::Object
+    }
 }
 
 #[derive(Debug)]
@@ -158,6 +174,14 @@ impl<'a, C: Connections> Client<'a, C> {
     pub(super) fn new_key(&mut self, kind: &str) -> String {
         self.last_number += 1;
         self.key(kind, self.last_number)
+    }
+
+    pub(super) fn login_form(&self) -> LoginForm {
+        self.connections.login_form()
+    }
+
+    pub(super) async fn sleep_ms(&self, ms: u64) {
+        self.connections.sleep_ms(ms).await;
     }
 
     pub(super) fn now_ms(&self) -> u64 {

@@ -1,16 +1,23 @@
 //! Users who log in, keep their logins alive, change regions and log out.
+//!
+//! A login that is a string is used as PHP uses it: each visit reads it, and saves it with a plain
+//! SET. It holds the time of its last change, so a reader can tell an outdated one.
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::Region;
-use super::client::{Action, Client, Connections};
+use super::client::{Action, Answer, Client, Connections, LoginForm};
 use crate::violation::Violation;
 
 /// A login is not judged this close to its deadline, which allows for the nodes' clocks.
 const CLOCK_MARGIN_MS: u64 = 1_000;
 /// The time to live with which a second device tries to outlast a logout.
 const STUBBORN_TTL_MS: u64 = 3_600_000;
+/// After this pause, all clocks agree that a write is later than the previous one.
+const SKEW_MAX_MS: u64 = 250;
+/// The text before the number in a login's string.
+pub(super) const STRING_LABEL: &str = "changed-";
 
 #[derive(Debug)]
 struct Login {
@@ -19,6 +26,10 @@ struct Login {
     metadata: String,
     /// When the last write was sent or, for a logout, acknowledged.
     written_ms: u64,
+    /// The number in the last acknowledged save; `None` unless the login is a string.
+    changed_ms: Option<u64>,
+    /// When a stray visit last created the key in the other region.
+    strayed_ms: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -47,9 +58,12 @@ impl Logins {
         self.turn = (self.turn + 1) % self.active.len();
         let mut login = match self.active[self.turn].take() {
             None => log_in(client).await?,
+            Some(login) if login.changed_ms.is_some() => login.view_page(client).await?,
             Some(login) => login.extend(client).await?,
         };
-        if let Some(login) = login.take_if(|_| client.rng.random_bool(0.03)) {
+        if let Some(login) =
+            login.take_if(|it| client.rng.random_bool(0.03) && it.is_united(client))
+        {
             self.ended.extend(login.log_out(client).await?);
         }
         self.active[self.turn] = login;
@@ -75,8 +89,8 @@ impl Logins {
     ) -> Result<(), Violation> {
         for login in self.active.iter().flatten() {
             let answer = client.call(region, &login.key, Action::Get, "").await?;
-            if answer.is_some_and(|it| !it.exists) {
-                login.check_expired(client)?;
+            if let Some(answer) = answer {
+                login.check_current(&answer, client)?;
             }
         }
         for login in &self.ended {
@@ -90,7 +104,9 @@ async fn log_in(client: &mut Client<'_, impl Connections>) -> Result<Option<Logi
     let key = client.new_key("login");
     let region = client.any_region();
     let written_ms = client.now_ms();
-    let put = Action::Put(r#"{"user":7}"#.to_owned(), Some(client.load.login_ttl_ms));
+    let changed_ms = (client.login_form() != LoginForm::Object).then_some(written_ms);
+    let text = changed_ms.map_or_else(|| r#"{"user":7}"#.to_owned(), string_of);
+    let put = Action::Put(text, Some(client.load.login_ttl_ms));
     let answer = client.call(region, &key, put, "").await?;
     Ok(answer.map(|answer| {
         client.count("logins");
@@ -99,11 +115,102 @@ async fn log_in(client: &mut Client<'_, impl Connections>) -> Result<Option<Logi
             region,
             metadata: answer.metadata,
             written_ms,
+            changed_ms,
+            strayed_ms: None,
         }
     }))
 }
 
+fn string_of(changed_ms: u64) -> String {
+    format!("{STRING_LABEL}{changed_ms}")
+}
+
 impl Login {
+    /// Reads and saves a string. Returns `None` if the login has ended for a good reason, or if its
+    /// state is unknown.
+    async fn view_page(
+        mut self,
+        client: &mut Client<'_, impl Connections>,
+    ) -> Result<Option<Self>, Violation> {
+        if client.rng.random_bool(0.03) {
+            self.region = self.region.other();
+        }
+        self.region = client.situation.route(self.region);
+        let Some(read) = client
+            .call(self.region, &self.key, Action::Get, &self.metadata)
+            .await?
+        else {
+            return Ok(Some(self));
+        };
+        if !read.is_flagged {
+            self.check_current(&read, client)?;
+        }
+        if read.number < self.changed_ms {
+            client.count(if read.is_flagged {
+                "logins out of reach"
+            } else {
+                "logins expired"
+            });
+            return Ok(None);
+        }
+        let strays = client.login_form() == LoginForm::String && client.rng.random_bool(0.1);
+        if strays {
+            self.stray(client).await?;
+        }
+        let sent_ms = client.now_ms();
+        let kept = self.changed_ms.filter(|_| client.rng.random_bool(0.6));
+        let changed_ms = kept.unwrap_or(sent_ms);
+        let set = Action::Put(string_of(changed_ms), Some(client.load.login_ttl_ms));
+        let saved = client
+            .call(self.region, &self.key, set, &read.metadata)
+            .await?;
+        Ok(saved.filter(|it| it.exists).map(|saved| {
+            client.count("logins extended");
+            Self {
+                metadata: saved.metadata,
+                written_ms: sent_ms,
+                changed_ms: Some(changed_ms),
+                ..self
+            }
+        }))
+    }
+
+    /// Views one page in the other region, which saves an empty login if it finds none.
+    async fn stray(&mut self, client: &mut Client<'_, impl Connections>) -> Result<(), Violation> {
+        let region = self.region.other();
+        let read = client.call(region, &self.key, Action::Get, "").await?;
+        if read.is_some_and(|it| !it.exists) {
+            let set = Action::Put(string_of(0), Some(client.load.login_ttl_ms));
+            client.call(region, &self.key, set, "").await?;
+            client.count("stray logins");
+            self.strayed_ms = Some(client.now_ms());
+            client.sleep_ms(SKEW_MAX_MS).await;
+        }
+        Ok(())
+    }
+
+    /// False while the other region may have an empty login under this key, which would look like
+    /// an undone logout.
+    fn is_united(&self, client: &Client<'_, impl Connections>) -> bool {
+        self.strayed_ms
+            .is_none_or(|ms| client.situation.has_settled_after(ms))
+    }
+
+    /// Checks that a read has found the last save, unless the login may have expired.
+    fn check_current(
+        &self,
+        read: &Answer,
+        client: &Client<'_, impl Connections>,
+    ) -> Result<(), Violation> {
+        if !read.exists {
+            return self.check_expired(client);
+        }
+        if read.number < self.changed_ms {
+            return Err(client.violation("last save lost", &format!("{read:?} for {self:?}")));
+        }
+        Ok(())
+    }
+
     /// Touches the login. Returns `None` if it has ended for a good reason.
     async fn extend(
         mut self,

@@ -1,30 +1,37 @@
 //! Runs a site on simulated nodes, whose budgets last for seconds.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use causet::core::id::Key;
 use causet::core::metadata::Metadata;
 use causet::core::request::{ClientRefusal, ClientWrite, Expire, KeyOutcome};
+use causet::core::wire::Level;
 use causet::core::wire::forward::{KvsOperation, KvsRequest};
 use causet::core::write::Value;
 use causet::core::write::patch::Patch;
-use causet::service::{ServiceError, availability};
+use causet::service::{ServiceError, admin, availability};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
+use super::logins::STRING_LABEL;
 use super::{
-    Action, Answer, CACHE_PREFIX, Call, Connections, Failure, Incident, Load, Machines, Operator,
-    Region, Site, Situation, Timer,
+    Action, Answer, CACHE_PREFIX, Call, Connections, Failure, Incident, Load, LoginForm, Machines,
+    Operator, Region, Site, Situation, Timer,
 };
-use crate::clients::value_in;
 use crate::clock::{elapsed_ms, in_virtual_time};
 use crate::cluster::{Cluster, has_caught_up};
 use crate::network::{Network, Route};
 use crate::plan::{ClusterConfig, Durability, Regions, ShardLayout, node_address};
 use crate::run::RunReport;
 use crate::samples::{counter_name, parse_samples};
+use crate::strings::port::{self, PortCall};
 use crate::violation::Violation;
+
+/// The prefix of all keys in a site with strings.
+const DATABASE: &str = "redis/0/";
 
 /// Everything that happens in one run.
 #[derive(Debug)]
@@ -33,6 +40,8 @@ pub struct SitePlan {
     cluster: ClusterConfig,
     load: Load,
     incidents: Vec<Incident>,
+    /// The time from which the operator tries to raise the level; `None` without strings.
+    rise_ms: Option<u64>,
 }
 
 impl SitePlan {
@@ -61,7 +70,23 @@ impl SitePlan {
             cluster,
             load,
             incidents,
+            rise_ms: None,
         }
+    }
+
+    /// Keeps the logins and the cache in strings of the Redis port. Half of these clusters begin
+    /// below level 4, and rise before or after an outage.
+    #[must_use]
+    pub fn with_strings(mut self) -> Self {
+        let rng = &mut ChaCha8Rng::seed_from_u64(self.seed ^ 0x5781);
+        self.cluster.evictable = vec![format!("{DATABASE}{CACHE_PREFIX}")];
+        self.cluster.is_new = rng.random();
+        self.rise_ms = Some(if self.cluster.is_new {
+            0
+        } else {
+            rng.random_range(2_000..8_000)
+        });
+        self
     }
 
     /// Runs the plan on the current thread.
@@ -72,9 +97,16 @@ impl SitePlan {
             (0..4).for_each(|node| cluster.start(node));
             let network = cluster.network.clone();
             let situation = &Situation::default();
+            let form = Rc::new(Cell::new(LoginForm::Object));
+            if let Some(rise_ms) = self.rise_ms {
+                form.set(LoginForm::Boxed);
+                actix_rt::spawn(raise_level(network.clone(), rise_ms, form.clone()));
+            }
             let routers = Routers {
                 network: network.clone(),
                 started,
+                form,
+                calls: 0,
             };
             let mut site = Site::new(routers, situation, self.load, self.seed);
             let mut operator = Operator {
@@ -124,6 +156,22 @@ impl SitePlan {
         }
         site.audit().await
     }
+}
+
+/// Raises the level from `from_ms` on, and changes the `form` once every node has confirmed it.
+async fn raise_level(network: Network, from_ms: u64, form: Rc<Cell<LoginForm>>) {
+    tokio::time::sleep(Duration::from_millis(from_ms)).await;
+    for address in (0..4).map(node_address) {
+        let raise = async || {
+            admin::raise_level(network.node(address)?.handle(), Level::Strings)
+                .await
+                .ok()
+        };
+        while raise().await.is_none() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+    form.set(LoginForm::String);
 }
 
 fn draw_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
@@ -216,6 +264,8 @@ impl Machines for SimulatedMachines {
 }
 
 struct Routers {
+    form: Rc<Cell<LoginForm>>,
+    calls: usize,
     network: Network,
     started: Instant,
 }
@@ -231,14 +281,29 @@ impl Timer for Routers {
 }
 
 impl Connections for Routers {
+    fn login_form(&self) -> LoginForm {
+        self.form.get()
+    }
+
     async fn send(&mut self, node: usize, call: &Call<'_>) -> Result<Answer, Failure> {
         let address = node_address(node.try_into().expect("there are four nodes"));
         let running = self.network.node(address).zip(self.network.router(address));
         let (node, router) = running.ok_or_else(|| Failure::Refused("not running".to_owned()))?;
         let metadata = Metadata::from_json(call.metadata).expect("a node has issued it");
+        self.calls += 1;
+        let operation = match self.form.get() {
+            LoginForm::Object => operation(call.key, &call.action),
+            LoginForm::Boxed | LoginForm::String => string_operation(call, self.calls),
+        };
         let exchange = async {
             let waiver = availability::waiver(router.handle(), &metadata).await?;
-            availability::kvs(&router, KvsRequest::new(operation(call), metadata), waiver).await
+            let port = PortCall {
+                router: &router,
+                waiver,
+                is_evictable: call.key.starts_with(CACHE_PREFIX),
+                number: self.calls,
+            };
+            Box::pin(port.execute(KvsRequest::new(operation, metadata), |_| {})).await
         };
         let result = tokio::select! {
             biased;
@@ -250,7 +315,7 @@ impl Connections for Routers {
         match result {
             Ok(served) => Ok(Answer {
                 exists: served.response.outcome != KeyOutcome::Absent,
-                number: value_in(&served.response).and_then(|it| it.parse().ok()),
+                number: served.response.value.and_then(|it| number_in(&it.value)),
                 metadata: served.response.metadata.to_json(),
                 is_flagged: !served.missing.is_empty() || !served.response.lost.is_empty(),
             }),
@@ -263,10 +328,48 @@ impl Connections for Routers {
     }
 }
 
-fn operation(call: &Call<'_>) -> KvsOperation {
-    let key = Key::new(call.key).expect("a site's keys are valid");
-    let value = |json| Value::new(json).expect("a site's values are JSON");
+fn number_in(value: &Value) -> Option<u64> {
+    port::text_of(value)?
+        .trim_start_matches(STRING_LABEL)
+        .parse()
+        .ok()
+}
+
+/// Returns the operation of the Redis port for a call, which has this `number`.
+fn string_operation(call: &Call<'_>, number: usize) -> KvsOperation {
+    let name = format!("{DATABASE}{}", call.key);
+    let key = Key::new(&name).expect("a site's keys are valid");
     KvsOperation::Write(match &call.action {
+        Action::Put(text, ttl_ms) => {
+            // A page of equal letters would be compressed to nothing, and never fill the cache.
+            let mut rng = ChaCha8Rng::seed_from_u64(number as u64);
+            let vary = |it| {
+                if it == 'x' {
+                    rng.random_range('a'..='z')
+                } else {
+                    it
+                }
+            };
+            let text: String = text.trim_matches('"').chars().map(vary).collect();
+            port::save(
+                key,
+                &text,
+                Some(ttl_ms.map_or(Expire::Never, Expire::After)),
+            )
+        }
+        Action::Save(ttl_ms) => {
+            let mut write = port::save(key, "seen", Some(Expire::After(*ttl_ms)));
+            write.options.if_exists = true;
+            write
+        }
+        action => return operation(&name, action),
+    })
+}
+
+fn operation(key: &str, action: &Action) -> KvsOperation {
+    let key = Key::new(key).expect("a site's keys are valid");
+    let value = |json| Value::new(json).expect("a site's values are JSON");
+    KvsOperation::Write(match action {
         Action::Get => return KvsOperation::Get { key },
         Action::Put(json, ttl_ms) => ClientWrite {
             ttl_ms: *ttl_ms,

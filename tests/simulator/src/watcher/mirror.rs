@@ -4,7 +4,7 @@
 //! are those of the write. For an absent key, the timestamp may be a deadline or a watermark, so it
 //! only bounds the write's. The write itself is known unless it has been pruned as stable.
 //!
-//! A patched key has no single version, and can return to an earlier token. The oracle of patches
+//! A key with cells has no single version, and can return to an earlier token. Its oracle
 //! judges the order of its events.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use causet::core::metadata::{Metadata, read_token};
 use causet::core::watch::{KeyChange, KeyState, WatchQuery};
 use causet::core::write::Value;
 
-use crate::patches::is_patch_key;
+use crate::ledger::may_have_cells;
 use crate::violation::Violation;
 
 /// The read token of a present key's version, and its value if the watch asks for values.
@@ -44,7 +44,7 @@ impl Mirror {
             let text = describe("which lacks the prefix");
             return Err(Violation::new("watched key outside the prefix", text));
         }
-        if is_patch_key(&key) {
+        if may_have_cells(&key) {
             match state {
                 KeyState::Present(value) => self.present.insert(key, (metadata.read_token, value)),
                 KeyState::Absent => self.present.remove(&key),

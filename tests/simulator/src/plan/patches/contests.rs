@@ -48,7 +48,7 @@ pub(super) fn add_contests(plan: &mut Plan, rng: &mut ChaCha8Rng) {
 }
 
 /// Returns two nodes that the fault separates, if it is a partition.
-pub(super) fn opponents(
+pub(in crate::plan) fn opponents(
     fault: &Fault,
     nodes: usize,
     rng: &mut ChaCha8Rng,
