@@ -201,6 +201,7 @@ fn due_patched_keys(
         rule @ KeepRule::BegunBy(_) => {
             contents
                 .cells_of(patched)
+                .garbage()
                 .first_collection(cleanup, |began| !rule.keeps(began))
                 <= upto
         }
@@ -221,15 +222,15 @@ fn oldest_garbage(
         let rule = rule.for_key(row.key(), contents);
         data.is_plain(row.key()) && !rule.keeps(Some(row.id().timestamp))
     });
-    let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Version))).collect();
+    let mut due: Vec<_> = (plain.map(|row| (row.due_at(), row.key(), Garbage::Value))).collect();
     for (key, patched) in due_patched_keys(contents, slot, cleanup, rule, upto) {
         let rule = rule.for_key(key, contents);
         let cells = contents.cells_of(patched);
         contents
             .meter
             .count_scan(cells.len().div_ceil(CELLS_PER_SCAN));
-        let garbage = cells.garbage(cleanup, upto, count_max);
-        let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.began(it)));
+        let garbage = cells.garbage().due(cleanup, upto, count_max);
+        let garbage = garbage.filter(|(_, it)| !rule.keeps(cells.garbage().began(it)));
         due.extend(garbage.map(|(due_at, garbage)| (due_at, key, garbage)));
     }
     due.sort_by_key(|(due_at, ..)| *due_at);

@@ -12,12 +12,12 @@ use super::codec::{Packer, Unpacker};
 use super::groups::{Group, GroupKey, Groups};
 use super::list::CellList;
 use super::lives::{Lives, Ruler, Term};
-use super::stored::{NameRef, StoredCell};
+use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
-use crate::core::write::cell::{FIXED_BYTES, WRITE_ID_BYTES};
+use crate::core::write::cell::{FIXED_BYTES, NameRef, WRITE_ID_BYTES};
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
 const SMALL_CELLS_MAX: usize = 16;
@@ -338,20 +338,6 @@ impl Parts {
         }
         let hides = self.base.part(cell.name()).is_some();
         (self.groups).get(group_key(cell, lives.ruler(cell), hides, lives))
-    }
-
-    /// Returns a test of whether one of these cells has a value at `now`.
-    pub(super) fn is_live_at<'a>(
-        &'a self,
-        now: Timestamp,
-        lives: &'a Lives,
-    ) -> impl Fn(&StoredCell) -> bool + 'a {
-        let is_live = move |group: &Group| now < group.live_until();
-        let are_all_live = self.groups().iter().all(is_live);
-        move |cell| {
-            !cell.is_tombstone()
-                && (are_all_live || self.group_of(cell, lives).is_some_and(is_live))
-        }
     }
 
     /// Returns all cells but the tombstones that hide no part of the version's value.
