@@ -79,7 +79,7 @@ pub use self::clients::WritePlan;
 use self::conflicts::Conflicts;
 pub use self::conflicts::is_cache_entry;
 use self::contents::Contents;
-pub use self::databases::{DATABASES, DatabaseSize, DatabaseSizes, REDIS_KEY_ROOT};
+pub use self::databases::{DATABASES, DatabaseSize, DatabaseSizes, REDIS_KEY_ROOT, is_redis_key};
 pub use self::eviction::EvictionTrigger;
 pub use self::examination::{Examination, Examined};
 pub(crate) use self::expiry::ExpiryScan;

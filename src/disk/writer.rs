@@ -29,7 +29,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// A request to the writer thread, which executes requests in order.
 #[derive(Debug)]
 enum Command {
-    Persist(PersistBatch),
+    Persist(Box<PersistBatch>),
     Finish,
 }
 
@@ -93,7 +93,7 @@ impl DataDirectory {
 
 impl Disk for DataDirectory {
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
-        Box::pin(self.submit(Command::Persist(batch)))
+        Box::pin(self.submit(Command::Persist(Box::new(batch))))
     }
 
     fn is_full(&self) -> bool {
@@ -122,7 +122,7 @@ struct LogWriter {
 impl LogWriter {
     fn execute(&mut self, command: Command) -> Result<PersistOutcome, WriteError> {
         let needs_compaction = match command {
-            Command::Persist(batch) => self.persist(batch)?,
+            Command::Persist(batch) => self.persist(*batch)?,
             Command::Finish => self.finish().map(|()| false)?,
         };
         self.report_room();

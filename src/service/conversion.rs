@@ -6,6 +6,11 @@
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
+use super::error::ServiceError;
+use super::handle::NodeHandle;
+use crate::core::request::{Change, ClientWrite};
+use crate::core::store::is_redis_key;
+use crate::core::wire::Level;
 use crate::core::write::Value;
 
 /// So many bytes take less than a millisecond, and are converted on the caller's thread.
@@ -19,6 +24,25 @@ pub(crate) async fn to_json(values: impl IntoIterator<Item = &mut Value>) {
     if !raw.is_empty() {
         Box::pin(convert(raw, Value::to_json)).await;
     }
+}
+
+/// Reverses [`to_json`] for the PUTs of Redis keys, so that an export fits into a store as large
+/// as its source.
+pub(crate) async fn to_raw(
+    handle: &NodeHandle,
+    writes: &mut [ClientWrite],
+) -> Result<(), ServiceError> {
+    let strings = writes
+        .iter_mut()
+        .filter_map(|write| match &mut write.change {
+            Change::Put(value) if is_redis_key(&write.key) && value.is_string() => Some(value),
+            _ => None,
+        });
+    let strings: Vec<_> = strings.collect();
+    if !strings.is_empty() && Box::pin(handle.level()).await? >= Level::Strings {
+        Box::pin(convert(strings, Value::to_raw)).await;
+    }
+    Ok(())
 }
 
 /// Replaces each value with the result of `conversion`.

@@ -72,6 +72,24 @@ fn a_merge_with_four_distant_owners_settles_in_time_with_pages_of_the_usual_size
 }
 
 #[test]
+fn a_merge_with_many_distant_owners_settles_in_time_and_holds_up_no_reshard() {
+    for seed in [9_908_126, 9_908_017] {
+        let batch = run_all(seed..seed + 1, |seed| {
+            let plan = Plan::with_reshards_and_lifecycle_faults(seed)
+                .with_accidents()
+                .at_distance();
+            let plan = plan
+                .with_batches()
+                .with_available_clients()
+                .with_watchers()
+                .with_tiny_budgets();
+            plan.with_patches().with_touches().with_increment_bursts()
+        });
+        assert_occur(&batch, &["merges"]);
+    }
+}
+
+#[test]
 fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
     let plan = |seed| Plan::from_seed(seed).with_accidents();
     let mut batch = run_all(11_000_055..11_000_056, plan);

@@ -61,8 +61,8 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::write::cell::{Cell, CellChange, CellName, NameRef, hash_with_id};
-use crate::core::write::{Content, Dependencies, Value, Version, Write};
+use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
+use crate::core::write::{Content, Dependencies, Value, Version, Write, fingerprint};
 
 /// The most cells in one of the writes that recreate a key.
 const CELLS_PER_WRITE_MAX: usize = 1_000;
@@ -313,12 +313,17 @@ impl KeyCells {
 
     /// Sums the hashes of the cells and of the hidden names whose end satisfies `condition`. Leases
     /// have no hash, so a touch changes no fingerprint.
-    pub(super) fn hash_where(&self, condition: impl Fn(Timestamp) -> bool) -> u64 {
+    pub(super) fn hash_where(&self, key: &Key, condition: impl Fn(Timestamp) -> bool) -> u64 {
         let leader = self
             .lives
             .leader()
             .filter(|it| !it.is_removed && condition(it.deadline));
-        let string = leader.map_or(0, |it| hash_with_id(&[], it.cell.id));
+        let string = leader.map_or(0, |it| {
+            // This cancels the hash of a PUT's record, which another replica may have collected.
+            let put = self.lives.version_life().and(self.version_id());
+            let record = put.map_or(0, |id| fingerprint(key, Some(id)));
+            fingerprint(key, Some(it.cell.id)).wrapping_sub(record)
+        });
         string.wrapping_add(self.parts_hash_where(condition))
     }
 
@@ -360,8 +365,8 @@ impl KeyCells {
             keys: u64::from(has_value && self.record_content().is_none_or(|it| it.0.is_none())),
             cells: self.len() as u64,
             bytes: bytes as u64,
-            hash: self.hash_where(|end| end == Timestamp::MAX),
-            expiring_hash: self.hash_where(|end| (cutoff..Timestamp::MAX).contains(&end)),
+            hash: self.hash_where(key, |end| end == Timestamp::MAX),
+            expiring_hash: self.hash_where(key, |end| (cutoff..Timestamp::MAX).contains(&end)),
             ..tombstones
         }
     }

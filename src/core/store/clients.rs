@@ -97,15 +97,15 @@ pub(super) fn check_write(
                 .meter
                 .count_keys(patch.map_or(1, Patch::cell_count));
             let planner = Planner::new(key, &cells, query);
-            let planned = planner.plan().map_err(rejection)?;
+            let plan = planner.plan().map_err(rejection)?;
             let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
-            Ok(plan_cells(&planner, planned, is_created))
+            Ok(plan_cells(&planner, plan, is_created))
         }
     }
 }
 
-fn plan_cells(planner: &Planner, planned: (PatchPlan, usize), is_created: bool) -> WritePlan {
-    let (patch, added_bytes) = planned;
+fn plan_cells(planner: &Planner, plan: (PatchPlan, usize), is_created: bool) -> WritePlan {
+    let (patch, added_bytes) = plan;
     WritePlan {
         fits_in_place: planner.fits_in_place(&patch),
         may_use_reserve: planner.keeps_size(&patch),

@@ -21,7 +21,7 @@ pub struct DatabaseSize {
 }
 
 /// True for a key under [`REDIS_KEY_ROOT`].
-pub(super) fn is_redis_key(key: &Key) -> bool {
+pub fn is_redis_key(key: &Key) -> bool {
     key.as_bytes().starts_with(REDIS_KEY_ROOT.as_bytes())
 }
 

@@ -43,10 +43,10 @@ fn hash_of_deadlines(contents: &Contents, slot: Slot, deadlines: Range<Timestamp
     let versions = (rows.filter(|row| deadlines.contains(&row.due_at())))
         .map(|row| fingerprint(row.key(), Some(row.id())));
     let keys = data.cells.due(Cleanup::Expire, deadlines.end);
-    let cells = keys.map(|(_, it)| {
+    let cells = keys.map(|(key, it)| {
         contents
             .cells_of(it)
-            .hash_where(|end| deadlines.contains(&end))
+            .hash_where(key, |end| deadlines.contains(&end))
     });
     let hashes = versions
         .chain(cells)

@@ -17,9 +17,8 @@
 //! | the release of a slot  | yes        |             |              |          |
 //!
 //! Invariant: the record of a key with cells has the value and the deadline that the version has
-//! under its lease and its rewrite. It is expired while a string of another life leads. Counts,
-//! digests and lists therefore treat it like any other record. The cells keep the version's own
-//! content, for repairs and the log.
+//! under its lease, or those of the leading string. Counts, digests and lists therefore treat it
+//! like any other record. The cells keep the version's own content, for repairs and the log.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -58,13 +58,17 @@ pub(crate) fn box_field(value: &Value) -> Option<&str> {
     }
 }
 
-/// Returns `object` with these fields set or removed, or `None` if it is no object. Every name of a
-/// box's field stands for the first field, because a save at level 4 renames that.
-pub(crate) fn with_fields(object: &Value, changes: &[(Arc<str>, Option<Value>)]) -> Option<Value> {
+/// Returns `object` with these fields set or removed, or `None` if it is no object. If its box
+/// `is_renamed`, every name of a box's field stands for the first field.
+pub(crate) fn with_fields(
+    object: &Value,
+    patch: &[(Arc<str>, Option<Value>)],
+    is_renamed: bool,
+) -> Option<Value> {
     let old = object_fields(object.json())?;
-    let first = box_field(object);
+    let first = box_field(object).filter(|_| is_renamed);
     let mut changed = BTreeMap::new();
-    for (name, value) in changes {
+    for (name, value) in patch {
         let renamed = first.filter(|_| is_box_name(name.as_bytes()));
         changed.insert(renamed.unwrap_or(name), value.as_ref().map(Value::json));
     }

@@ -37,7 +37,7 @@ impl Value {
     }
 }
 
-/// Conversions. Each leaves JSON as it is, and takes time in proportion to the expanded size.
+/// Conversions. Each takes time in proportion to the expanded size.
 impl Value {
     /// Compresses a string, if that saves a quarter.
     pub(crate) fn compressed(&self) -> Self {
@@ -72,6 +72,20 @@ impl Value {
         match self.string_bytes() {
             Some(bytes) => JsonForm::of_string(&bytes, trailer.is_boxed, RAW_FIELD).to_value(),
             None => Self::from_trusted("null"),
+        }
+    }
+
+    /// Reverses [`Value::to_json`]. JSON that would not come back byte for byte stays as it is.
+    pub(crate) fn to_raw(&self) -> Self {
+        let is_boxed = boxes::box_field(self).is_some();
+        match self.string_bytes() {
+            Some(bytes)
+                if boxes::integer(&bytes).is_none()
+                    && JsonForm::of_string(&bytes, is_boxed, RAW_FIELD).to_value() == *self =>
+            {
+                Self::of_string(&bytes, is_boxed)
+            }
+            _ => self.clone(),
         }
     }
 
@@ -206,6 +220,28 @@ mod tests {
         let value = Value::of_string(text, false);
         assert_eq!(boxes::box_field(&value), None);
         assert_eq!(value.to_json().string_bytes().unwrap(), &text[..]);
+    }
+
+    #[test]
+    fn json_becomes_raw_only_if_its_text_round_trips() {
+        let raw = [
+            r#""a\n""#,
+            r#"{"$10000000":"a"}"#,
+            r#"{"$10000000":{"base64":"/w=="}}"#,
+        ];
+        let others = [
+            r#""5""#,
+            "1.5",
+            r#""\u0061""#,
+            r#"{"$12345678":"a"}"#,
+            r#"{"$10000000":"a","b":1}"#,
+            "[]",
+        ];
+        for json in raw.into_iter().chain(others) {
+            let stored = Value::new(json).unwrap().to_raw();
+            assert_eq!(stored.is_raw(), raw.contains(&json), "{json}");
+            assert_eq!(stored.to_json().json(), json);
+        }
     }
 
     #[test]

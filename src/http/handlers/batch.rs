@@ -60,7 +60,8 @@ pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, 
 
 /// Executes the writes in the body.
 pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let (batch, metadata) = BatchParser(request).writes().await?;
+    let (mut batch, metadata) = BatchParser(request).writes().await?;
+    conversion::to_raw(request.handle(), &mut batch.writes).await?;
     let context = request.context(metadata).await?;
     let served = request.router().write_batch(&batch, context).await?;
     let done = &served.response;

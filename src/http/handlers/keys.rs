@@ -66,6 +66,9 @@ async fn change(request: &Request<'_>, mut parsed: KvsRequest) -> Result<HttpRes
         }
         parsed.require_unchanged(&Metadata::default());
     }
+    if let KvsOperation::Write(write) = &mut parsed.operation {
+        conversion::to_raw(request.handle(), std::slice::from_mut(write)).await?;
+    }
     let wanted = parsed.write_concern.replicas;
     let write = parsed.operation.as_write();
     let is_evictable = write.is_some_and(|it| request.shared().evictable.contains(&it.key));

@@ -122,7 +122,7 @@ impl Packer {
         match cell.name() {
             NameRef::Total(first) => self.put_id(*first),
             NameRef::Field(_, Some(life)) | NameRef::InitialOf(life) => {
-                self.put_once(*life, |seen| &mut seen.lives)
+                self.put_once(*life, |seen| &mut seen.lives);
             }
             _ => {}
         }

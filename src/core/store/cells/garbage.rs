@@ -170,19 +170,22 @@ impl<'a> KeyGarbage<'a> {
     /// stay because a live part needs them are left out, as the collection cannot free them.
     pub(super) fn tombstone_summary(self) -> StoreSummary {
         let mut summary = StoreSummary::default();
+        for string in self.lives.strings() {
+            summary.deletes += u64::from(string.is_tombstone());
+            summary.tombstones += u64::from(string.is_tombstone() || !self.lives.term().has_value);
+        }
+        if self.lives.term().has_value && self.awaits_version() {
+            return summary;
+        }
         if let Some(sums) = self.parts.map(Parts::tombstones) {
-            summary.tombstones = sums.count as u64;
-            summary.deletes = sums.removals as u64;
+            summary.tombstones += sums.count as u64;
+            summary.deletes += sums.removals as u64;
             summary.tombstone_bytes = sums.weight as u64;
         }
         let ended = self.life_groups().filter(|it| have_ended(it)).flatten();
         for group in ended.filter(|group| !group.key.hides) {
             summary.tombstones += group.sums.count as u64;
             summary.tombstone_bytes += group.sums.weight as u64;
-        }
-        for string in self.lives.strings() {
-            summary.deletes += u64::from(string.is_tombstone());
-            summary.tombstones += u64::from(string.is_tombstone() || !self.lives.term().has_value);
         }
         let leases = self.lives.leases().iter();
         summary.tombstones += leases.filter(|it| !self.uses(it.life)).count() as u64;

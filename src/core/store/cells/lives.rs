@@ -304,12 +304,8 @@ impl Lives {
 
     /// Returns the value and the deadline for the record of a PUT. Without a value, it is expired.
     pub(super) fn record_content(&self) -> Option<(Option<&Value>, Timestamp)> {
-        let life = self.version_life()?;
-        Some(if self.is_version_outvoted() {
-            (None, life.began())
-        } else {
-            (self.value(), self.term().deadline)
-        })
+        self.version_life()
+            .map(|_| (self.value(), self.term().deadline))
     }
 
     /// Returns the version's own content, if a lease or a string overrides it.

@@ -118,7 +118,9 @@ impl<'a> Planner<'a> {
             .value_at(now)
             .filter(|_| self.lives.has_string_value())
         {
-            return Ok(self.plan_string(patch_box(string, patch)?));
+            // The client may know the box by the name that it had before its rewrite.
+            let is_renamed = self.lives.leader().is_some() && !self.lives.is_version_outvoted();
+            return Ok(self.plan_string(patch_box(string, patch, is_renamed)?));
         }
         let parts = (self.cells.parts.as_deref())
             .map_or_else(|| Cow::Owned(Parts::over(self.lives)), Cow::Borrowed);
@@ -136,6 +138,15 @@ impl<'a> Planner<'a> {
 
     /// True if the write of `plan` only replaces cells, each with one that is no larger.
     pub(in crate::core::store) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
+        // A full store must log no active user out. A string grows only once, by its first lease.
+        if self
+            .lives
+            .leader()
+            .and(self.lives.value_at(self.query.now))
+            .is_some()
+        {
+            return self.keeps_size(plan);
+        }
         let replaces = |(name, content): (CellName, CellContent)| {
             let name = plan.name_of(name);
             self.cells.parts.as_ref().is_some_and(|parts| {
@@ -149,9 +160,7 @@ impl<'a> Planner<'a> {
         let mut leases = plan.leases.iter();
         leases.all(|(life, _)| self.lives.lease(*life).is_some())
             && match self.query.patch {
-                _ if plan.string.is_some() => {
-                    self.lives.leader().is_some() && self.keeps_size(plan)
-                }
+                _ if plan.string.is_some() => false,
                 None => true,
                 Some(Patch::Increment { .. }) => {
                     plan.repeated_amount.is_some() || plan.total.is_some()
@@ -212,8 +221,8 @@ impl<'a> Planner<'a> {
 
     /// Returns the basis of an `if-exists` patch that has found no version, but cells of `life`.
     fn basis_among_cells(&self, life: Life, now: Timestamp) -> Basis {
-        let live = self.cells.live_parts(now);
-        let found = live.and_then(|it| it.cells().find(|cell| cell.life() == life));
+        let parts = self.cells.live_parts(now);
+        let found = parts.and_then(|it| it.cells().find(|cell| cell.life() == life));
         found.map_or(Basis::Nothing, |cell| match cell.tag() {
             Some(tag) if tag.basis != Basis::Nothing => tag.basis.clone(),
             _ => Basis::Patch(Box::new(cell.first_id())),
@@ -279,11 +288,12 @@ impl<'a> Planner<'a> {
 }
 
 /// Returns the value of a string after an HTTP client has patched the box in which it sees that.
-fn patch_box(string: &Value, patch: &Patch) -> Result<Value, PatchError> {
+fn patch_box(string: &Value, patch: &Patch, is_renamed: bool) -> Result<Value, PatchError> {
     let Patch::Fields(fields) = patch else {
         return Err(PatchError::WrongType);
     };
-    let patched = boxes::with_fields(&string.to_json(), fields).ok_or(PatchError::WrongType)?;
+    let patched =
+        boxes::with_fields(&string.to_json(), fields, is_renamed).ok_or(PatchError::WrongType)?;
     if patched.size() > KEY_BYTES_MAX {
         return Err(PatchError::KeyFull);
     }
