@@ -133,7 +133,7 @@ fn seen_by(write: &RecordedWrite, versions: &[&RecordedWrite]) -> Vec<WriteId> {
     for version in versions.iter().rev() {
         let follows = |it: &&RecordedWrite| {
             it.id.writer == version.id.writer && it.id > version.id
-                || it.version.deps.clock.covers(&version.id)
+                || it.version.deps.clock.get(&version.id.writer) >= version.id.timestamp
         };
         if seen.iter().any(follows) {
             seen.push(version);

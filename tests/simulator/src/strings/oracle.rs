@@ -105,7 +105,7 @@ impl Oracle<'_> {
         }
         let named = self.keys.values().flatten().filter(|it| {
             it.recorded.at_ms <= answer.at_ms
-                && (answer.deps.clock.covers(&it.id)
+                && (answer.deps.clock.get(&it.id.writer) >= it.id.timestamp
                     || it.id.timestamp <= answer.deps.base && !it.recorded.is_eviction)
         });
         past.extend(named.map(|it| it.id));
