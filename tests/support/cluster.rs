@@ -51,13 +51,21 @@ impl Cluster {
     pub(crate) fn behind_proxy(
         builders: impl IntoIterator<Item = ReplicaBuilder>,
     ) -> (Self, Proxy) {
+        Self::behind_proxy_by(Self::spawn, builders)
+    }
+
+    /// Like [`Cluster::behind_proxy`], with another way to start, such as [`Cluster::upgraded`].
+    pub(crate) fn behind_proxy_by(
+        start: fn(Vec<ReplicaBuilder>) -> Self,
+        builders: impl IntoIterator<Item = ReplicaBuilder>,
+    ) -> (Self, Proxy) {
         let builders: Vec<_> = builders
             .into_iter()
             .map(|it| it.at(OUTER, Some(INNER)))
             .collect();
         let ports = builders.iter().map(|builder| builder.address().port());
         let proxy = Proxy::between(OUTER.into(), INNER.into(), ports);
-        let cluster = Self::spawn(builders);
+        let cluster = start(builders);
         cluster.await_connected();
         (cluster, proxy)
     }

@@ -5,16 +5,20 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use rand::SeedableRng;
-use rand::distr::{Alphabetic, SampleString};
 use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
 
 use super::endpoint::Stream;
+use super::files::{TempDir, path_in};
 use super::proxy::Proxy;
-use super::{Cluster, Endpoint, Replica, ReplicaBuilder, TIMEOUT, ports, timeouts};
+use super::requests::raise_level_to;
+use super::{Cluster, Endpoint, Replica, ReplicaBuilder, Request, TIMEOUT, ports, timeouts};
 
 /// Database 1 is a cache, and database 2 takes the commands that each replica decides by itself.
 pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/"), ("redis-local", "redis/2/")];
+
+/// At level 4, the port tries to compress strings of this size or more.
+pub(crate) const COMPRESSED_MIN_BYTES: usize = 2_048;
 
 /// Prepares a node whose Redis port follows its HTTP port.
 pub(crate) fn node(settings: &[(&str, &str)]) -> ReplicaBuilder {
@@ -38,8 +42,36 @@ pub(crate) fn sharded(settings: &[(&str, &str)]) -> Cluster {
             .collect(),
     );
     cluster.await_connected();
-    cluster.await_level(3);
+    cluster.await_level(4);
     cluster
+}
+
+/// Starts four nodes in two shards, as an upgrade from 0.4.0 leaves them.
+pub(crate) fn sharded_at_level_3(dir: &TempDir, settings: &[(&str, &str)]) -> Cluster {
+    let nodes = ["0", "1", "2", "3"].map(|name| {
+        node(settings).settings(&[("shard-count", "1"), ("data-dir", &path_in(dir, name))])
+    });
+    let cluster = Cluster::upgraded(nodes.into());
+    cluster.await_level(3);
+    let reshard = Request::new("PUT", "/shard/reshard").body(r#"{"shard-count":2}"#);
+    cluster[0].request(&reshard).expect_status(200);
+    cluster
+}
+
+/// Returns a text that keeps its size in the store, in JSON and as one word of a command.
+///
+/// Each character carries 6.5 bits, so compression cannot save a quarter. It could with letters.
+pub(crate) fn incompressible(bytes: usize) -> String {
+    let alphabet: Vec<char> = ('!'..='~').filter(|it| !"\"\\;".contains(*it)).collect();
+    let character = |byte: u8| alphabet[usize::from(byte) % alphabet.len()];
+    noise(bytes).into_iter().map(character).collect()
+}
+
+/// Returns random bytes, which depend only on their number.
+pub(crate) fn noise(bytes: usize) -> Vec<u8> {
+    let mut noise = vec![0; bytes];
+    ChaCha8Rng::seed_from_u64(bytes as u64).fill(&mut noise[..]);
+    noise
 }
 
 /// Returns the Redis port of a [`node`].
@@ -53,17 +85,36 @@ pub(crate) fn endpoint(node: &Replica) -> Endpoint {
 #[derive(Debug)]
 pub(crate) struct TwoSites {
     pub(crate) cluster: Cluster,
-    proxy: Proxy,
+    pub(crate) proxy: Proxy,
 }
 
 impl TwoSites {
     pub(crate) fn start() -> Self {
         timeouts::detect_silence();
-        let (cluster, proxy) = Cluster::behind_proxy(
-            (0..2).map(|_| node(DATABASES).settings(timeouts::QUICK_RECOVERY)),
-        );
+        Self::with_settings(&[])
+    }
+
+    /// Starts the sites with the test's own [`timeouts`]. By default, no silence breaks their link.
+    pub(crate) fn with_settings(settings: &[(&str, &str)]) -> Self {
+        let (cluster, proxy) =
+            Cluster::behind_proxy((0..2).map(|_| Self::site().settings(settings)));
+        // With 0.4.0 in `CAUSET_TEST_BINARY`, a test must fail at a wrong answer, and not here.
+        let knows_level_4 = cluster[0].request(&raise_level_to(4)).status != 400;
+        cluster.await_level(if knows_level_4 { 4 } else { 3 });
+        Self { cluster, proxy }
+    }
+
+    /// Starts the sites as an upgrade from 0.4.0 leaves them.
+    pub(crate) fn at_level_3(dir: &TempDir) -> Self {
+        timeouts::detect_silence();
+        let nodes = ["0", "1"].map(|it| Self::site().settings(&[("data-dir", &path_in(dir, it))]));
+        let (cluster, proxy) = Cluster::behind_proxy_by(Cluster::upgraded, nodes);
         cluster.await_level(3);
         Self { cluster, proxy }
+    }
+
+    fn site() -> ReplicaBuilder {
+        node(DATABASES).settings(timeouts::QUICK_RECOVERY)
     }
 
     pub(crate) fn clients(&self, database: u8) -> [Client; 2] {
@@ -252,8 +303,7 @@ impl Client {
     /// Writes `count` values of this size, whose keys begin with `prefix`.
     #[track_caller]
     pub(crate) fn fill(&mut self, prefix: &str, count: usize, bytes: usize) {
-        // Random letters keep a link between zones from compressing the values away.
-        let value = Alphabetic.sample_string(&mut ChaCha8Rng::seed_from_u64(1), bytes);
+        let value = incompressible(bytes);
         self.run_all((0..count).map(|it| format!("SET {prefix}{it} {value}")));
     }
 

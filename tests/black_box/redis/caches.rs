@@ -19,7 +19,7 @@ fn node(store_bytes: &str) -> ReplicaBuilder {
 fn concurrent_writes_wait_for_the_eviction_and_for_the_budget() {
     slots::HEAVY.take_slot();
     let node = node("20000000").start();
-    let page = "x".repeat(100_000);
+    let page = redis::incompressible(100_000);
     let write = |writer: usize| {
         let mut client = Client::of(&node).select(1);
         for round in 0..4 {

@@ -10,6 +10,7 @@ mod commands;
 use std::collections::BTreeSet;
 
 use self::commands::{Command, Generator};
+use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::waiting::now;
 use crate::support::{Process, TIMEOUT, eventually, ports, slots, tools};
@@ -148,7 +149,7 @@ fn types(reply: &Reply) -> Reply {
     }
 }
 
-fn start_redis() -> Option<(Process, Client)> {
+pub(super) fn start_redis() -> Option<(Process, Client)> {
     let mut command = tools::require_program("redis-server", &["--version"])?;
     let port = ports::take();
     command.args([
@@ -171,16 +172,21 @@ fn start_redis() -> Option<(Process, Client)> {
     tools::require("Redis 7.0", is_reference.then_some((process, client)))
 }
 
-fn number_from(variable: &str, default: u64) -> u64 {
+pub(super) fn number_from(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-fn compare_in(protocol: u64) {
+fn compare_in(protocol: u64, level: u64) {
     slots::HEAVY.take_slot();
     let Some((_server, redis)) = start_redis() else {
         return;
     };
-    let cluster = redis::sharded(&[("redis-local", "redis/"), ("evict", "redis/1/")]);
+    let dir = temp_dir();
+    let settings = [("redis-local", "redis/"), ("evict", "redis/1/")];
+    let cluster = match level {
+        3 => redis::sharded_at_level_3(&dir, &settings),
+        _ => redis::sharded(&settings),
+    };
     let mut generator = Generator::new(10 * number_from("CAUSET_REDIS_SEED", 0) + protocol);
     let mut pair = Pair {
         causet: Client::of(&cluster[0]),
@@ -224,15 +230,21 @@ fn compare_in(protocol: u64) {
     }
     assert!(pair.causet.gets_closed());
     assert_eq!(pair.covered, names);
+    assert!(cluster.iter().all(|node| node.level() == level));
     println!("{} replies match in RESP {protocol}", pair.replies);
 }
 
 #[test]
 fn every_command_replies_like_redis_in_resp_2() {
-    compare_in(2);
+    compare_in(2, 4);
 }
 
 #[test]
 fn every_command_replies_like_redis_in_resp_3() {
-    compare_in(3);
+    compare_in(3, 4);
+}
+
+#[test]
+fn every_command_replies_like_redis_at_level_3_and_none_raises_the_level() {
+    compare_in(2, 3);
 }

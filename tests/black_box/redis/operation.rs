@@ -175,7 +175,7 @@ fn a_cache_evicts_and_a_full_store_refuses_writes_but_takes_logouts() {
     let node = redis::node(DATABASES).settings(&limits).start();
     let mut sessions = Client::of(&node);
     let mut cache = Client::of(&node).select(1);
-    let page = "x".repeat(5_000);
+    let page = redis::incompressible(5_000);
     sessions.expect("SETEX login 900 ada", "OK");
     sessions.expect("SETEX login 900 ada", "OK");
     for number in 0..300 {
@@ -185,7 +185,11 @@ fn a_cache_evicts_and_a_full_store_refuses_writes_but_takes_logouts() {
 
     assert!((0..100).any(|it| sessions.call(&format!("SET k{it} {page}")).code() == Some("OOM")));
     sessions.expect("SETEX login 900 ada", "OK");
-    for command in ["MULTI", &format!("SET new {}", page.repeat(9)), "DEL login"] {
+    for command in [
+        "MULTI",
+        &format!("SET new {}", redis::incompressible(45_000)),
+        "DEL login",
+    ] {
         sessions.call(command);
     }
     let results = sessions.call("EXEC");

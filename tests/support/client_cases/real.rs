@@ -133,7 +133,7 @@ struct Paths {
 
 /// Raises the level, which needs every node, before the cases meet faults and compete for time.
 fn allow_patches(cluster: &Cluster) {
-    let raise = Request::new("PUT", "/level").json(&json!({"level": 3}));
+    let raise = Request::new("PUT", "/level").json(&json!({"level": 4}));
     let is_raised = || cluster[0].request(&raise).status == 200;
     until(TIMEOUT, "the level is raised", is_raised);
 }

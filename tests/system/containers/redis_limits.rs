@@ -15,7 +15,7 @@ use super::cluster::{A, ContainerCluster, await_check};
 use super::memory::Loader;
 use super::number_from;
 use crate::support::metrics::Metrics;
-use crate::support::redis::{Client, encode};
+use crate::support::redis::{Client, encode, incompressible};
 use crate::support::waiting::{now, pause};
 use crate::support::{Endpoint, TIMEOUT, timeouts};
 
@@ -120,6 +120,14 @@ fn all_traffic() -> Vec<Traffic> {
             4,
             &[set("bytes", 0, 6_200_000), words("RENAME bytes other")],
         ),
+        Traffic::new(
+            "large noise",
+            2,
+            &[
+                words(&format!("SETEX noise 900 {}", incompressible(8_300_000))),
+                words("GET noise"),
+            ],
+        ),
         Traffic::new("too large", 2, &[set("never", b'x', 30_000_000)]),
         Traffic::new(
             "readers",
@@ -209,13 +217,13 @@ fn a_cache_whose_values_shrink_gives_way_to_logins() {
         let mut sessions = Client::open(&to, TIMEOUT).unwrap();
         let mut cache = Client::open(&to, TIMEOUT).unwrap().select(1);
         for bytes in [20_000, 10_000, 5_000] {
+            let value = incompressible(bytes);
             for round in 0..120 {
                 // Keys in no order scatter the victims over the allocator's pages.
                 let name = format!(
                     "{:x}:",
                     xxh3_64(format!("{worker}:{bytes}:{round}").as_bytes())
                 );
-                let value = "x".repeat(bytes);
                 cache.run_all(
                     (0..200_000 / bytes).map(|it| format!("SET {}{name}{it} {value}", it % 10)),
                 );

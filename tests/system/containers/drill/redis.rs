@@ -12,7 +12,7 @@ use causet::core::metadata::Metadata;
 use causet_simulator::site::{Action, Answer, CACHE_PREFIX, Call, Connections, Failure, Timer};
 
 use super::connections::CONNECT_TIMEOUT;
-use crate::support::redis::{Client, Reply, encode};
+use crate::support::redis::{COMPRESSED_MIN_BYTES, Client, Reply, encode, incompressible};
 use crate::support::waiting::sleep;
 use crate::support::{Endpoint, TIMEOUT};
 
@@ -112,6 +112,10 @@ impl Connections for Resp {
         let key = call.key;
         let command = match &call.action {
             Action::Get => format!("GET {key}"),
+            // The site's pages repeat one letter, and would not fill the cache once compressed.
+            Action::Put(page, None) if page.len() >= COMPRESSED_MIN_BYTES => {
+                format!("SET {key} {}", incompressible(page.len()))
+            }
             Action::Put(text, None) => format!("SET {key} {text}"),
             Action::Put(text, Some(ms)) => format!("PSETEX {key} {ms} {text}"),
             Action::Touch(ms) => format!("GETEX {key} PX {ms}"),
