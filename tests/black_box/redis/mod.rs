@@ -2,14 +2,21 @@
 
 mod access;
 mod bad_input;
+mod bytes;
+mod cache_conflicts;
 mod caches;
 mod causality;
 mod clients;
 mod differential;
 mod format;
+mod http_programs;
+mod interleavings;
 mod operation;
 mod outages;
+mod parts;
 mod rules;
+mod story;
+mod strings;
 mod transactions;
 
 use crate::support::{Metadata, Replica};

@@ -1,31 +1,27 @@
-//! The rules for writes (ADR 42): each test makes concurrent writes at two sites, in a cut.
+//! The rules for writes that hold at levels 3 and 4 (ADR 42): each test makes concurrent writes at
+//! two sites, in a cut.
 
-use std::time::Duration;
-
+use super::story::{EAST, Story, WEST};
+use crate::support::files::temp_dir;
 use crate::support::redis::TwoSites;
-use crate::support::waiting::sleep;
-
-const EAST: usize = 0;
-const WEST: usize = 1;
 
 /// Runs `before` in the east, and `during` in a cut. Both sites must then give the replies `after`.
 #[track_caller]
 fn check(database: u8, before: &[&str], during: &[(usize, &str)], after: &[(&str, &str)]) {
-    let sites = TwoSites::start();
-    let mut clients = sites.clients(database);
-    for command in before {
-        assert_eq!(clients[EAST].call(command).code(), None, "{command}");
-    }
-    sites.cut();
-    for (site, command) in during {
-        // Only the wall clock orders the writes of two sites, in milliseconds.
-        sleep(Duration::from_millis(2));
-        assert_eq!(clients[*site].call(command).code(), None, "{command}");
-    }
-    sites.heal();
-    for client in &mut clients {
+    let dir = temp_dir();
+    for sites in [TwoSites::at_level_3(&dir), TwoSites::start()] {
+        println!("at level {}", sites.cluster[EAST].level());
+        let mut story = Story::at(sites, database);
+        for command in before {
+            story.east(command);
+        }
+        story.cut();
+        for (site, command) in during {
+            story.run(*site, command);
+        }
+        story.heal();
         for (command, reply) in after {
-            client.expect(command, reply);
+            story.expect(command, reply);
         }
     }
 }
@@ -102,17 +98,15 @@ fn a_logout_holds_if_the_session_id_is_used_again() {
 }
 
 #[test]
-fn the_latest_set_wins_in_a_cache() {
-    let during = [
-        (EAST, "SETEX price 500 high"),
-        (WEST, "SETEX price 500 low"),
-    ];
-    check(
-        1,
-        &["SETEX price 500 low"],
-        &during,
-        &[("GET price", "low")],
-    );
+fn the_latest_set_wins_in_a_cache_at_level_3() {
+    let dir = temp_dir();
+    Story::at(TwoSites::at_level_3(&dir), 1)
+        .east("SETEX price 500 low")
+        .cut()
+        .east("SETEX price 500 high")
+        .west("SETEX price 500 low")
+        .heal()
+        .expect("GET price", "low");
 }
 
 #[test]

@@ -1,0 +1,220 @@
+//! HTTP programs see the port's keys in the forms of 0.4.0, and may write those forms. Each test
+//! runs at levels 3 and 4, over two shards.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use crate::support::contents::{Contents, assert_lists};
+use crate::support::events::Watcher;
+use crate::support::files::temp_dir;
+use crate::support::process::run_with_input;
+use crate::support::redis::{self, Client};
+use crate::support::requests::{self, batch_get};
+use crate::support::{Cluster, Metadata, Replica, Response, TIMEOUT, slots};
+
+/// The field of every box at level 4. At level 3, each box has a random one.
+const FIELD: &str = "$10000000";
+const BOXES: [&str; 6] = ["created", "saved", "rewritten", "page", "binary", "pickle"];
+const STRINGS: &str =
+    "created saved rewritten page binary pickle text long extended lasting number";
+
+fn at_both_levels(check: fn(&Cluster)) {
+    slots::HEAVY.take_slot();
+    let dir = temp_dir();
+    let settings = [("redis-local", "redis/")];
+    println!("at level 3");
+    check(&redis::sharded_at_level_3(&dir, &settings));
+    println!("at level 4");
+    check(&redis::sharded(&settings));
+}
+
+fn path(name: &str) -> String {
+    format!("redis%2F0%2F{name}")
+}
+
+#[track_caller]
+fn get(node: &Replica, name: &str) -> Response {
+    node.get_waiting(&path(name), &Metadata::none())
+        .expect_status(200)
+}
+
+fn field_of(node: &Replica, name: &str) -> String {
+    if node.level() == 4 {
+        return FIELD.to_owned();
+    }
+    let value = get(node, name).json()["value"].take();
+    value.as_object().unwrap().keys().next().unwrap().clone()
+}
+
+/// Writes keys of every form through the port, and returns what HTTP must show.
+fn fill(cluster: &Cluster) -> Contents {
+    let page = "<p>\"€\"</p>\n".repeat(500);
+    let pickle = [b"\x80", page.as_bytes()].concat();
+    let mut client = Client::of(&cluster[0]);
+    let commands = [
+        "SETEX created 1000 ada; SETEX saved 1000 ada; SETEX saved 1000 cart",
+        "SET rewritten old; SETEX rewritten 1000 new; SET text hi; SETEX number 1000 5",
+        "SET extended hi; EXPIRE extended 1000; SETEX lasting 1000 old; SET lasting new",
+        "HSET hash f 1 g 2; SADD set a; SETNX counter 100; INCR counter",
+        &format!("SETEX page 1000 {page}; SET long {page}"),
+    ];
+    client.run_all(commands.iter().flat_map(|it| it.split("; ")));
+    let binary: [&[u8]; 5] = [b"MSET", b"binary", b"\x80a", b"pickle", &pickle];
+    assert_eq!(client.try_call(&binary).unwrap().code(), None);
+    cluster.await_convergence(TIMEOUT);
+    let contents = json!({
+        "created": "ada", "saved": "cart", "rewritten": "new", "page": page,
+        "binary": {"base64": "gGE="}, "pickle": {"base64": STANDARD.encode(&pickle)},
+        "text": "hi", "long": page, "extended": "hi", "lasting": "new", "number": 5,
+        "hash": {"f": "1", "g": "2"}, "set": ["a"], "counter": 101,
+    });
+    let entry = |(name, content): (&String, &Value)| {
+        let value = if BOXES.contains(&name.as_str()) {
+            json!({field_of(&cluster[0], name): content})
+        } else {
+            content.clone()
+        };
+        (format!("redis/0/{name}"), value)
+    };
+    contents.as_object().unwrap().iter().map(entry).collect()
+}
+
+#[test]
+fn reads_lists_batches_and_conflicts_show_the_same_forms() {
+    at_both_levels(|cluster| {
+        let contents = fill(cluster);
+        let none = Metadata::none();
+        let keys: Vec<_> = contents.keys().collect();
+        for node in cluster.iter() {
+            assert_lists(node, &contents, &none);
+            let batch = node.request(&batch_get(&keys, &none).waiting()).json();
+            for (index, (key, value)) in contents.iter().enumerate() {
+                let name = key.trim_start_matches("redis/0/");
+                assert_eq!(batch["results"][index]["value"], *value, "{key}");
+                assert_eq!(get(node, name).json()["value"], *value, "{key}");
+                let conflict = node.put_waiting(&path(name), r#"0,"if-unchanged":null"#, &none);
+                assert_eq!(conflict.expect_status(409).json()["value"], *value, "{key}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_watch_follows_saves_logouts_and_expiry() {
+    at_both_levels(|cluster| {
+        let query = "prefix=redis/&values=true";
+        let mut watcher = Watcher::synced(&cluster[1].endpoint(), query);
+        let mut contents = fill(cluster);
+        watcher.until_copy_is(&contents);
+        Watcher::start(&cluster[2].endpoint(), query).until_copy_is(&contents);
+        let position = watcher.position();
+
+        let changes = [
+            "SETEX saved 1000 order",
+            "DEL created",
+            "PEXPIRE page 200",
+            "PEXPIRE rewritten 200",
+        ];
+        Client::of(&cluster[0]).run_all(changes);
+        contents.insert(
+            "redis/0/saved".to_owned(),
+            json!({field_of(&cluster[0], "saved"): "order"}),
+        );
+        for name in ["created", "page", "rewritten"] {
+            contents.remove(&format!("redis/0/{name}"));
+        }
+        watcher.until_copy_is(&contents);
+        position
+            .resume(&cluster[3].endpoint())
+            .until_copy_is(&contents);
+    });
+}
+
+#[test]
+fn a_patch_changes_a_box_a_hash_or_a_counter_and_a_touch_moves_the_deadline() {
+    at_both_levels(|cluster| {
+        fill(cluster);
+        let node = &cluster[1];
+        let mut client = Client::of(&cluster[0]);
+        let patch = |name: &str, members: &str| {
+            cluster.await_convergence(TIMEOUT);
+            let response = node.patch(&path(name), members, &Metadata::none());
+            cluster.await_convergence(TIMEOUT);
+            response
+        };
+        for name in BOXES {
+            let read = format!("GET {name}");
+            let before = client.call(&read);
+            patch(name, r#""expire":9000"#).expect_result(200, "updated");
+            assert_eq!(client.call(&read), before);
+            for (content, bytes) in [
+                (json!("new"), &b"new"[..]),
+                (json!({"base64": "/w=="}), b"\xff"),
+            ] {
+                let fields = json!({field_of(node, name): content});
+                patch(name, &format!(r#""fields":{fields}"#)).expect_result(200, "updated");
+                assert_eq!(client.call(&read).bytes(), bytes, "{name}");
+                assert_eq!(get(node, name).json()["value"], fields, "{name}");
+            }
+            assert!(
+                client.call(&format!("TTL {name}")).number() > Some(8_000),
+                "{name}"
+            );
+            patch(name, r#""increment":1"#).expect_error(409, "Key has another type");
+            client.expect(&format!("SETEX {name} 1000 last"), "OK");
+            client.expect(&read, "last");
+        }
+        patch("text", r#""fields":{"f":1}"#).expect_error(409, "Key has another type");
+        patch("hash", r#""fields":{"f":null,"g":"3","h":"4"}"#).expect_status(200);
+        client.expect("HGETALL hash", "[g 3 h 4]");
+        assert_eq!(patch("counter", r#""increment":1"#).json()["value"], 102);
+        assert_eq!(patch("number", r#""increment":1"#).json()["value"], 6);
+    });
+}
+
+#[test]
+fn a_conditional_put_notices_a_save_but_no_touch() {
+    at_both_levels(|cluster| {
+        fill(cluster);
+        let node = &cluster[1];
+        let mut client = Client::of(&cluster[0]);
+        for name in ["created", "rewritten"] {
+            for (status, value) in [(409, "changed"), (200, "http")] {
+                let seen = get(node, name).metadata();
+                client.expect(&format!("SETEX {name} 1000 changed"), "OK");
+                cluster.await_convergence(TIMEOUT);
+                let body = format!(r#"{{"$74598299":"http"}},"if-unchanged":{}"#, seen.text());
+                node.request(&requests::put(&path(name), &body, &seen).waiting())
+                    .expect_status(status);
+                cluster.await_convergence(TIMEOUT);
+                client.expect(&format!("GET {name}"), value);
+            }
+        }
+    });
+}
+
+#[test]
+fn an_export_has_the_same_forms_and_its_import_restores_bytes_and_deadlines() {
+    at_both_levels(|cluster| {
+        let contents = fill(cluster);
+        let export = cluster[1].cli(&["export"]).expect_code(0).stdout;
+        let lines = export
+            .lines()
+            .map(|it| serde_json::from_str::<Value>(it).unwrap());
+        let entry = |line: Value| Some((line["key"].as_str()?.to_owned(), line["value"].clone()));
+        assert_eq!(lines.filter_map(entry).collect::<Contents>(), contents);
+
+        let restored = redis::node(&[]).start();
+        run_with_input(restored.cli_command(&["import", "-"]), &export).expect_code(0);
+        assert_lists(&restored, &contents, &Metadata::none());
+        for name in STRINGS.split(' ') {
+            let [original, copy] = [&cluster[0], &restored].map(|node| {
+                let replies =
+                    Client::of(node).pipeline([format!("GET {name}"), format!("TTL {name}")]);
+                (replies[0].clone(), replies[1].number().map(i64::signum))
+            });
+            assert_eq!(copy, original, "{name}");
+        }
+    });
+}

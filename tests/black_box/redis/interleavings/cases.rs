@@ -1,0 +1,252 @@
+//! The histories of single keys. In a command, `k` stands for the key.
+
+use std::fmt;
+
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use crate::support::redis::{Client, Reply};
+
+pub(super) const CACHE: u8 = 1;
+/// A database that is no cache, and takes SET with NX.
+const LASTING: u8 = 2;
+
+/// One use of a key. `$v`, `$n` and `$t` become a text, a number and a TTL that no other step has.
+struct Family {
+    database: u8,
+    starts: &'static [&'static str],
+    commands: &'static [&'static str],
+}
+
+const STRINGS: Family = Family {
+    database: LASTING,
+    starts: &[
+        "",
+        "SETEX k 9000 old",
+        "SET k old",
+        "SET k old; EXPIRE k 9000",
+        "SET k first; SETEX k 9000 old",
+    ],
+    commands: &[
+        "SETEX k $t $v",
+        "SETEX k $t $v",
+        "SETEX k $t old",
+        "SET k $v",
+        "SET k $v KEEPTTL",
+        "SET k $v XX EX $t",
+        "MSET k $v",
+        "EXPIRE k $t",
+        "PERSIST k",
+        "DEL k",
+    ],
+};
+
+const FAMILIES: [Family; 7] = [
+    STRINGS,
+    Family {
+        commands: &["SETEX k $t $v", "SETEX k $t old", "EXPIRE k $t", "DEL k"],
+        ..STRINGS
+    },
+    Family {
+        database: CACHE,
+        ..STRINGS
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "INCR k", "SETEX k 9000 1", "SET k 1 NX EX 9000"],
+        commands: &[
+            "INCRBY k $n",
+            "INCRBY k $n",
+            "SET k $n NX EX $t",
+            "SET k $n",
+            "EXPIRE k $t",
+            "DEL k",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "HSET k f old", "HSET k f old g old; EXPIRE k 9000"],
+        commands: &[
+            "HSET k f $v",
+            "HSET k g $v",
+            "HSET k f $v g $v",
+            "HDEL k f",
+            "EXPIRE k $t",
+            "DEL k",
+        ],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "SADD k a", "SADD k a b; EXPIRE k 9000"],
+        commands: &["SADD k a", "SADD k $v", "SREM k a", "EXPIRE k $t", "DEL k"],
+    },
+    Family {
+        database: LASTING,
+        starts: &["", "", "SETEX k 9000 old", "HSET k f old"],
+        commands: &[
+            "SETEX k $t $v",
+            "SET k $v",
+            "HSET k f $v",
+            "SADD k $v",
+            "INCRBY k $n",
+            "DEL k",
+        ],
+    },
+];
+
+/// What a client can see of a key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct KeyState {
+    /// The type and the sorted contents, or `None` if the key is absent.
+    pub(super) value: Option<(String, String)>,
+    /// The TTL, rounded up to the thousands in which it was set.
+    pub(super) ttl: Option<u64>,
+}
+
+impl KeyState {
+    /// Runs `commands` on `key`, and reads it. A command may fail only because of the key's type.
+    pub(super) fn after<'a>(
+        client: &mut Client,
+        key: &str,
+        commands: impl Iterator<Item = &'a str>,
+    ) -> Self {
+        let reads = ["TYPE k", "TTL k", "GET k", "HGETALL k", "SMEMBERS k"];
+        let replies = client.pipeline(
+            commands
+                .chain(reads)
+                .map(|it| it.replacen(" k", &format!(" {key}"), 1)),
+        );
+        for error in replies
+            .iter()
+            .filter(|it| it.code().is_some())
+            .map(Reply::to_string)
+        {
+            assert!(
+                error.starts_with("-WRONGTYPE") || error.contains("not an integer"),
+                "{error}"
+            );
+        }
+        let [kind, ttl, string, hash, set] = replies.last_chunk().unwrap();
+        let sorted = |reply: &Reply, width| {
+            let words: Vec<_> = reply.items().iter().map(Reply::to_string).collect();
+            let mut parts: Vec<_> = words.chunks(width).collect();
+            parts.sort_unstable();
+            parts.concat().join(" ")
+        };
+        let contents = match kind.bytes() {
+            b"none" => None,
+            b"hash" => Some(sorted(hash, 2)),
+            b"set" => Some(sorted(set, 1)),
+            _ => Some(string.to_string()),
+        };
+        Self {
+            value: contents.map(|it| (kind.to_string(), it)),
+            ttl: u64::try_from(ttl.number().unwrap())
+                .ok()
+                .map(|it| it.next_multiple_of(1_000)),
+        }
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.value.is_some()
+    }
+
+    pub(super) fn contents(&self) -> Option<&str> {
+        self.value.as_ref().map(|(_, contents)| contents.as_str())
+    }
+}
+
+/// Prints the state as the guide does.
+impl fmt::Display for KeyState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.contents(), self.ttl) {
+            (None, _) => write!(f, "No key"),
+            (Some(contents), None) => write!(f, "`{contents}`, no TTL"),
+            (Some(contents), Some(ttl)) => write!(f, "`{contents}`, TTL {ttl}"),
+        }
+    }
+}
+
+/// A command in the cut, with the states of the key at its own site.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    pub(super) site: usize,
+    pub(super) command: String,
+    pub(super) before: KeyState,
+    pub(super) after: KeyState,
+}
+
+#[derive(Debug)]
+pub(super) struct Case {
+    pub(super) database: u8,
+    /// The commands before the cut.
+    pub(super) start: Vec<String>,
+    /// In the order of time.
+    pub(super) steps: Vec<Step>,
+    /// The state after the heal.
+    pub(super) result: KeyState,
+}
+
+impl Case {
+    /// Reads two cells of the guide's table. Commands are in backticks, after the name of the site.
+    pub(super) fn parse(before: &str, during: &str) -> Self {
+        let step = |text: &str| Step {
+            site: text.to_lowercase().starts_with("west").into(),
+            command: text.split('`').nth(1).unwrap().to_owned(),
+            ..Step::default()
+        };
+        Self {
+            database: if before.contains("cache") {
+                CACHE
+            } else {
+                LASTING
+            },
+            start: before
+                .split('`')
+                .skip(1)
+                .step_by(2)
+                .map(str::to_owned)
+                .collect(),
+            steps: during.split(", ").map(step).collect(),
+            result: KeyState::default(),
+        }
+    }
+}
+
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "db {} {:?}", self.database, self.start)?;
+        for step in &self.steps {
+            write!(f, ", {} {}", ["east", "west"][step.site], step.command)?;
+        }
+        write!(f, " => {}", self.result)
+    }
+}
+
+/// Returns cases of two to five steps, in each of which both sites take part.
+pub(super) fn generate(seed: u64, count: u64) -> Vec<Case> {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let case = |_| {
+        let family = FAMILIES.choose(&mut rng).unwrap();
+        let start = family.starts.choose(&mut rng).unwrap();
+        let length: u32 = rng.random_range(2..=5);
+        let site_bits: usize = rng.random_range(1..(1 << length) - 1);
+        let step = |number: u32| Step {
+            site: (site_bits >> (number - 1)) & 1,
+            command: (family.commands.choose(&mut rng).unwrap())
+                .replace("$v", &format!("v{number}"))
+                .replace("$n", &10_u32.pow(number).to_string())
+                // A later TTL can be shorter or longer.
+                .replace("$t", &format!("{}000", number * 3 % 7)),
+            ..Step::default()
+        };
+        Case {
+            database: family.database,
+            start: start.split_terminator("; ").map(str::to_owned).collect(),
+            steps: (1..=length).map(step).collect(),
+            result: KeyState::default(),
+        }
+    };
+    (0..count).map(case).collect()
+}
