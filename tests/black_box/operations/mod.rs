@@ -13,6 +13,7 @@ mod membership;
 mod mixed_versions;
 mod monitoring;
 mod peer_reports;
+mod redis_upgrade;
 pub(crate) mod removal;
 pub(crate) mod reshard_data;
 mod reshard_requests;

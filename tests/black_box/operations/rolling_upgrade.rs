@@ -12,16 +12,21 @@ use crate::support::{
     timeouts,
 };
 
-/// Restarts the nodes in turn with `program`, as the guide to upgrades prescribes.
+/// Restarts a node with `program`, as the guide to upgrades prescribes.
+pub(super) fn replace_program(node: &mut Replica, program: &OsStr) {
+    node.stop();
+    node.restart_as(program);
+    http::await_status(node.endpoint(), "/ready?caught-up", 200);
+    eventually(2 * TIMEOUT, "the status is well", || {
+        let output = node.cli(&["status"]);
+        (output.code == Some(0)).then_some(()).ok_or(output)
+    });
+}
+
+/// Restarts the nodes in turn with `program`.
 fn roll(cluster: &mut Cluster, program: &OsStr, load: &mut Load) {
     for node in 0..CLIENTS {
-        cluster[node].stop();
-        cluster[node].restart_as(program);
-        http::await_status(cluster[node].endpoint(), "/ready?caught-up", 200);
-        eventually(2 * TIMEOUT, "the status is well", || {
-            let output = cluster[node].cli(&["status"]);
-            (output.code == Some(0)).then_some(()).ok_or(output)
-        });
+        replace_program(&mut cluster[node], program);
         load.check(&format!("node {node} as {}", program.display()));
     }
 }

@@ -1,0 +1,224 @@
+//! Under the load of Redis sessions, a sharded cluster goes from an earlier release to this build,
+//! back, forward and to level 4. `scripts/upgrade-check` runs these tests.
+
+use std::ffi::OsStr;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::{env, io, thread};
+
+use super::rolling_upgrade::replace_program;
+use crate::support::directories::format_of;
+use crate::support::files::{path_in, temp_dir};
+use crate::support::process::causet_at;
+use crate::support::redis::{self, Client, Reply, encode, noise};
+use crate::support::waiting::{SetOnDrop, pause};
+use crate::support::{Cluster, Endpoint, TIMEOUT, causet, eventually, run, slots, timeouts, until};
+
+const NODES: usize = 4;
+/// The active users of each site. The number shares no factor with the cycles in [`Site::serve`].
+const USERS: usize = 11;
+
+/// A web server that stays at one node until that stops, and knows what each session must hold.
+struct Site {
+    name: usize,
+    endpoints: Vec<Endpoint>,
+    node: usize,
+    client: Option<Client>,
+    /// The causal metadata, which makes the next node wait for this site's writes.
+    token: String,
+    /// Each session so far, by its number. `None` follows a logout.
+    sessions: Vec<Option<Vec<u8>>>,
+    /// The number of each user's session.
+    active: Vec<usize>,
+}
+
+impl Site {
+    fn new(cluster: &Cluster, name: usize) -> Self {
+        let mut site = Self {
+            name,
+            endpoints: cluster.iter().map(redis::endpoint).collect(),
+            node: name,
+            client: None,
+            token: Client::of(&cluster[name]).call("CAUSET.TOKEN").to_string(),
+            sessions: Vec::new(),
+            active: Vec::new(),
+        };
+        site.active = (0..USERS).map(|user| site.log_in(user)).collect();
+        site
+    }
+
+    /// Runs a command on a session. Only a lost connection is retried, at the next node.
+    fn call(&mut self, command: &str, session: usize, rest: &[&[u8]]) -> Reply {
+        let key = format!("session:{}:{session}", self.name);
+        let pipeline = [
+            encode(&["CAUSET.AWAIT", &self.token, "15000"]),
+            encode(&[&[command.as_bytes(), key.as_bytes()], rest].concat()),
+            encode(&["CAUSET.TOKEN"]),
+        ];
+        let replies = eventually(TIMEOUT, "a node replies", || {
+            let mut client = self
+                .client
+                .take()
+                .map_or_else(|| self.connect_to_next(), Ok)?;
+            client.send(pipeline.concat())?;
+            let replies = [client.receive()?, client.receive()?, client.receive()?];
+            self.client = Some(client);
+            io::Result::Ok(replies)
+        });
+        assert!(
+            replies.iter().all(|it| it.code().is_none()),
+            "{command} {key}: {replies:?}"
+        );
+        let [_, reply, token] = replies;
+        self.token = token.to_string();
+        reply
+    }
+
+    fn connect_to_next(&mut self) -> io::Result<Client> {
+        self.node = (self.node + 1) % NODES;
+        Client::open(&self.endpoints[self.node], TIMEOUT)
+    }
+
+    fn log_in(&mut self, view: usize) -> usize {
+        let session = self.sessions.len();
+        self.sessions.push(None);
+        self.save(session, contents(view));
+        session
+    }
+
+    fn save(&mut self, session: usize, bytes: Vec<u8>) {
+        if session.is_multiple_of(4) {
+            self.call("SET", session, &[&bytes]);
+            self.call("EXPIRE", session, &[b"9000"]);
+        } else {
+            self.call("SETEX", session, &[b"9000", &bytes]);
+        }
+        self.sessions[session] = Some(bytes);
+    }
+
+    fn check(&mut self, session: usize) {
+        let expected = self.sessions[session].clone();
+        let expected = expected.map_or(Reply::Null(b'$'), |it| Reply::Scalar(b'$', it));
+        assert_eq!(
+            self.call("GET", session, &[]),
+            expected,
+            "session {session}"
+        );
+    }
+
+    /// Serves one page view. Some users log out, and some leave their session idle for good.
+    fn serve(&mut self, view: usize) {
+        let user = view % USERS;
+        let session = self.active[user];
+        self.check(session);
+        match view % 20 {
+            0 => {
+                self.call("DEL", session, &[]);
+                self.sessions[session] = None;
+                self.active[user] = self.log_in(view);
+            }
+            1 => self.active[user] = self.log_in(view),
+            2..6 => assert_eq!(self.call("EXPIRE", session, &[b"9000"]).number(), Some(1)),
+            6..10 => self.save(session, self.sessions[session].clone().unwrap()),
+            _ => self.save(session, contents(view)),
+        }
+    }
+
+    fn check_all_at_every_node(&mut self) {
+        for _ in 0..NODES {
+            self.client = None;
+            (0..self.sessions.len()).for_each(|session| self.check(session));
+        }
+    }
+}
+
+/// Returns a short text, binary data, or a text that level 4 compresses.
+fn contents(view: usize) -> Vec<u8> {
+    let text = format!("user|s:3:\"ada\";view|i:{view};").into_bytes();
+    match view % 3 {
+        0 => text,
+        1 => [text, noise(200)].concat(),
+        _ => text.repeat(100),
+    }
+}
+
+fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
+    slots::HEAVY.take_slot();
+    // The restarts must fail no command with the timeouts that operators have.
+    timeouts::use_defaults();
+    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
+    if !run(causet_at(&earlier, &["replica", "--help"]))
+        .stdout
+        .contains("--redis-port")
+    {
+        println!("skipped: the earlier release has no Redis port");
+        return;
+    }
+    let current = causet(&[]).get_program().to_owned();
+    let dir = temp_dir();
+    let directory = |node: usize| path_in(&dir, &node.to_string());
+    let builders = (0..NODES).map(|node| {
+        let data = directory(node);
+        let mut settings = vec![("shard-count", "2")];
+        settings.extend(on_disk.then_some(("data-dir", data.as_str())));
+        redis::node(&settings).program(&earlier)
+    });
+    let mut cluster = Cluster::spawn(builders.collect());
+    cluster.await_connected();
+    cluster.await_watermarks();
+    let mut sites = [0, 2].map(|name| Site::new(&cluster, name));
+    let level = cluster[0].level();
+
+    let views = AtomicUsize::new(0);
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _guard = SetOnDrop(&is_over);
+        let load = scope.spawn(|| {
+            while !is_over.load(SeqCst) {
+                let view = views.fetch_add(1, SeqCst);
+                for site in &mut sites {
+                    site.serve(view);
+                }
+                pause();
+            }
+        });
+        let await_views = |step: &str| {
+            let goal = views.load(SeqCst) + 2 * USERS;
+            until(4 * TIMEOUT, "each user has viewed more pages", || {
+                assert!(!load.is_finished(), "the load has failed at {step}");
+                views.load(SeqCst) > goal
+            });
+        };
+        let roll = |cluster: &mut Cluster, program: &OsStr| {
+            for node in 0..NODES {
+                replace_program(&mut cluster[node], program);
+                await_views(&format!("node {node} as {}", program.display()));
+            }
+        };
+        await_views("the start");
+        for program in [&current, &earlier, &current] {
+            roll(&mut cluster, program);
+            cluster.await_level(level);
+        }
+        cluster[0].cli(&["level", "4"]).expect_code(0);
+        await_views("the rise of the level");
+        // Each node must read back a mixture of the writes of both levels.
+        roll(&mut cluster, &current);
+    });
+
+    cluster.await_level(4);
+    cluster.await_convergence(TIMEOUT);
+    sites.iter_mut().for_each(Site::check_all_at_every_node);
+    assert!(!on_disk || (0..NODES).all(|node| format_of(&directory(node)) == 5));
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn no_user_is_logged_out_in_memory() {
+    upgrade_downgrade_upgrade_and_raise(false);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn no_user_is_logged_out_on_disk() {
+    upgrade_downgrade_upgrade_and_raise(true);
+}
