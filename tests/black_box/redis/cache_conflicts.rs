@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::story::{EAST, Story, WEST};
-use crate::support::Metadata;
-use crate::support::redis::TwoSites;
+use crate::support::redis::{self, Client, DATABASES, TwoSites};
 use crate::support::waiting::sleep;
+use crate::support::{Metadata, TIMEOUT};
 
 /// Writes that are this far apart are no race to refill an entry, at any round trip on loopback.
 const APART: Duration = Duration::from_millis(1_500);
@@ -67,6 +67,24 @@ fn sites_that_take_turns_evict_nothing() {
             &format!("MGET a{it} b{it} c{it} r{it} n{it}"),
             &format!("[v{it} v{it} v{it} v{it} {it}]"),
         );
+    }
+}
+
+#[test]
+fn nodes_that_take_turns_evict_nothing_if_they_forward_or_touch() {
+    let cluster = redis::sharded(DATABASES);
+    for (turn, node) in cluster.iter().enumerate() {
+        let mut client = Client::of(node).select(1);
+        for it in 0..8 {
+            client.run_all([
+                format!("SET a{it} v{turn}"),
+                format!("MSET b{it} v{turn} c{it} v{turn}"),
+                format!("EXPIRE c{it} 1000"),
+            ]);
+        }
+        cluster.await_convergence(TIMEOUT);
+        sleep(APART / 5);
+        client.expect("DBSIZE", "24");
     }
 }
 

@@ -22,6 +22,8 @@ pub(super) enum Class {
     KeptTtl,
     /// A hash or set gets a further part during the cut, so that no removal ends it.
     LastPart,
+    /// If a site has created a hash, each site's HDEL removes only that site's writes of the field.
+    OtherCopy,
     /// The TTL may be that of a site whose INCR or SADD has followed the other site's DEL.
     OutlastsDelete,
     /// The TTL may be that of a site which has SET a counter, despite the other site's EXPIRE.
@@ -31,12 +33,13 @@ pub(super) enum Class {
 }
 
 impl Class {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::NoEffect,
         Self::EqualBytes,
         Self::CacheMiss,
         Self::KeptTtl,
         Self::LastPart,
+        Self::OtherCopy,
         Self::OutlastsDelete,
         Self::ResetCounter,
         Self::TwoDeadlines,
@@ -50,6 +53,7 @@ impl Class {
             Self::CacheMiss => "A cache entry",
             Self::KeptTtl => "KEEPTTL",
             Self::LastPart => "Removing the last",
+            Self::OtherCopy => "HDEL",
             Self::OutlastsDelete => "INCR and SADD",
             Self::ResetCounter => "A counter's SET",
             Self::TwoDeadlines => "Two lives",
@@ -116,9 +120,17 @@ impl Case {
                 step.command
                     .replace(" KEEPTTL", &option.unwrap_or_default()),
             )
+        } else if has(Class::OtherCopy) && self.removes_own_copy(index) {
+            Some(step.command.replace(" f", &format!(" f{}", step.site)))
         } else {
             Some(step.command.clone())
         }
+    }
+
+    /// True if the hash has a new life, and this step or a later one of its site removes `f`.
+    fn removes_own_copy(&self, index: usize) -> bool {
+        let removes = |it: &Step| it.site == self.steps[index].site && it.command == "HDEL k f";
+        self.steps.iter().any(Step::creates_parts) && self.steps[index..].iter().any(removes)
     }
 
     /// Returns the commands that add and remove a further part, if a step removes one.
