@@ -8,7 +8,9 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use crate::support::contents::{Contents, assert_absent, assert_serves, await_settled};
+use crate::support::directories::format_of;
 use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::redis::{self, Client};
 use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, Response, TIMEOUT, ports};
 
 const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
@@ -18,6 +20,8 @@ const FORMAT_2: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/dire
 const FORMAT_3: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-3");
 
 const FORMAT_4: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-4");
+
+const FORMAT_5: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-5");
 
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -65,7 +69,7 @@ const TOUCHED_KEYS: [(&str, &str, bool); 6] = [
     ("members", r#"["ann"]"#, true),
 ];
 
-/// The deadline of the keys of [`FORMAT_4`] that expire.
+/// The deadline of the keys of [`FORMAT_4`] and [`FORMAT_5`] that expire.
 const FORMAT_4_DEADLINE: f64 = 4_794_518_013.0;
 
 /// Asserts that a response has this deadline, or none. An hour is ample for a test's own duration.
@@ -87,10 +91,15 @@ fn copy(from: &Path, to: &Path) {
 
 /// Starts the first `count` replicas of a fixture at new addresses, on copies of their directories.
 fn start(fixture: &str, dir: &TempDir, count: usize) -> Cluster {
+    start_as(Replica::builder, fixture, dir, count)
+}
+
+/// Like [`start`], for nodes that `node` prepares.
+fn start_as(node: fn() -> ReplicaBuilder, fixture: &str, dir: &TempDir, count: usize) -> Cluster {
     let builder = |n: usize| {
         let name = format!("replica-{n}");
         copy(&Path::new(fixture).join(&name), &dir.path().join(&name));
-        Replica::builder().settings(&[("data-dir", &path_in(dir, &name))])
+        node().settings(&[("data-dir", &path_in(dir, &name))])
     };
     let cluster = Cluster::spawn((1..=count).map(builder).collect());
     cluster.await_connected();
@@ -202,6 +211,77 @@ fn format_4_opens_with_its_deadlines_and_a_returning_replica_restores_nothing() 
         let repeated = cluster[0].patch("visits", r#""increment":7,"id":"order-1""#, &metadata);
         assert_eq!(repeated.json()["value"], 3141);
     }
+}
+
+/// Asserts that `replica` has the keys that the Redis port has written to [`FORMAT_5`].
+fn assert_has_redis_keys(replica: &Replica) {
+    let page = b"<p>page</p>".repeat(400);
+    let strings: [(&str, &[u8], bool); 13] = [
+        ("old-box", b"cart", true),
+        ("old-saved", b"order", true),
+        ("old-counter", b"101", false),
+        ("created", b"ada", true),
+        ("saved", b"cart", true),
+        ("kept", b"ada", false),
+        ("rewritten", b"second", true),
+        ("contested", b"west", true),
+        ("lasting", b"text", false),
+        ("counter", b"101", true),
+        ("page", &page, true),
+        ("pickle", &[b"\x80", &page[..]].concat(), false),
+        ("binary", &(0..=u8::MAX).collect::<Vec<_>>(), true),
+    ];
+    let mut client = Client::of(replica);
+    for (key, bytes, expires) in strings {
+        assert_eq!(client.call(&format!("GET {key}")).bytes(), bytes, "{key}");
+        let found = replica.get_waiting(&format!("redis%2F0%2F{key}"), &Metadata::none());
+        assert_deadline(
+            &found.expect_status(200),
+            expires.then_some(FORMAT_4_DEADLINE),
+        );
+    }
+    client.expect("HGETALL old-hash", "[f new g old]");
+    client.expect("HGETALL both", "[f west g east]");
+    client.expect("HKEYS hash", "[f g]");
+    assert_eq!(client.call("HGET hash g").bytes(), b"\xff");
+    client.expect("MGET logout expired", "[nil nil]");
+    client.expect("DBSIZE", "16");
+}
+
+#[test]
+fn format_5_opens_with_its_strings_and_a_returning_replica_restores_nothing() {
+    for count in [3, 4] {
+        let dir = temp_dir();
+        let cluster = start_as(|| redis::node(&[]), FORMAT_5, &dir, count);
+        cluster.await_convergence(TIMEOUT);
+        assert_has_keys(FORMAT_5, &cluster);
+        for replica in cluster.iter() {
+            assert_eq!(replica.level(), 4);
+            assert_has_redis_keys(replica);
+        }
+        Client::of(&cluster[0]).run_all([
+            "SETEX contested 900 a",
+            "SETEX rewritten 900 b",
+            "INCR counter",
+            "HDEL both f",
+        ]);
+        cluster.await_convergence(TIMEOUT);
+        let mut client = Client::of(&cluster[1]);
+        client.expect("MGET contested rewritten counter", "[a b 102]");
+        client.expect("HKEYS both", "[g]");
+    }
+}
+
+#[test]
+fn the_redis_port_leaves_format_4_at_level_3() {
+    let dir = temp_dir();
+    let cluster = start_as(|| redis::node(&[]), FORMAT_4, &dir, 3);
+    let mut client = Client::of(&cluster[0]);
+    client.run_all(["SETEX s 900 ada", "SETEX s 900 cart", "HSET h f 1"]);
+    client.fill("page", 1, 5_000);
+    cluster.await_watermarks();
+    assert!(cluster.iter().all(|replica| replica.level() == 3));
+    assert_eq!(format_of(&path_in(&dir, "replica-1")), 4);
 }
 
 /// Starts the first `count` nodes of [`RESHARDED`] on copies of their directories.

@@ -8,7 +8,7 @@ use crate::support::outages::{await_caught_up, stored};
 use crate::support::redis::{self, COMPRESSED_MIN_BYTES, Client, DATABASES, TwoSites, noise};
 use crate::support::{Cluster, Replica, TIMEOUT, slots};
 
-/// The ways to store a value, each with its database. `K` stands for the key, and `V` for the value.
+/// The ways to store a value, each with its database. `K` is the key, and `V` the value.
 const WRITES: [(u8, &str); 7] = [
     (0, "SET K V"),
     (0, "SETEX K 1000 V"),
