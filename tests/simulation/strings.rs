@@ -74,6 +74,16 @@ fn successive_sets_of_a_cache_entry_at_two_nodes_keep_it() {
 }
 
 #[test]
+fn a_lasting_put_that_a_string_has_outvoted_leaves_no_tombstone() {
+    let import = StringCommand::Import(Text::Short(1), Expire::Never);
+    Script::new(3)
+        .inject([Fault::CutOff(vec![2])])
+        .send_string(2, LOGIN, import)
+        .send_string(0, LOGIN, set(2, LASTING_TTL_MS))
+        .passes_with("strings in final reads");
+}
+
+#[test]
 fn the_oracle_excuses_a_missing_write_only_if_a_fault_took_it() {
     for (command, violation) in [
         (set(2, LASTING_TTL_MS), "overwritten string returned"),

@@ -102,28 +102,44 @@ fn unjustified_eviction(
         } else {
             continue;
         };
-        return Some(Violation::new(name, format!("{write:?}")));
+        let of_key = writes[..=index].iter().filter(|it| it.key == write.key);
+        let lines: Vec<_> = of_key.map(describe).collect();
+        let text = format!("the last write of {:?}:\n{}", write.key, lines.join("\n"));
+        return Some(Violation::new(name, text));
     }
     None
 }
 
+fn describe(write: &RecordedWrite) -> String {
+    let RecordedWrite {
+        id, at_ms, value, ..
+    } = write;
+    format!(
+        "{id} at {at_ms} ms: {value:?} after {:?}",
+        write.version.deps
+    )
+}
+
 /// True if `write` evicts a Redis key that has two concurrent, different versions, of which a value
-/// wins. The evicting node must not have replaced that value before.
+/// wins. The evicting node must not have evicted the key since.
 fn resolves_conflict(write: &RecordedWrite, earlier: &[RecordedWrite]) -> bool {
     if !write.is_eviction || !is_string_key(&write.key) {
         return false;
     }
     let mut versions: Vec<_> = earlier.iter().filter(|it| it.key == write.key).collect();
     versions.retain(|it| it.version.content.cell_changes().is_none());
-    let own =
-        (versions.iter()).filter(|it| it.id.writer == write.id.writer && it.at_ms < write.at_ms);
+    let own = (versions.iter()).filter(|it| it.is_eviction && it.id.writer == write.id.writer);
     let last_own = own.map(|it| it.id).max();
     let mut winners = (versions.iter()).filter(|it| it.value.is_some() && Some(it.id) >= last_own);
     winners.any(|winner| {
         let seen = seen_by(winner, &versions);
+        // A replica cannot compare a value that it has removed.
+        let differs = |it: &RecordedWrite| {
+            it.value != winner.value || it.deadline.is_some_and(|end| end <= write.id.timestamp)
+        };
         versions
             .iter()
-            .any(|it| it.id < winner.id && it.value != winner.value && !seen.contains(&it.id))
+            .any(|it| it.id < winner.id && differs(it) && !seen.contains(&it.id))
     })
 }
 
