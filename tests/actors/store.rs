@@ -312,6 +312,7 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         repair_numbers: Vec::new(),
         co_owners: Arc::default(),
         presumed_expiry: None,
+        race_ms: None,
         cache_share: None,
     }
 }

@@ -5,6 +5,7 @@ use crate::operations::reshard_data::reshard;
 use crate::support::directories::segments;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::outages::{await_caught_up, stored};
+use crate::support::process::run_with_input;
 use crate::support::redis::{self, COMPRESSED_MIN_BYTES, Client, DATABASES, TwoSites, noise};
 use crate::support::{Cluster, Replica, TIMEOUT, slots};
 
@@ -211,4 +212,39 @@ fn equal_bytes_are_a_touch_whether_they_are_stored_compressed_or_as_json() {
         .west(&format!("SETEX json 2000 {text}; SETEX raw 2000 {text}"))
         .heal()
         .expect("MGET json raw", "[changed changed]");
+}
+
+const SMALL: &[(&str, &str)] = &[("store-max-bytes", "300000"), ("body-max-bytes", "50000")];
+
+#[test]
+fn an_export_of_compressed_strings_fits_into_a_store_as_large_as_its_source() {
+    let [source, restored] = [(); 2].map(|()| redis::node(SMALL).start());
+    let page = page(20_000);
+    let mut client = Client::of(&source);
+    for number in 0..40 {
+        write(&mut client, "SETEX K 1000 V", &number.to_string(), &page);
+    }
+    let export = source.cli(&["export"]).expect_code(0).stdout;
+    run_with_input(restored.cli_command(&["import", "-"]), &export).expect_code(0);
+    let mut client = Client::of(&restored);
+    client.expect("DBSIZE", "40");
+    assert!(client.call("GET 39").bytes() == page);
+}
+
+#[test]
+fn a_full_store_takes_the_touches_and_equally_large_saves_of_all_its_sessions() {
+    let node = redis::node(SMALL).start();
+    let mut client = Client::of(&node);
+    let is_stored = |it: &u32| {
+        client
+            .call(&format!("SETEX s{it} 1000 old"))
+            .code()
+            .is_none()
+    };
+    let count = (0..10_000).take_while(is_stored).count();
+    assert!((500..10_000).contains(&count), "{count}");
+    client.run_all((0..count).map(|it| match it % 2 {
+        0 => format!("EXPIRE s{it} 2000"),
+        _ => format!("SETEX s{it} 2000 new"),
+    }));
 }

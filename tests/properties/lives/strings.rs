@@ -131,6 +131,16 @@ fn a_rewrite_frees_the_value_its_copy_and_the_field_of_its_box() {
 }
 
 #[test]
+fn of_a_rewrite_and_a_patch_of_its_box_the_later_wins() {
+    let mut story = after(put(&boxed("user"), LONG));
+    story.write(EAST, set("first", LONG));
+    story.write(WEST, hset(&[("$10000000", r#""second""#)], true));
+    assert_eq!(story.outcome(), boxed("second"));
+    story.write(EAST, set("first", LONG));
+    assert_eq!(story.outcome(), boxed("first"));
+}
+
+#[test]
 fn a_merge_keeps_the_rewrite_of_a_forgotten_node() {
     let mut story = after(put(&boxed("user"), LONG));
     story.write(WEST, set("cart", LONG));
@@ -175,6 +185,7 @@ fn the_life_that_has_lost_does_not_return_when_the_winner_expires_or_is_collecte
         story.write(EAST, first);
         story.write(WEST, set("guest", SHORT));
         assert_eq!(story.outcome(), boxed("guest"));
+        assert_eq!(story.summary(EAST).tombstones, 0);
         story.wait(SHORT);
         assert_eq!(story.text(EAST), "");
         assert_eq!(story.outcome(), "");
@@ -232,14 +243,14 @@ fn an_expired_key_stays_for_a_member_that_is_away_if_its_oldest_life_precedes_th
         cut: Some(Timestamp::from_ms(story.now - 500 * SHORT)),
         ..GarbageBounds::default()
     };
-    let store = &mut story.nodes[WEST].store;
-    store.expire(bounds.gc_horizon);
+    let west = &mut story.nodes[WEST].store;
+    west.expire(bounds.gc_horizon);
     let limits = StoreLimits {
         bytes: 1 << 20,
         tombstones: 100,
     };
-    assert_eq!(store.collect_garbage(&bounds, limits).tombstones, 0);
-    assert_eq!(store.collect_tombstones(bounds.gc_horizon), 2);
+    assert_eq!(west.collect_garbage(&bounds, limits).tombstones, 0);
+    assert_eq!(west.collect_tombstones(bounds.gc_horizon), 2);
 }
 
 #[test]

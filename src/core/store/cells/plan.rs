@@ -113,10 +113,9 @@ impl<'a> Planner<'a> {
         let Some(patch) = self.query.patch else {
             return Ok(self.plan_touch());
         };
-        if let Some(string) = self
-            .lives
-            .value_at(now)
-            .filter(|_| self.lives.has_string_value())
+        if self.lives.has_string_value()
+            && self.lives.value_at(now).is_some()
+            && let Some((string, _)) = &self.cells.value_at(now)
         {
             // The client may know the box by the name that it had before its rewrite.
             let is_renamed = self.lives.leader().is_some() && !self.lives.is_version_outvoted();

@@ -9,9 +9,11 @@ use super::live::LiveParts;
 use super::object::Object;
 use super::parts::Parts;
 use super::set::Set;
+use super::stored::StoredCell;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::write::boxes::is_box_name;
 use crate::core::write::cell::ValueType;
 use crate::core::write::life::Life;
 use crate::core::write::{Content, Dependencies, Merged, Value, Version, fingerprint};
@@ -101,7 +103,11 @@ impl KeyCells {
         deps.merge(&writes);
         let lead = self.lead(now);
         let live_ends = || self.ends().filter(|end| now < *end);
-        let live_version = self.lives.value_at(now).and(self.lives.value_id());
+        let saved = self
+            .later_box_field(now)
+            .map(StoredCell::id)
+            .or(self.lives.value_id());
+        let live_version = self.lives.value_at(now).and(saved);
         let cells_hash = self.parts_hash_where(|end| now < end);
         let fingerprint = fingerprint(key, live_version).wrapping_add(cells_hash);
         let value =
@@ -150,11 +156,27 @@ impl KeyCells {
         passed.fold(of_tombstones.unwrap_or_default(), Timestamp::max)
     }
 
+    /// Returns the patch of a box that is later than the box's rewrite. A node that was cut off
+    /// before it heard of level 4 saves by such patches, and the last save must win.
+    fn later_box_field(&self, now: Timestamp) -> Option<&StoredCell> {
+        let leader = self.lives.leader()?;
+        let cells = self.lives.value_at(now).and(self.live_parts(now))?.cells();
+        let mut boxed = cells.take_while(|it| is_box_name(it.name().label()));
+        boxed.find(|it| it.life() == leader.life && it.id() > leader.cell.id)
+    }
+
     /// Returns the value of the key, unless it needs a [merge](Self::merge).
     fn ready_value(&self, lead: Lead, now: Timestamp, detail: Detail) -> Option<Value> {
         let Some(live) = self.live_parts(now) else {
             return self.lives.value_at(now).cloned();
         };
+        if let Some(field) = self.later_box_field(now) {
+            let content = field.shared.value().map_or("null", Value::json);
+            return Some(Value::from_trusted(&format!(
+                r#"{{"{}":{content}}}"#,
+                field.label()
+            )));
+        }
         let value_type = lead.value_type(live.parts);
         let has_cells = live.groups().any(|it| it.key.value_type == value_type);
         // A tombstone that hides nothing must not change the text, because its collection would.

@@ -103,7 +103,10 @@ fn step_with_strings(store: &mut Store, rng: &mut ChaCha8Rng, ms: u64) {
         5 => ClientWrite::touch(key, ttl),
         6 => ClientWrite::patch(key, Patch::initial(7)),
         7 => return store.expire(Timestamp::from_ms(ms)),
-        8 => return drop(store.collect_tombstones(Timestamp::from_ms(ms - 3))),
+        8 => {
+            store.collect_tombstones(Timestamp::from_ms(ms - 3));
+            return;
+        }
         _ => return step(store, rng, ms, true),
     };
     let empty = rng.random_bool(0.2).then(Store::default);
