@@ -75,7 +75,7 @@ impl SitePlan {
     }
 
     /// Keeps the logins and the cache in strings of the Redis port. Half of these clusters begin
-    /// below level 4, and rise before or after an outage.
+    /// at level 3, and rise before or after an outage.
     #[must_use]
     pub fn with_strings(mut self) -> Self {
         let rng = &mut ChaCha8Rng::seed_from_u64(self.seed ^ 0x5781);
@@ -100,7 +100,7 @@ impl SitePlan {
             let form = Rc::new(Cell::new(LoginForm::Object));
             if let Some(rise_ms) = self.rise_ms {
                 form.set(LoginForm::Boxed);
-                actix_rt::spawn(raise_level(network.clone(), rise_ms, form.clone()));
+                actix_rt::spawn(upgrade(network.clone(), rise_ms, form.clone()));
             }
             let routers = Routers {
                 network: network.clone(),
@@ -158,12 +158,20 @@ impl SitePlan {
     }
 }
 
-/// Raises the level from `from_ms` on, and changes the `form` once every node has confirmed it.
-async fn raise_level(network: Network, from_ms: u64, form: Rc<Cell<LoginForm>>) {
-    tokio::time::sleep(Duration::from_millis(from_ms)).await;
+/// Raises the cluster to level 3 at once, and to level 4 from `rise_ms` on, which changes `form`.
+async fn upgrade(network: Network, rise_ms: u64, form: Rc<Cell<LoginForm>>) {
+    let rise = Instant::now() + Duration::from_millis(rise_ms);
+    raise_level(&network, Level::Lives).await;
+    tokio::time::sleep_until(rise).await;
+    raise_level(&network, Level::Strings).await;
+    form.set(LoginForm::String);
+}
+
+/// Returns once every node has confirmed the level.
+async fn raise_level(network: &Network, level: Level) {
     for address in (0..4).map(node_address) {
         let raise = async || {
-            admin::raise_level(network.node(address)?.handle(), Level::Strings)
+            admin::raise_level(network.node(address)?.handle(), level)
                 .await
                 .ok()
         };
@@ -171,7 +179,6 @@ async fn raise_level(network: Network, from_ms: u64, form: Rc<Cell<LoginForm>>) 
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }
-    form.set(LoginForm::String);
 }
 
 fn draw_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
