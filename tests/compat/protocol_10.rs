@@ -30,6 +30,11 @@ const FIXTURES: Fixtures = Fixtures { version: 10 };
 
 /// The variants that later protocols add.
 const APPENDED: &[&str] = &[
+    "CellName::String",
+    "CellName::Rewrite",
+    "CellName::FieldOf",
+    "CellName::InitialOf",
+    "Change::Save",
     "ForwardedOperation::ShrinkCache",
     "ForwardResponse::Shrinking",
     "OwnerError::Evicting",

@@ -1,16 +1,24 @@
 //! Pins the bytes of peer protocol 11.
 //!
 //! The protocol appends variants to forwarded requests, and lets their metadata carry a time.
+//! At level 4 it also has saves, raw strings, and further names of cells.
+
+use std::sync::Arc;
 
 use causet::core::compat;
 use causet::core::metadata::Metadata;
+use causet::core::request::{ClientWrite, Expire};
 use causet::core::store::{CacheShare, DatabaseSize, DatabaseSizes, Examination, Examined};
 use causet::core::wire::forward::{
-    ExamineRequest, ForwardResponse, ForwardedOperation, OwnerError, Wait,
+    ExamineRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, OwnerError, Wait,
 };
+use causet::core::wire::{self, Heartbeat, Level, ServingStatus, large_write};
+use causet::core::write::cell::{Cell, CellChange, CellContent, CellName};
+use causet::core::write::life::Life;
+use causet::core::write::{Content, Value, Version, Write};
 
 use crate::fixture::Fixtures;
-use crate::samples::{self, at, forwarding};
+use crate::samples::{self, at, forwarding, key, link, write_id};
 
 const FIXTURES: Fixtures = Fixtures { version: 11 };
 
@@ -58,4 +66,71 @@ fn an_earlier_release_hears_of_a_full_store_while_evictions_are_behind() {
 fn a_dismissal_keeps_its_bytes() {
     FIXTURES.assert_call("dismiss-request", &[()]);
     FIXTURES.assert_call("dismiss-response", &[()]);
+}
+
+#[test]
+fn saves_keep_their_bytes() {
+    let saves = [None, Some(Expire::Never), Some(Expire::After(60_011))].map(|expire| {
+        let value = Value::of_string(b"\x80a\xff", expire != Some(Expire::Never));
+        let operation = KvsOperation::Write(ClientWrite::save(key(), value, expire));
+        forwarding::request(ForwardedOperation::Kvs(KvsRequest::new(
+            operation,
+            samples::metadata(),
+        )))
+    });
+    FIXTURES.assert_call("save-request", &saves);
+}
+
+#[test]
+fn the_cells_of_level_4_keep_their_bytes() {
+    let life = Life::begun_by(write_id(151));
+    let string = CellContent::Field(Value::of_string(b"user", true));
+    let cells = [
+        (CellName::String(write_id(152)), string.clone()),
+        (CellName::Rewrite(write_id(153)), string),
+        (CellName::FieldOf("f".into(), life), CellContent::Removed),
+        (CellName::InitialOf(life), CellContent::Amount(11)),
+    ];
+    let id = write_id(154);
+    let change = |(name, content)| {
+        CellChange::Set(Arc::new(Cell {
+            name,
+            id,
+            deadline: Some(at(60_012)),
+            content,
+            tag: None,
+        }))
+    };
+    let version = Arc::new(Version {
+        id,
+        deps: Arc::new(samples::dependencies()),
+        content: Content::Patch(cells.map(change).into()),
+    });
+    FIXTURES.assert_write_responses(&[Some(Write {
+        key: key(),
+        version,
+    })]);
+}
+
+#[test]
+fn the_progress_keeps_its_bytes_at_level_4() {
+    FIXTURES.assert_progress(&[Heartbeat {
+        level: Level::Strings,
+        ..link::heartbeat(ServingStatus::Serving)
+    }]);
+}
+
+/// Another version of the library may compress to other bytes, so these are only read.
+#[test]
+fn compressed_strings_and_values_stay_readable() {
+    let page = "<p>page</p>".repeat(300);
+    let string: Value = wire::decode(&FIXTURES.messages("compressed-string")[0]).unwrap();
+    assert!(string.is_compressed() && string.string_bytes().unwrap() == page.as_bytes());
+    let message = FIXTURES.messages("compressed-write").remove(0);
+    assert!(message.len() < page.len() / 2);
+    let write = large_write::decode(&message.into()).unwrap().unwrap();
+    assert_eq!(
+        write.version.content.value().unwrap().json(),
+        format!("\"{page}\"")
+    );
 }

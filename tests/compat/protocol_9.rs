@@ -29,6 +29,11 @@ const PREVIOUS: Fixtures = Fixtures { version: 8 };
 
 /// The variants that later protocols have appended.
 const APPENDED: &[&str] = &[
+    "CellName::String",
+    "CellName::Rewrite",
+    "CellName::FieldOf",
+    "CellName::InitialOf",
+    "Change::Save",
     "ForwardedOperation::Examine",
     "ForwardResponse::Examined",
     "ForwardedOperation::ShrinkCache",

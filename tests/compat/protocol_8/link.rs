@@ -91,7 +91,8 @@ fn the_progress_in_a_heartbeat_frame_keeps_its_bytes() {
         ..link::heartbeat(ServingStatus::Serving)
     };
     let mut heartbeats = link::heartbeats();
-    heartbeats
-        .extend(every_variant_before([Level::Plain, Level::Mergeable], &["Lives"]).map(at_level));
+    heartbeats.extend(
+        every_variant_before([Level::Plain, Level::Mergeable], &["Lives", "Strings"]).map(at_level),
+    );
     FIXTURES.assert_progress(&heartbeats);
 }

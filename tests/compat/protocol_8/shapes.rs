@@ -22,6 +22,12 @@ use crate::shape::Shape;
 
 /// The variants that later protocols add.
 const APPENDED: &[&str] = &[
+    "CellName::String",
+    "CellName::Rewrite",
+    "CellName::FieldOf",
+    "CellName::InitialOf",
+    "Change::Save",
+    "Level::Strings",
     "CellName::Lease",
     "CellContent::Lease",
     "ChangeShape::SetTagged",

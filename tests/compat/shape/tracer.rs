@@ -125,7 +125,8 @@ impl<'de> Deserializer<'de> for &mut Tracer<'de> {
         deserialize_i128: "i128" => visit_i128,
         deserialize_str: "text" => visit_borrowed_str,
         deserialize_string: "text" => visit_borrowed_str,
-        deserialize_bytes: "bytes" => visit_borrowed_bytes,
+        // A value is read as borrowed bytes, but is text in all protocols that have a shape.
+        deserialize_bytes: "text" => visit_borrowed_bytes,
         deserialize_byte_buf: "bytes" => visit_borrowed_bytes,
     }
 
