@@ -122,6 +122,22 @@ fn the_oracle_excuses_the_end_of_a_life_that_was_collected_without_a_forgotten_n
     unexcused.fails_with("string lost");
 }
 
+#[test]
+fn the_last_save_wins_at_a_node_that_is_cut_off_as_the_level_rises() {
+    let save = |number| set(number, LASTING_TTL_MS);
+    let mut script = Script::new(3)
+        .send_string(0, LOGIN, save(1))
+        .send_string(0, LOGIN, save(2))
+        .wait(2_000)
+        .inject([Fault::CutOff(vec![2]), Fault::RaiseLevel(0)])
+        .wait(500)
+        .send_string(0, LOGIN, save(3))
+        .wait(3_000)
+        .send_string(2, LOGIN, save(4));
+    script.plan.cluster.is_new = false;
+    script.passes_with("saves over a version");
+}
+
 mod long {
     use super::*;
 

@@ -68,6 +68,8 @@ impl Story {
         for node in &mut self.nodes {
             node.allow_level(Level::HIGHEST);
             node.at(self.now).raise_level(level).unwrap();
+            // The harness has no fragments, which the repairs of later protocols may ask for.
+            node.allow_level(Level::Lives);
         }
     }
 

@@ -20,8 +20,7 @@ use causet::messages::write_tap::{TapEvent, WriteTap};
 use tokio::time::Instant;
 
 use super::clock::elapsed_ms;
-use super::patches::is_patch_key;
-use super::strings::is_string_key;
+use super::plan::{PATCH_PREFIX, STRING_PREFIX};
 
 /// Bounds on the bytes that a patch takes in a store beyond its weight in a message: for its key,
 /// and for each cell.
@@ -115,7 +114,11 @@ impl RecordedWrite {
     pub(super) fn is_delete(&self) -> bool {
         match &self.patch {
             Some(patch) => patch.parts().any(|(_, it)| it == CellContent::Removed),
-            None => self.version.content.only_removes(),
+            None => {
+                self.value.is_none()
+                    && self.leases.is_empty()
+                    && self.version.content.only_removes()
+            }
         }
     }
 
@@ -211,7 +214,9 @@ impl Ledger {
 
 /// True for the keys that an oracle judges. The history checker takes all others.
 pub(super) fn may_have_cells(key: &Key) -> bool {
-    is_patch_key(key) || is_string_key(key)
+    [PATCH_PREFIX, STRING_PREFIX]
+        .iter()
+        .any(|it| key.as_str().starts_with(it))
 }
 
 /// Replaces the padding of a value by its length, which keeps the history small and readable.
