@@ -611,9 +611,16 @@ impl Replica {
             self.digests.discard_own_digest();
             return None;
         }
+        // A wrong clock that has dated writes ahead may have removed their values after their TTL.
+        let written = self
+            .slots
+            .assigned()
+            .iter()
+            .map(|it| it.coverage.clock.highest().ms());
+        let latest_ms = written.fold(wall_ms, u64::max);
         let scope = self
             .digests
-            .due(self.slots.hash_of_clocks(), now, wall_ms)?;
+            .due(self.slots.hash_of_clocks(), now, latest_ms)?;
         Some((scope, self.slots.assigned().slots()))
     }
 

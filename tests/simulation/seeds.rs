@@ -90,6 +90,17 @@ fn a_merge_with_many_distant_owners_settles_in_time_and_holds_up_no_reshard() {
 }
 
 #[test]
+fn digests_agree_after_a_lone_node_with_a_fast_clock_has_removed_values_that_it_dated_ahead() {
+    let batch = run_all(10_001_017..10_001_018, |seed| {
+        let plan = Plan::with_lifecycle_faults(seed)
+            .with_accidents()
+            .with_available_clients();
+        plan.with_watchers().with_tiny_budgets()
+    });
+    assert_occur(&batch, &["merges"]);
+}
+
+#[test]
 fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
     let plan = |seed| Plan::from_seed(seed).with_accidents();
     let mut batch = run_all(11_000_055..11_000_056, plan);
