@@ -346,8 +346,8 @@ impl<S: ClientStream> Connection<'_, S> {
         self.confirm().await
     }
 
-    /// Completes an EXEC, even if its replies cannot be sent. It never waits for the client, because
-    /// it holds the turn of its keys.
+    /// Completes an EXEC, even if its replies cannot be sent. It never waits for the client,
+    /// because it holds the turn of its keys.
     async fn execute(&mut self, mut execution: Execution<'_>) -> io::Result<()> {
         let mut send_at = None;
         let executor = self.session.executor;

@@ -80,8 +80,8 @@ impl SharedClient {
         }
     }
 
-    /// Counts the writes that were refused after a pause of their owner's process. They are retried,
-    /// so a caller whose own client has given up meanwhile must drop its request.
+    /// Counts the writes that were refused after a pause of their owner's process. They are
+    /// retried, so a caller whose own client has given up meanwhile must drop its request.
     pub(crate) fn pause_refusals(&self) -> u64 {
         self.pause_refusals.get()
     }

@@ -154,7 +154,8 @@ impl RepairRequests {
     }
 
     /// Takes the slots for the next request to `source`. Returns `None` if the requests in flight
-    /// must end first. A new round with a distant peer begins with several requests if it `is_wide`.
+    /// must end first. A new round with a distant peer begins with several requests if it
+    /// `is_wide`.
     pub(super) fn claim(
         &mut self,
         source: &Source,

@@ -8,9 +8,9 @@
 //!   as it changes. A key that has only been touched has no parts, and its value is never parsed.
 //! - The dependencies of all its patches and touches.
 //!
-//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set` and `Strings`. The first
-//! three see the parts through `LiveParts`, and know nothing of deadlines. [`Planner`] checks a
-//! write, and [`KeyGarbage`] finds what can be collected.
+//! Each kind of value has a type with its rules: `Counter`, `Object`, `Set` and `Strings`. The
+//! first three see the parts through `LiveParts`, and know nothing of deadlines. [`Planner`] checks
+//! a write, and [`KeyGarbage`] finds what can be collected.
 //!
 //! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
 //! followed by [`Parts::follow`] or [`Parts::recount`].
@@ -263,7 +263,8 @@ impl KeyCells {
         }
     }
 
-    /// Returns the first deadline, and the [times](KeyGarbage::collection_times) of the collections.
+    /// Returns the first deadline, and the [times](KeyGarbage::collection_times) of the
+    /// collections.
     pub(super) fn cleanup_times(&self) -> ByCleanup<Timestamp> {
         let mut times = self.garbage().collection_times();
         times[Cleanup::Expire] = self.ends().min().unwrap_or(Timestamp::MAX);
@@ -332,7 +333,8 @@ impl KeyCells {
         let Some(parts) = &self.parts else {
             return 0;
         };
-        // No reader sees the parts that follow a string, and another replica may have collected them.
+        // No reader sees the parts that follow a string, and another replica may have collected
+        // them.
         let is_hidden =
             |it: &groups::Group| it.key.follows_version && self.lives.leader().is_some();
         let groups = parts.groups().iter().filter(|it| !is_hidden(it));

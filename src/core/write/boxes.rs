@@ -1,4 +1,5 @@
-//! The JSON forms of Redis strings (ADR 42). HTTP shows them at every level, and level 3 stores them.
+//! The JSON forms of Redis strings (ADR 42). HTTP shows them at every level, and level 3 stores
+//! them.
 //!
 //! | string | JSON |
 //! |---|---|
@@ -7,7 +8,8 @@
 //! | Any other | A *box*: `{"$74598299":"hi"}` or `{"$74598299":{"base64":"gGE="}}` |
 //!
 //! Only the first field of a box counts. Where an HTTP client has put other JSON in place of a
-//! string, its text is the string. Later releases must read these forms (`tests/fixtures/redis-1/`).
+//! string, its text is the string. Later releases must read these forms
+//! (`tests/fixtures/redis-1/`).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

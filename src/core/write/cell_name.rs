@@ -81,8 +81,8 @@ impl CellName {
         self.value_type() != ValueType::Other
     }
 
-    /// Returns the size of a cell with this name and without a value, in bytes. The life in a part's
-    /// name is left out, so that a key takes as many parts at every level.
+    /// Returns the size of a cell with this name and without a value, in bytes. The life in a
+    /// part's name is left out, so that a key takes as many parts at every level.
     pub fn bytes(&self) -> usize {
         FIXED_BYTES
             + match self {

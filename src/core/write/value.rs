@@ -1,7 +1,8 @@
 //! The bytes of a value, and the buffers that hold them.
 //!
-//! A value is JSON text, or from level 4 on a *raw string* of the Redis port. A raw string ends with
-//! a trailer, a byte with which no JSON text ends, so both kinds take the same place in every format.
+//! A value is JSON text, or from level 4 on a *raw string* of the Redis port. A raw string ends
+//! with a trailer, a byte with which no JSON text ends, so both kinds take the same place in every
+//! format.
 //!
 //! A value is copied into an allocation of its own, which a later value of the same key may reuse.
 //! A large value stays in the buffer of the message that brought it.

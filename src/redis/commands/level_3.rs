@@ -38,7 +38,8 @@ impl Assignment<'_> {
         self.must_exist.is_some() || self.replies_with_old || self.lifetime.is_none()
     }
 
-    /// True if an existing key may stay. In a cache, the latest SET must win, so it is always a PUT.
+    /// True if an existing key may stay. In a cache, the latest SET must win, so it is always a
+    /// PUT.
     fn keeps_key(self, lifetime: Lifetime, port: &Port) -> bool {
         matches!(lifetime, Lifetime::Millis(_)) && !port.evictable.contains(self.key)
     }

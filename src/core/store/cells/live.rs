@@ -1,4 +1,5 @@
-//! The parts of a key as a request at one time finds them. Counters, objects and sets build on this.
+//! The parts of a key as a request at one time finds them. Counters, objects and sets build on
+//! this.
 
 use super::groups::Group;
 use super::lives::Lives;

@@ -1,8 +1,8 @@
 //! The strings of one key: one cell for each life (protocol §22, ADR 46).
 //!
 //! Sites that create a key concurrently each begin a life, and neither erases the other's. The life
-//! with the latest save or touch *leads*: it gives the key's value, even once it has expired, or the
-//! others would return. An expired string stays whole, because a touch carries no value.
+//! with the latest save or touch *leads*: it gives the key's value, even once it has expired, or
+//! the others would return. An expired string stays whole, because a touch carries no value.
 //!
 //! Invariant: [`Strings::elect`] has run since the last change of a string or a lease.
 
