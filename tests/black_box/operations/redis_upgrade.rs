@@ -23,6 +23,8 @@ struct Site {
     endpoints: Vec<Endpoint>,
     node: usize,
     client: Option<Client>,
+    /// True if that node runs 0.4.0, which refuses commands while it stops.
+    is_at_0_4: bool,
     /// The causal metadata, which makes the next node wait for this site's writes.
     token: String,
     /// Each session so far, by its number. `None` follows a logout.
@@ -38,6 +40,7 @@ impl Site {
             endpoints: cluster.iter().map(redis::endpoint).collect(),
             node: name,
             client: None,
+            is_at_0_4: false,
             token: Client::of(&cluster[name]).call("CAUSET.TOKEN").to_string(),
             sessions: Vec::new(),
             active: Vec::new(),
@@ -46,7 +49,7 @@ impl Site {
         site
     }
 
-    /// Runs a command on a session. Only a lost connection is retried, at the next node.
+    /// Runs a command on a session. Only the stop of its node makes it go to the next node.
     fn call(&mut self, command: &str, session: usize, rest: &[&[u8]]) -> Reply {
         let key = format!("session:{}:{session}", self.name);
         let pipeline = [
@@ -61,6 +64,10 @@ impl Site {
                 .map_or_else(|| self.connect_to_next(), Ok)?;
             client.send(pipeline.concat())?;
             let replies = [client.receive()?, client.receive()?, client.receive()?];
+            let is_stop = |it: &Reply| it.to_string() == "-TRYAGAIN the node is shutting down";
+            if self.is_at_0_4 && replies.iter().any(is_stop) {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
             self.client = Some(client);
             io::Result::Ok(replies)
         });
@@ -75,7 +82,10 @@ impl Site {
 
     fn connect_to_next(&mut self) -> io::Result<Client> {
         self.node = (self.node + 1) % NODES;
-        Client::open(&self.endpoints[self.node], TIMEOUT)
+        let mut client = Client::open(&self.endpoints[self.node], TIMEOUT)?;
+        let info = client.try_call(&["INFO", "server"])?.to_string();
+        self.is_at_0_4 = info.contains("causet_version:0.4.");
+        Ok(client)
     }
 
     fn log_in(&mut self, view: usize) -> usize {
