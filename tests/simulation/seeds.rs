@@ -101,6 +101,18 @@ fn digests_agree_after_a_lone_node_with_a_fast_clock_has_removed_values_that_it_
 }
 
 #[test]
+fn a_touch_counts_from_the_corrected_time_if_the_clock_goes_back_during_its_check() {
+    let batch = run_all(10_004_041..10_004_042, |seed| {
+        let plan = Plan::with_reshards_and_lifecycle_faults(seed)
+            .with_accidents()
+            .at_distance()
+            .with_available_clients();
+        plan.with_watchers().with_tiny_budgets().with_strings()
+    });
+    assert_occur(&batch, &["other writes of strings"]);
+}
+
+#[test]
 fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
     let plan = |seed| Plan::from_seed(seed).with_accidents();
     let mut batch = run_all(11_000_055..11_000_056, plan);

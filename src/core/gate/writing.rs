@@ -139,6 +139,7 @@ impl<C: ReplyChannel> Writing<C> {
                 next
             }
             (Ok(_), None) if is_outdated => Some(pending),
+            (Ok(_), None) if has_clock_gone_back(&pending, context) => Some(pending),
             (Ok(plan), None) => self.commit_with_followers(pending, plan, check.followers, context),
         };
         self.check_next(next, context);
@@ -331,6 +332,13 @@ impl<C: ReplyChannel> Writing<C> {
         self.room.reserve(reserved_bytes);
         context.request_checkpoint();
     }
+}
+
+/// True if the node's clock was corrected after the check of `pending`. The plan would otherwise
+/// count its deadline from a time that is later than the write.
+fn has_clock_gone_back<C>(pending: &PendingWrite<C>, context: &WriteContext<'_, '_, C>) -> bool {
+    let replica = &*context.node.replica;
+    replica.time_for(&pending.metadata, context.wall) < pending.reply.admitted.now
 }
 
 /// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
