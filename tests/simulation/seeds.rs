@@ -97,7 +97,7 @@ fn digests_agree_after_a_lone_node_with_a_fast_clock_has_removed_values_that_it_
             .with_available_clients();
         plan.with_watchers().with_tiny_budgets()
     });
-    assert_occur(&batch, &["merges"]);
+    assert_occur(&batch, &["backdated writes"]);
 }
 
 #[test]
