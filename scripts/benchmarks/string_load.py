@@ -55,8 +55,16 @@ def await_replicas(servers: Servers) -> None:
     """Returns once both replicas have all writes. WAIT needs a write on its own connection."""
     with connect(servers.addresses[0]) as connection, connection.makefile("rb") as replies:
         connection.sendall(b"INCR barrier\r\nWAIT 2 50000\r\n")
-        if (lines := [replies.readline(), replies.readline()])[1] != b":2\r\n":
-            raise Violation(f"the replicas of {servers.addresses[0]} have not caught up: {lines}")
+        response = [replies.readline(), replies.readline()][1]
+    expected = b":2\r\n"
+    # causet 0.4.0 has no WAIT, but its HTTP writes can wait for replicas.
+    if response.startswith(b"-UNSUPPORTED"):
+        put = request(servers.addresses[1], "PUT", "/kvs/barrier", {"value": 1})
+        with connect(servers.addresses[1]) as connection:
+            response, _ = exchange(connection, put.replace(b"\r\n", b"\r\nPrefer: replicas=3, wait=30\r\n", 1))
+        expected = b'"replicas":3'
+    if expected not in response:
+        raise Violation(f"the replicas of {servers.addresses[0]} have not caught up: {response!r}")
 
 
 def store(servers: Servers, shape: Shape, numbers: range, revision: int = 0) -> None:
