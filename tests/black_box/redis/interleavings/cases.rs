@@ -95,7 +95,7 @@ const FAMILIES: [Family; 7] = [
     },
 ];
 
-/// What a client can see of a key.
+/// The state of a key, as Redis commands report it to a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct KeyState {
     /// The type and the sorted contents, or `None` if the key is absent.
