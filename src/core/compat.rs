@@ -21,6 +21,7 @@ use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, ListPage, ListRequest, OwnerError, Part,
     PartKind,
 };
+use crate::core::wire::link::Frame;
 use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL, STRINGS_VERSION};
 use crate::core::write::Dependencies;
 
@@ -39,6 +40,14 @@ pub fn all_shrink_caches(topology: &Topology) -> bool {
 /// True if a link in this protocol version carries forwarded requests.
 pub fn has_forward_frames(version: u8) -> bool {
     version >= PATCH_VERSION
+}
+
+/// Returns a push in the shortest shape that this protocol version has.
+pub fn push_in(version: u8, frame: Frame) -> Frame {
+    match frame {
+        Frame::Push(batch) if version >= STRINGS_VERSION => Frame::CompactPush(batch),
+        other => other,
+    }
 }
 
 /// True if the link to `owner` has a version that lacks the operation.

@@ -253,7 +253,7 @@ impl Fixture {
     fn take_pushes(&mut self) -> Vec<Vec<u64>> {
         let frames = self.remote().take_frames().into_iter();
         let times = |frame| match frame {
-            Frame::Push(batch) => Some(times_of(&batch.writes)),
+            Frame::Push(batch) | Frame::CompactPush(batch) => Some(times_of(&batch.writes)),
             _ => None,
         };
         frames.filter_map(times).collect()

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::core::compat;
 use crate::core::id::Zone;
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::link::Link;
@@ -199,7 +200,7 @@ impl LinkSession {
         while !self.is_congested()
             && let Some(frame) = self.outbox.next_frame()
         {
-            self.send(&frame);
+            self.send(&compat::push_in(self.version, frame));
         }
     }
 
@@ -303,7 +304,9 @@ impl LinkSession {
                 self.peer_zone.clone_from(&report.zone);
                 self.effects.push_back(LinkEffect::Liveness(report));
             }
-            Frame::Push(batch) => self.receive_push(batch, reception.refusal)?,
+            Frame::Push(batch) | Frame::CompactPush(batch) => {
+                self.receive_push(batch, reception.refusal)?
+            }
             Frame::DetachedPush(batch) => self.receive_push(batch.attach()?, reception.refusal)?,
             Frame::Reads(hashes) if hashes.len() > SHARED_READS_MAX => {
                 return Err(WireError::Inconsistent("too many reads"));

@@ -7,6 +7,7 @@
 //! A frame is at most [`FRAME_MAX_BYTES`] long. After any error the receiver must close the
 //! connection, because it can no longer find the start of the next frame.
 
+mod compact;
 mod forwarding;
 mod heartbeat;
 mod hello;
@@ -75,6 +76,8 @@ pub enum Frame {
     DetachedPush(DetachedBatch),
     /// The lowest 32 bits of the hashes of evictable keys that clients have just read.
     Reads(Arc<[u32]>),
+    /// Replaces [`Frame::Push`] from protocol 11 on.
+    CompactPush(#[serde(with = "compact")] WriteBatch),
 }
 
 /// The contents of a [`Frame::Heartbeat`].

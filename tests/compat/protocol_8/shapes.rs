@@ -44,6 +44,7 @@ const APPENDED: &[&str] = &[
     "FrozenReceipt::DeletedAbsent",
     "FrozenReceipt::PatchedExpiring",
     "Frame::DetachedPush",
+    "Frame::CompactPush",
     "Frame::Reads",
     "RepairQuery::PagedWrites",
     "RepairQuery::Fragment",

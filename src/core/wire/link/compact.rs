@@ -1,0 +1,154 @@
+//! The encoding of a push from protocol 11 on.
+//!
+//! All writes of a push have its writer, and all cells of a write have its ID. This shape repeats
+//! neither, because a write ID is longer than most members of a set.
+
+use std::sync::Arc;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::wire::WriteBatch;
+use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
+use crate::core::write::life::LifeTag;
+use crate::core::write::{Content, Dependencies, Version, Write};
+
+#[derive(Serialize, Deserialize)]
+struct WriteShape<K, D, C> {
+    key: K,
+    timestamp: Timestamp,
+    base: Timestamp,
+    /// The entries of the dependencies. `None` stands for the writer of the push.
+    entries: D,
+    content: C,
+}
+
+#[derive(Serialize, Deserialize)]
+enum ContentShape<W, C> {
+    Whole(W),
+    Cells(C),
+}
+
+#[derive(Serialize, Deserialize)]
+struct CellShape<N, C, T> {
+    is_continued: bool,
+    name: N,
+    deadline: Option<Timestamp>,
+    content: C,
+    tag: T,
+}
+
+type ReceivedCell = CellShape<CellName, CellContent, Option<LifeTag>>;
+type ReceivedWrite =
+    WriteShape<Key, Vec<(Option<Writer>, Timestamp)>, ContentShape<Content, Vec<ReceivedCell>>>;
+
+/// Encodes the items of a function's iterator without collecting them.
+struct Sequence<F>(F);
+
+impl<F: Fn() -> I, I: Iterator<Item: Serialize>> Serialize for Sequence<F> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0())
+    }
+}
+
+struct SentCell<'a>(&'a CellChange);
+
+impl Serialize for SentCell<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let cell = self.0.cell();
+        let cell = cell.ok_or_else(|| ser::Error::custom("only a repair lists cells"))?;
+        let shape = CellShape {
+            is_continued: matches!(self.0, CellChange::Continue(_)),
+            name: &cell.name,
+            deadline: cell.deadline,
+            content: &cell.content,
+            tag: &cell.tag,
+        };
+        shape.serialize(serializer)
+    }
+}
+
+/// The batch must be [valid](WriteBatch::validate).
+pub(super) fn serialize<S: Serializer>(
+    batch: &WriteBatch,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let writes = Sequence(|| batch.writes.iter().map(shape_of));
+    (batch.writer, batch.previous_timestamp, writes).serialize(serializer)
+}
+
+fn shape_of(write: &Write) -> impl Serialize {
+    let Version { id, deps, content } = &*write.version;
+    let entry = |(writer, timestamp)| ((writer != id.writer).then_some(writer), timestamp);
+    WriteShape {
+        key: &write.key,
+        timestamp: id.timestamp,
+        base: deps.base,
+        entries: Sequence(move || deps.clock.iter().map(entry)),
+        content: match content {
+            Content::Patch(changes) => {
+                ContentShape::Cells(Sequence(|| changes.iter().map(SentCell)))
+            }
+            whole => ContentShape::Whole(whole),
+        },
+    }
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<WriteBatch, D::Error> {
+    let (writer, previous_timestamp, shapes) =
+        <(Writer, Timestamp, Vec<ReceivedWrite>)>::deserialize(deserializer)?;
+    let mut writes = Vec::with_capacity(shapes.len());
+    for shape in shapes {
+        writes.push(write_of(shape, writer)?);
+    }
+    Ok(WriteBatch {
+        writer,
+        previous_timestamp,
+        writes,
+    })
+}
+
+fn write_of<E: Error>(shape: ReceivedWrite, writer: Writer) -> Result<Write, E> {
+    let id = WriteId {
+        timestamp: shape.timestamp,
+        writer,
+    };
+    let entries = shape.entries.into_iter();
+    let entries: Vec<_> = entries
+        .map(|(other, upto)| (other.unwrap_or(writer), upto))
+        .collect();
+    let deps = Arc::new(Dependencies {
+        base: shape.base,
+        clock: entries.try_into().map_err(E::custom)?,
+    });
+    let content = match shape.content {
+        ContentShape::Whole(content) => content,
+        ContentShape::Cells(cells) => {
+            Content::Patch(cells.into_iter().map(|it| change_of(it, id)).collect())
+        }
+    };
+    Ok(Write {
+        key: shape.key,
+        version: Arc::new(Version { id, deps, content }),
+    })
+}
+
+fn change_of(shape: ReceivedCell, id: WriteId) -> CellChange {
+    let cell = Arc::new(Cell {
+        name: shape.name,
+        id,
+        deadline: shape.deadline,
+        content: shape.content,
+        tag: shape.tag,
+    });
+    if shape.is_continued {
+        CellChange::Continue(cell)
+    } else {
+        CellChange::Set(cell)
+    }
+}
