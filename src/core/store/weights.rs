@@ -36,9 +36,9 @@ pub(super) const PACKED_CELL: usize = 14;
 /// The name of a packed total.
 pub(super) const PACKED_TOTAL: usize = 18;
 /// A key with only a string, and its entries in the slot and in the key index.
-pub(super) const LONE_STRING: usize = 160;
-/// The latest save and touch of such a key, once it has had a second write.
-pub(super) const LATER_WRITES: usize = 48;
+pub(super) const LONE_STRING: usize = 176;
+/// The lease of such a key, unless its latest save has written that.
+pub(super) const SEPARATE_TOUCH: usize = 32;
 /// The sums over the cells that expire together.
 pub(super) const GROUP: usize = 112;
 /// A cell's entry in its key.

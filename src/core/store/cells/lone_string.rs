@@ -34,22 +34,16 @@ impl SharedId {
     }
 }
 
-/// The writes after the one that began the life.
-#[derive(Debug, Clone)]
-struct LaterWrites {
-    save: SharedId,
-    /// The lease and its deadline.
-    touch: Option<(SharedId, Timestamp)>,
-}
-
 #[derive(Debug, Clone)]
 struct StringRecord {
     value: Value,
     origin: SharedId,
+    save: SharedId,
     /// The deadline of the cell itself.
     deadline: Timestamp,
     deps: Causes,
-    later: Option<Box<LaterWrites>>,
+    /// The lease and its deadline, unless the save has written it.
+    touch: Option<Box<(SharedId, Timestamp)>>,
 }
 
 /// The flags lie outside the allocation, which they would push into a larger size class.
@@ -58,14 +52,17 @@ pub(in crate::core::store) struct LoneString {
     record: Box<StringRecord>,
     is_rewrite: bool,
     is_removed: bool,
+    has_lease: bool,
 }
 
 fn contents(cells: &KeyCells) -> Option<(&Leader, Option<&Lease>)> {
     cells.lives.lone_string().filter(|_| cells.parts.is_none())
 }
 
-fn has_later_writes(leader: &Leader, lease: Option<&Lease>) -> bool {
-    lease.is_some() || leader.cell.name.string_origin() != Some(leader.cell.id)
+/// Returns the lease, unless it has the write ID and the deadline of the string.
+fn separate_touch<'a>(leader: &Leader, lease: Option<&'a Lease>) -> Option<&'a Lease> {
+    let cell = &leader.cell;
+    lease.filter(|it| it.id != cell.id || it.deadline != cell.deadline.unwrap_or(Timestamp::MAX))
 }
 
 /// Packing and changes.
@@ -86,17 +83,14 @@ impl LoneString {
             origin: shared(cell.name.string_origin()?),
             deadline: cell.deadline.unwrap_or(Timestamp::MAX),
             deps: cells.deps.clone(),
-            later: has_later_writes(leader, lease).then(|| {
-                Box::new(LaterWrites {
-                    save: shared(cell.id),
-                    touch: lease.map(|it| (shared(it.id), it.deadline)),
-                })
-            }),
+            save: shared(cell.id),
+            touch: separate_touch(leader, lease).map(|it| Box::new((shared(it.id), it.deadline))),
         };
         Some(Self {
             record: Box::new(record),
             is_rewrite: matches!(cell.name, CellName::Rewrite(_)),
             is_removed: leader.is_removed,
+            has_lease: lease.is_some(),
         })
     }
 
@@ -105,7 +99,7 @@ impl LoneString {
         let (leader, lease) = contents(cells)?;
         Some(
             weights::LONE_STRING
-                + usize::from(has_later_writes(leader, lease)) * weights::LATER_WRITES,
+                + separate_touch(leader, lease).map_or(0, |_| weights::SEPARATE_TOUCH),
         )
     }
 
@@ -117,7 +111,7 @@ impl LoneString {
             } else {
                 CellName::String(origin)
             },
-            id: self.save().get(),
+            id: self.record.save.get(),
             deadline: Some(self.record.deadline).filter(|it| *it < Timestamp::MAX),
             content: CellContent::Field(self.record.value.clone()),
             tag: None,
@@ -125,7 +119,7 @@ impl LoneString {
         let lease = self.touch().map(|(id, deadline)| Lease {
             life: Life::begun_by(origin),
             id: id.get(),
-            deadline: *deadline,
+            deadline,
             copy: ValueCopy::Missing,
         });
         let mut lives = Lives::of_lone_string(cell, lease);
@@ -162,7 +156,7 @@ impl LoneString {
         if self.is_rewrite || self.live_until() <= now {
             return None;
         }
-        let save = self.save().get();
+        let save = self.record.save.get();
         let touch = self.touch().map_or(save, |(id, _)| id.get());
         let mut writes = Dependencies::default();
         writes.clock.raise(save.writer, save.timestamp);
@@ -190,7 +184,10 @@ impl LoneString {
 
     pub(in crate::core::store) fn newest(&self) -> Timestamp {
         let touched_at = self.touch().map(|(id, _)| id.timestamp);
-        self.save().timestamp.max(touched_at.unwrap_or_default())
+        self.record
+            .save
+            .timestamp
+            .max(touched_at.unwrap_or_default())
     }
 
     pub(in crate::core::store) fn live_until(&self) -> Timestamp {
@@ -210,18 +207,16 @@ impl LoneString {
             .then(|| Content::Expired(self.record.origin.timestamp))
     }
 
-    fn save(&self) -> &SharedId {
-        self.record
-            .later
-            .as_ref()
-            .map_or(&self.record.origin, |it| &it.save)
-    }
-
-    fn touch(&self) -> Option<&(SharedId, Timestamp)> {
-        self.record.later.as_ref()?.touch.as_ref()
+    fn touch(&self) -> Option<(&SharedId, Timestamp)> {
+        match self.record.touch.as_deref() {
+            Some((id, deadline)) => Some((id, *deadline)),
+            None => self
+                .has_lease
+                .then_some((&self.record.save, self.record.deadline)),
+        }
     }
 
     fn deadline(&self) -> Timestamp {
-        self.touch().map_or(self.record.deadline, |(_, it)| *it)
+        self.touch().map_or(self.record.deadline, |(_, it)| it)
     }
 }

@@ -137,7 +137,7 @@ impl<'a> Planner<'a> {
 
     /// True if the write of `plan` only replaces cells, each with one that is no larger.
     pub(in crate::core::store) fn fits_in_place(&self, plan: &PatchPlan) -> bool {
-        // A full store must log no active user out. A string grows only once, by its first lease.
+        // A full store must log no active user out. A string grows at most by one lease.
         if self
             .lives
             .leader()

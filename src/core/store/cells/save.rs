@@ -92,7 +92,7 @@ impl<'a> Save<'a> {
             *copy = None;
         }
         let structure = match self.old_value().and(lives.leader()) {
-            Some(_) => weights::LATER_WRITES,
+            Some(_) => weights::SEPARATE_TOUCH,
             None => weights::KEY_CELLS + 2 * weights::CELL,
         };
         let room = structure + self.growth(&value);
