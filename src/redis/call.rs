@@ -164,10 +164,11 @@ impl Context<'_> {
     async fn expand_into_reply(&mut self, mut value: Value) -> CommandResult {
         let length = value.expanded_size();
         self.out.reserve(length)?;
-        if length > conversion::INLINE_BYTES_MAX {
-            conversion::convert(vec![&mut value], Value::expanded).await;
-        }
         self.pace.spend(length).await;
+        if length <= conversion::INLINE_BYTES_MAX {
+            return self.out.expanded(&value);
+        }
+        conversion::convert(vec![&mut value], Value::expanded).await;
         self.out.bulk(stored::string(&value)?)
     }
 

@@ -67,6 +67,8 @@ pub(super) const NOT_AN_INTEGER: CommandError =
 pub(super) const OVERFLOW: CommandError = CommandError::Unsupported(Cow::Borrowed(
     "not executed, because the pipeline's unread replies fill --bodies-max-bytes; send fewer commands at a time",
 ));
+pub(super) const DAMAGED: CommandError =
+    CommandError::Invalid(Cow::Borrowed("the stored value is damaged"));
 pub(super) const INVALID_CURSOR: CommandError =
     CommandError::Invalid(Cow::Borrowed("invalid cursor"));
 

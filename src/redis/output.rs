@@ -4,8 +4,9 @@
 //! data can be refused for lack of room. A command therefore writes such a reply before it changes
 //! anything, and the reply is taken back if the command fails.
 
-use super::error::{CommandError, CommandResult, OVERFLOW};
+use super::error::{CommandError, CommandResult, DAMAGED, OVERFLOW};
 use crate::budget::{Charge, ResponseBudget};
+use crate::core::write::Value;
 
 /// The unit in which the buffer is charged. A smaller buffer is free, so small replies work while
 /// the budget is used up.
@@ -198,6 +199,17 @@ impl Output {
         self.reserve(bytes.as_ref().len())?;
         self.string(b'$', bytes.as_ref());
         Ok(())
+    }
+
+    /// Writes a compressed string, without a copy of its expanded bytes.
+    pub(super) fn expanded(&mut self, string: &Value) -> CommandResult {
+        let length = string.expanded_size();
+        self.reserve(length)?;
+        self.number(b'$', length);
+        self.bytes.reserve(length + 2);
+        let is_whole = string.expand_onto(&mut self.bytes);
+        self.bytes.extend_from_slice(b"\r\n");
+        is_whole.then_some(()).ok_or(DAMAGED)
     }
 
     pub(super) fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) -> CommandResult {

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use super::error::{CommandError, CommandResult};
+use super::error::{CommandError, CommandResult, DAMAGED};
 use super::names::unescape;
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
@@ -47,7 +47,7 @@ pub(super) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
     value
         .string_bytes()
         .ok_or_else(|| match RedisType::of(value) {
-            RedisType::String => CommandError::invalid("the stored string is damaged"),
+            RedisType::String => DAMAGED,
             _ => CommandError::WrongType,
         })
 }

@@ -4,6 +4,7 @@
 //! are only scratch memory: no result depends on an earlier call.
 
 use std::cell::RefCell;
+use std::io::Cursor;
 
 use zstd_safe::{CCtx, DCtx};
 
@@ -38,8 +39,15 @@ pub(crate) fn expand(bytes: &[u8]) -> Option<Vec<u8>> {
     let frame = bytes.get(..zstd_safe::find_frame_compressed_size(bytes).ok()?)?;
     // The spare byte is for the trailer of a value.
     let mut content = Vec::with_capacity(length_of(frame)? + 1);
+    expand_onto(frame, &mut content).then_some(content)
+}
+
+/// Appends the content of `frame` within the capacity of `output`. Returns false if it is damaged.
+pub(crate) fn expand_onto(frame: &[u8], output: &mut Vec<u8>) -> bool {
+    let end = output.len() as u64;
+    let mut rest = Cursor::new(output);
+    rest.set_position(end);
     EXPANDER
-        .with_borrow_mut(|it| it.decompress(&mut content, frame))
-        .ok()?;
-    Some(content)
+        .with_borrow_mut(|it| it.decompress(&mut rest, frame))
+        .is_ok()
 }

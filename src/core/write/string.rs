@@ -63,6 +63,13 @@ impl Value {
         self.clone()
     }
 
+    /// Appends the bytes of a compressed string, for which `output` must have the capacity. Returns
+    /// false if they are damaged.
+    pub(crate) fn expand_onto(&self, output: &mut Vec<u8>) -> bool {
+        self.payload()
+            .is_some_and(|(frame, _)| compression::expand_onto(frame, output))
+    }
+
     /// Returns the value as HTTP clients and exports see it. A damaged string becomes `null`.
     #[must_use]
     pub fn to_json(&self) -> Self {
