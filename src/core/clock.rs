@@ -81,6 +81,8 @@ impl<K: Copy + Ord> TimestampMap<K> {
             for (ours, theirs) in self.0.iter_mut().zip(&other.0) {
                 ours.1 = ours.1.max(theirs.1);
             }
+        } else if self.is_empty() {
+            self.0.clone_from(&other.0);
         } else if !self.dominates(other) {
             *self = self.combine(other, Timestamp::max);
         }

@@ -57,6 +57,8 @@ pub(super) struct Input<'a> {
     overdraft_turn: Option<MutexGuard<'a, ()>>,
     /// True if the parsed requests must [wait for room](Self::await_room).
     lacks_room: bool,
+    /// True if the latest [fill](Self::fill) found nothing, and no byte has arrived since.
+    is_idle: bool,
 }
 
 impl<'a> Input<'a> {
@@ -71,11 +73,13 @@ impl<'a> Input<'a> {
             overdraft,
             overdraft_turn: None,
             lacks_room: false,
+            is_idle: true,
         }
     }
 
     pub(super) fn receive(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
+        self.is_idle = false;
     }
 
     /// Reserves one more read, although earlier requests wait. Returns false beyond `limit` bytes.
@@ -108,11 +112,12 @@ impl<'a> Input<'a> {
     /// Returns false if no complete request is left. Otherwise up to `count` are ready. Call it only
     /// between commands, because it frees the memory of the earlier ones.
     pub(super) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
-        if self.ready.is_empty() && !self.lacks_room {
+        if self.ready.is_empty() && !self.lacks_room && !self.is_idle {
             let weight = self.parse(limits, count);
             self.ready.reverse();
             self.reserve_parsed(weight);
             self.drop_consumed();
+            self.is_idle = self.is_drained();
         }
         !self.ready.is_empty() && !self.lacks_room
     }

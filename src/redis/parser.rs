@@ -80,6 +80,10 @@ impl Parser {
                     self.read_content(input, left);
                     continue;
                 }
+                Expected::End if self.line.is_empty() && input.starts_with(b"\r\n") => {
+                    *input = &input[2..];
+                    Ok(self.end_argument())
+                }
                 _ => self.read_line(input, limits),
             };
             if let Err(ParseError::Malformed(_) | ParseError::Http) = step {

@@ -160,7 +160,9 @@ impl LoneString {
         let touch = self.touch().map_or(save, |(id, _)| id.get());
         let mut writes = Dependencies::default();
         writes.clock.raise(save.writer, save.timestamp);
-        writes.clock.raise(touch.writer, touch.timestamp);
+        if self.record.touch.is_some() {
+            writes.clock.raise(touch.writer, touch.timestamp);
+        }
         let mut deps = self.record.deps.to_dependencies();
         deps.merge(&writes);
         let merged = Merged {
