@@ -42,6 +42,14 @@ pub fn has_forward_frames(version: u8) -> bool {
     version >= PATCH_VERSION
 }
 
+/// True if a link in this protocol version has a frame for the operation.
+pub fn has_frame_for(version: u8, operation: &ForwardedOperation) -> bool {
+    match operation {
+        ForwardedOperation::Kvs(_) => has_forward_frames(version),
+        _ => version >= STRINGS_VERSION,
+    }
+}
+
 /// Returns a push in the shortest shape that this protocol version has.
 pub fn push_in(version: u8, frame: Frame) -> Frame {
     match frame {
@@ -64,7 +72,7 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         }
     } else if matches!(operation, ForwardedOperation::ShrinkCache(..)) {
         CACHE_VERSION
-    } else if writes().any(ClientWrite::needs_strings) {
+    } else if has_query(operation) || writes().any(ClientWrite::needs_strings) {
         STRINGS_VERSION
     } else if writes().any(|write| write.options.needs_lives()) {
         LIVES_VERSION
@@ -74,6 +82,16 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         PROTOCOL
     };
     topology.version_for(owner).is_some_and(|it| it < needed)
+}
+
+fn has_query(operation: &ForwardedOperation) -> bool {
+    match operation {
+        ForwardedOperation::Kvs(request) => matches!(request.operation, KvsOperation::Query(..)),
+        ForwardedOperation::ReadPart(request) => {
+            matches!(request.query.selection, Selection::Queries(_))
+        }
+        _ => false,
+    }
 }
 
 /// Returns the operation for an owner that is not [outdated](is_outdated). Before protocol 9, a

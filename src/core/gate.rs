@@ -17,6 +17,7 @@
 
 mod checks;
 mod effect;
+mod key_map;
 mod node_state;
 pub mod parking;
 mod pauses;
@@ -312,6 +313,7 @@ impl<C: ReplyChannel> Gate<C> {
                 GateEffect::Respond(reply, ClientOutcome::Refused(refusal))
             }
             Operation::Get { key } => GateEffect::ReadKey(key, reply),
+            Operation::Query(key, query) => GateEffect::QueryKey(key, query, reply),
             Operation::ReadPart(query) => read_part(*query, metadata, reply, node.replica),
             Operation::OpenFeed(start) => open_feed(start, reply, wall, node),
             Operation::CheckDependencies => {

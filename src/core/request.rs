@@ -1,13 +1,20 @@
-//! A client's write, the outcome of a request for one key, and the refusal of any request.
+//! A client's write or query, the outcome of a request for one key, and the refusal of any request.
 //!
 //! Every layer from the HTTP handler to the store uses these types, for single requests and for
 //! batches. They have no encoding of their own: `wire` converts them to the shapes that released
 //! versions of the peer protocol have frozen.
 
+mod answer;
+mod edit;
 mod outcome;
+mod query;
 mod refusal;
 mod write;
 
+pub(crate) use self::answer::AnswerWriter;
+pub use self::answer::{Answer, AnswerHead, AnswerPart, Extent};
+pub use self::edit::{Edit, PARTS_PER_STEP, ScoreOptions};
 pub use self::outcome::{KeyOutcome, KeyResult};
+pub use self::query::{Edge, KeyQuery, MemberRange, RedisType};
 pub use self::refusal::ClientRefusal;
 pub use self::write::{Change, ClientWrite, Expire, WriteOptions};

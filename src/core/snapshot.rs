@@ -13,6 +13,7 @@ mod owner;
 mod sources;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 pub use self::owner::{AdmittedQuery, PartContents};
 pub use self::sources::{PartSource, preferred_sources};
@@ -302,13 +303,20 @@ impl SnapshotRead {
 
 /// Returns the part of `selection` in `range`, or `None` if it has no key there.
 fn restricted(selection: &Selection, range: ShardRange) -> Option<Selection> {
-    let Selection::Keys { keys, bytes_max } = selection else {
-        return Some(selection.clone());
-    };
-    let own = keys.iter().filter(|key| range.contains(slot_of(key)));
-    let keys: std::sync::Arc<[Key]> = own.cloned().collect();
-    let bytes_max = *bytes_max;
-    (!keys.is_empty()).then_some(Selection::Keys { keys, bytes_max })
+    let is_own = |key: &Key| range.contains(slot_of(key));
+    match selection {
+        Selection::Page(..) => Some(selection.clone()),
+        Selection::Keys { keys, bytes_max } => {
+            let keys: Arc<[_]> = keys.iter().filter(|it| is_own(it)).cloned().collect();
+            let bytes_max = *bytes_max;
+            (!keys.is_empty()).then_some(Selection::Keys { keys, bytes_max })
+        }
+        Selection::Queries(all) if all.iter().all(|it| is_own(&it.0)) => Some(selection.clone()),
+        Selection::Queries(all) => {
+            let own: Arc<[_]> = all.iter().filter(|it| is_own(&it.0)).cloned().collect();
+            (!own.is_empty()).then_some(Selection::Queries(own))
+        }
+    }
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ mod digest;
 mod eviction;
 mod examination;
 mod expiry;
+mod export_lines;
 mod footprint;
 mod fragments;
 mod jobs;
@@ -54,6 +55,7 @@ mod patched_keys;
 mod prefixes;
 mod presumed_expiry;
 mod pruning;
+mod queries;
 mod recent_deletes;
 mod recent_use;
 mod replay;
@@ -71,7 +73,7 @@ mod weights;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::cells::{Detail, PatchContext, PatchQuery, PatchedForm};
+pub use self::cells::{Detail, KeyView, PatchContext, PatchQuery, PatchedForm, ResolvedEdit};
 pub use self::changed_keys::{ChangedKey, ChangedKeys};
 pub use self::changes::StoreChanges;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
@@ -100,10 +102,11 @@ pub use self::part::{MergedEntry, PartEntry, PartReader, ReadError, Selection, V
 pub use self::prefixes::KeyPrefixes;
 pub use self::presumed_expiry::PresumedExpiry;
 use self::pruning::PruningPass;
+pub use self::queries::LongQuery;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::recent_use::SHARED_READS_MAX;
 pub use self::replay::{MalformedChanges, StoreReplay};
-pub use self::slot::ReleasedSlots;
+pub use self::slot::{ErasedCells, ReleasedSlots};
 pub use self::snapshot::{SnapshotSurvey, StoreSnapshot};
 pub use self::sorted_keys::SortedKeys;
 pub use self::staging::{Fragment, StagedPage, StagingStep};
@@ -116,7 +119,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
-use crate::core::request::{ClientWrite, KeyOutcome, KeyResult};
+use crate::core::request::{ClientWrite, KeyOutcome, KeyQuery, KeyResult};
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::patch::PatchError;
@@ -155,6 +158,29 @@ impl Store {
     /// Answers a GET at the time `now`.
     pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
         clients::read_key(self.contents(), key, now)
+    }
+
+    /// True if `result`, which [`Store::read_key`] has just returned, has a summary in place of a
+    /// collection that is too large for a response.
+    pub fn is_summary(&self, key: &Key, result: &KeyResult, now: Timestamp) -> bool {
+        result
+            .state
+            .as_ref()
+            .is_some_and(|it| self.contents().is_summary(key, it, now))
+    }
+
+    /// Like [`Store::read_key`], with the [answer](crate::core::request::Answer) in place of the
+    /// value.
+    ///
+    /// # Errors
+    /// The rest of the work, if the answer exceeds a step.
+    pub fn query_key(
+        &self,
+        key: &Key,
+        query: Arc<KeyQuery>,
+        now: Timestamp,
+    ) -> Result<KeyResult, Box<LongQuery>> {
+        queries::query_key(self.contents(), key, query, now)
     }
 
     /// Unpacks the key of a patch once, for both its check and its write.
@@ -350,6 +376,12 @@ impl Store {
         self.keyspace.declare_evictable(evictable, limits.bytes);
         let mut cache = self.contents().merge_cache.borrow_mut();
         cache.fit_to(limits.bytes)
+    }
+
+    /// Returns the large keys that versions have erased since the last call. Until the first call,
+    /// the store frees them itself.
+    pub fn take_erased(&mut self) -> Option<ErasedCells> {
+        self.keyspace.take_erased()
     }
 
     /// Removes the values whose deadline is at most `upto`, as far as the step's budget allows.

@@ -14,6 +14,7 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::replica::buffer::BufferLimits;
 use crate::core::replica::{Clocks, Replica, ReplicaConfig, ReplicaEvent, Replies};
+use crate::core::request::Change;
 use crate::core::request::{ClientWrite, WriteOptions};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::{Detail, PatchContext, PatchQuery, Store};
@@ -275,19 +276,25 @@ fn write_in(
     now: Timestamp,
 ) -> Option<Write> {
     let plan = store.check_write(request, context, now).ok()?;
-    let causes = plan.patch.causes.iter().filter(|_| plan.put.is_some());
+    let causes = plan
+        .patch
+        .causes
+        .iter()
+        .filter(|_| matches!(plan.chosen, Some(Change::Put(_))));
     let deps = Dependencies {
         base: plan.patch.base,
         clock: causes.map(|it| (it.writer, it.timestamp)).collect(),
     };
-    let patch = request.change.as_patch().map(Arc::as_ref);
+    let change = plan.chosen.as_ref().unwrap_or(&request.change);
+    let patch = change.as_patch().map(Arc::as_ref);
     let version = Arc::new(Version {
         id,
         deps: Arc::new(deps),
-        content: match (plan.put, plan.patch.deadline) {
-            (Some(value), Some(deadline)) => Content::Expiring(value, deadline),
-            (Some(value), None) => Content::Value(value),
-            (None, _) => Content::Patch(plan.patch.changes(patch, id)),
+        content: match (plan.chosen.clone(), plan.patch.deadline) {
+            (Some(Change::Put(value)), Some(deadline)) => Content::Expiring(value, deadline),
+            (Some(Change::Put(value)), None) => Content::Value(value),
+            (Some(Change::Delete), _) => Content::Tombstone,
+            _ => Content::Patch(plan.patch.changes(patch, id)),
         },
     });
     let key = request.key.clone();

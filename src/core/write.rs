@@ -10,10 +10,12 @@ pub mod boxes;
 pub mod cell;
 mod cell_name;
 pub(crate) mod compression;
+pub(crate) mod label;
 pub mod life;
 mod nesting;
 pub mod patch;
 pub mod plan;
+pub mod score;
 mod string;
 pub mod value;
 
@@ -79,6 +81,15 @@ impl Content {
             Self::Value(value) | Self::Expiring(value, _) => Some(value),
             Self::Merged(merged) => merged.value.as_ref(),
             Self::Tombstone | Self::Expired(_) | Self::Patch(_) => None,
+        }
+    }
+
+    /// Replaces the value, if there is one.
+    pub(crate) fn replace_value(&mut self, new: Value) {
+        match self {
+            Self::Value(value) | Self::Expiring(value, _) => *value = new,
+            Self::Merged(merged) => Arc::make_mut(merged).value = Some(new),
+            Self::Tombstone | Self::Expired(_) | Self::Patch(_) => {}
         }
     }
 

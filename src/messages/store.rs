@@ -15,6 +15,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::replica::{DroppedTombstones, ReplicaCheckpoint};
 use crate::core::request::KeyOutcome;
+use crate::core::request::KeyQuery;
 use crate::core::request::KeyResult;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::snapshot::AdmittedQuery;
@@ -79,6 +80,8 @@ pub struct ApplyLocalWrite {
 pub struct ReadKey {
     /// The key to look up.
     pub key: Key,
+    /// The query whose answer replaces the value, if any.
+    pub query: Option<Arc<KeyQuery>>,
     /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
     /// Delivers the outcome to the client.

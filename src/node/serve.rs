@@ -27,7 +27,7 @@ use crate::core::memory::store_ceiling;
 use crate::core::store::PAGE_KEY_BYTES_MAX;
 use crate::core::wire::forward::PART_ENTRIES_MAX_BYTES;
 use crate::core::wire::link::VersionRange;
-use crate::core::write::patch::KEY_BYTES_MAX;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, SharedState};
 use crate::metrics::Metrics;
@@ -224,7 +224,7 @@ fn router_source(
 ) -> impl Fn() -> Option<Router> + Clone + Send + use<> {
     let entries_max = PAGE_KEY_BYTES_MAX + PART_ENTRIES_MAX_BYTES;
     // Replicas that fill a key concurrently can take it beyond its limit.
-    let response_max = peer_message_max(settings) + entries_max + 4 * KEY_BYTES_MAX;
+    let response_max = peer_message_max(settings) + entries_max + WHOLE_BYTES_MAX;
     let base_ms = connect_timeout_ms(&settings.replication);
     let slots = CallSlots::new(budget.forwards);
     move || {

@@ -6,7 +6,7 @@ use super::error::{CommandError, CommandResult, NOT_AN_INTEGER};
 use super::output::Output;
 use super::pace::Pace;
 use super::port::{ClientState, Port};
-use super::request::Request;
+use super::request::{Request, is_word};
 use super::signature::Signature;
 use super::stored;
 use crate::core::batch::BATCH_MAX;
@@ -38,6 +38,11 @@ impl<'a> Call<'a> {
 
     pub(super) fn argument(self, index: usize) -> &'a [u8] {
         self.request.argument(index)
+    }
+
+    /// True if the command may state a deadline in Unix milliseconds.
+    pub(super) fn has_exact_deadline(self) -> bool {
+        self.name == "PEXPIREAT" || self.request.arguments(2).any(|it| is_word(it, "PXAT"))
     }
 
     pub(super) fn integer(self, index: usize) -> CommandResult<i64> {
@@ -89,6 +94,17 @@ impl Context<'_> {
         Ok(())
     }
 
+    /// Pins the time if `call` has a deadline in Unix milliseconds, which is then stored exactly.
+    pub(super) async fn with_exact_time<'c>(&mut self, call: Call<'c>) -> CommandResult<Call<'c>> {
+        if call.has_exact_deadline() {
+            self.pin_time().await?;
+        }
+        Ok(Call {
+            as_of: self.caller.as_of(),
+            ..call
+        })
+    }
+
     fn count_lookup(&self, is_hit: bool) {
         match (self.is_lookup, is_hit) {
             (true, true) => self.port.statistics.hits.increment(),
@@ -101,7 +117,18 @@ impl Context<'_> {
     /// command would run again.
     pub(super) async fn read(&mut self, key: &Key) -> CommandResult<KeyState> {
         let operation = KvsOperation::Get { key: key.clone() };
-        let response = self.store.kvs(&operation, &mut self.caller).await?;
+        self.read_by(&operation).await
+    }
+
+    /// Like [`Context::read`], by a GET or a query.
+    pub(super) async fn read_by(&mut self, operation: &KvsOperation) -> CommandResult<KeyState> {
+        let response = match self.store.kvs(operation, &mut self.caller).await {
+            // Only a collection can be too large.
+            Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => {
+                return Err(CommandError::WrongType);
+            }
+            result => result?,
+        };
         self.hold(response.value.as_ref().map_or(0, |it| it.value.size()))
             .await?;
         self.count_lookup(response.value.is_some());
@@ -114,7 +141,17 @@ impl Context<'_> {
 
     /// Reads up to [`BATCH_MAX`] keys at once. Returns `None` if their values are too large for that.
     pub(super) async fn snapshot(&mut self, keys: &[Key]) -> CommandResult<Option<Snapshot>> {
-        let snapshot = match Box::pin(self.store.snapshot(keys, &self.caller)).await {
+        let result = Box::pin(self.store.snapshot(keys, &self.caller)).await;
+        self.take_snapshot(result, keys).await
+    }
+
+    /// Accounts for a snapshot of `keys`. Returns `None` if it was refused for its size.
+    pub(super) async fn take_snapshot(
+        &mut self,
+        result: Result<Snapshot, ServiceError>,
+        keys: &[Key],
+    ) -> CommandResult<Option<Snapshot>> {
+        let snapshot = match result {
             Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => return Ok(None),
             result => result?,
         };
@@ -126,7 +163,7 @@ impl Context<'_> {
         Ok(Some(snapshot))
     }
 
-    /// Passes the value of each key to `visit`, in order.
+    /// Passes the value of each key to `visit`, in order. A very large collection has none.
     pub(super) async fn read_each(
         &mut self,
         keys: &[Key],
@@ -141,7 +178,10 @@ impl Context<'_> {
             for key in keys {
                 let value = match &snapshot {
                     Some(snapshot) => snapshot.get(key).and_then(|it| it.value.clone()),
-                    None => self.read(key).await?.value,
+                    None => match self.read(key).await {
+                        Err(CommandError::WrongType) => None,
+                        state => state?.value,
+                    },
                 };
                 visit(self, value.as_ref()).await?;
             }
@@ -211,9 +251,9 @@ impl Context<'_> {
             let mut room = self.port.limits.body_max_bytes;
             let mut batch = Vec::new();
             while batch.len() < BATCH_MAX
-                && let Some(write) = writes.next_if(|it| batch.is_empty() || size(it) <= room)
+                && let Some(write) = writes.next_if(|it| batch.is_empty() || it.weight() <= room)
             {
-                room = room.saturating_sub(size(&write));
+                room = room.saturating_sub(write.weight());
                 batch.push(write);
             }
             let result = Box::pin(
@@ -227,22 +267,18 @@ impl Context<'_> {
     }
 }
 
-fn size(write: &ClientWrite) -> usize {
-    write.key.as_bytes().len() + write.added_bytes().unwrap_or(0)
-}
-
-/// The writes that a command for many keys has made.
+/// The writes that a command for many keys or parts has made.
 #[derive(Debug, Default)]
 pub(super) struct WriteProgress {
     written: usize,
-    /// The deleted keys that existed.
-    pub(super) deleted: usize,
+    /// The sum of their [counts](KeyOutcome::count).
+    pub(super) count: u64,
 }
 
 impl WriteProgress {
     pub(super) fn record(&mut self, outcome: KeyOutcome) {
-        self.written += 1;
-        self.deleted += usize::from(outcome == KeyOutcome::Deleted);
+        self.written += usize::from(outcome.is_write());
+        self.count += u64::from(outcome.count());
     }
 
     /// Returns the command's error, after one of its steps has failed with `error`.

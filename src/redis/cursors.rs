@@ -1,4 +1,4 @@
-//! Maps the numbers that SCAN hands out to the keys after which their scans go on.
+//! Maps the numbers that scans hand out to the keys or parts after which they go on.
 //!
 //! A cursor stays valid after its use, because a client may repeat a request. When the table is
 //! full, used cursors go first, so that one long scan does not end the others.
@@ -7,6 +7,7 @@
 //! count those restarts, because a scan that alternates between nodes would never end.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::core::id::Key;
 
@@ -32,10 +33,24 @@ pub(super) fn restarted(cursor: u64) -> Option<u64> {
     (restarts < RESTARTS_MAX).then_some(restarts + 1)
 }
 
+/// The place after which a scan goes on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) key: Key,
+    /// `None` in a scan of keys.
+    pub(super) label: Option<Arc<str>>,
+}
+
+impl From<Key> for Position {
+    fn from(key: Key) -> Self {
+        Self { key, label: None }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Cursors {
-    unused: BTreeMap<u64, Key>,
-    used: BTreeMap<u64, Key>,
+    unused: BTreeMap<u64, Position>,
+    used: BTreeMap<u64, Position>,
     latest: u64,
     bytes: usize,
 }
@@ -51,7 +66,7 @@ impl Cursors {
         }
     }
 
-    pub(super) fn position(&self, cursor: u64) -> Option<Key> {
+    pub(super) fn position(&self, cursor: u64) -> Option<Position> {
         self.unused
             .get(&cursor)
             .or_else(|| self.used.get(&cursor))
@@ -60,16 +75,16 @@ impl Cursors {
 
     /// Records that a scan has gone from `cursor` to `position`, and returns its next cursor. Both
     /// ends of a scan have the cursor 0.
-    pub(super) fn advance(&mut self, cursor: u64, position: Option<Key>) -> u64 {
+    pub(super) fn advance(&mut self, cursor: u64, position: Option<Position>) -> u64 {
         self.used.extend(self.unused.remove_entry(&cursor));
         let Some(position) = position else {
             return 0;
         };
         self.bytes += weight(&position);
         while self.bytes > BYTES_MAX
-            && let Some((_, key)) = self.used.pop_first().or_else(|| self.unused.pop_first())
+            && let Some((_, oldest)) = self.used.pop_first().or_else(|| self.unused.pop_first())
         {
-            self.bytes -= weight(&key);
+            self.bytes -= weight(&oldest);
         }
         self.latest = (self.latest | RESTARTS_MAX) + 1 + (cursor & RESTARTS_MAX);
         self.unused.insert(self.latest, position);
@@ -77,8 +92,8 @@ impl Cursors {
     }
 }
 
-fn weight(key: &Key) -> usize {
-    CURSOR_BYTES + key.as_bytes().len()
+fn weight(position: &Position) -> usize {
+    CURSOR_BYTES + position.key.as_bytes().len() + position.label.as_deref().map_or(0, str::len)
 }
 
 #[cfg(test)]
@@ -88,14 +103,22 @@ mod tests {
     #[test]
     fn a_long_scan_displaces_no_other_and_abandoned_cursors_are_bounded() {
         let mut cursors = Cursors::new(u64::MAX);
-        let paused = cursors.advance(0, Key::new("paused"));
-        let last = (0..50_000).fold(0, |cursor, _| cursors.advance(cursor, Key::new("k")));
+        let paused = cursors.advance(0, Key::new("paused").map(Position::from));
+        let last = (0..50_000).fold(0, |cursor, _| {
+            cursors.advance(cursor, Key::new("k").map(Position::from))
+        });
         assert!(last < 1 << 53);
-        assert_eq!(cursors.position(paused), Key::new("paused"));
-        assert_eq!(cursors.position(last - RESTARTS_MAX - 1), Key::new("k"));
+        assert_eq!(
+            cursors.position(paused),
+            Key::new("paused").map(Position::from)
+        );
+        assert_eq!(
+            cursors.position(last - RESTARTS_MAX - 1),
+            Key::new("k").map(Position::from)
+        );
 
         for _ in 0..50_000 {
-            cursors.advance(0, Key::new("k"));
+            cursors.advance(0, Key::new("k").map(Position::from));
         }
         assert_eq!(cursors.position(paused), None);
         assert!((cursors.used.len() + cursors.unused.len()) * CURSOR_BYTES <= BYTES_MAX);

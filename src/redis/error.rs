@@ -158,9 +158,9 @@ impl From<PatchError> for CommandError {
         match error {
             PatchError::WrongType => Self::WrongType,
             PatchError::Overflow => Self::invalid("increment or decrement would overflow"),
-            PatchError::KeyFull => {
-                Self::unsupported(format!("the key would exceed {KEY_BYTES_MAX} bytes"))
-            }
+            PatchError::KeyFull => Self::unsupported(format!(
+                "the key would exceed {KEY_BYTES_MAX} bytes; larger collections need level 4"
+            )),
         }
     }
 }

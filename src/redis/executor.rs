@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::call::{Call, Context};
 use super::error::{CommandError, CommandResult, shown};
-use super::names::Database;
+use super::input::FREE_WEIGHT;
+use super::names::{self, Database};
 use super::port::Port;
 use super::request::Request;
 use super::signature::{Signature, Usage};
@@ -60,8 +61,21 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    pub(super) fn is_exclusive(&self) -> bool {
-        self.usage.is_exclusive(self.keys.len())
+    pub(super) fn is_exclusive(&self, request: &Request, store: &SharedClient) -> bool {
+        // From level 4 on, the key's owner makes a small edit in one step.
+        let is_one_edit = matches!(self.handler(), Handler::Edit(_))
+            && store.is_known_to_have_strings()
+            && request.weight() <= FREE_WEIGHT;
+        !is_one_edit && self.usage.is_exclusive(self.keys.len())
+    }
+
+    pub(super) fn call<'a>(&'a self, request: &'a Request, context: &Context) -> Call<'a> {
+        Call {
+            name: COMMANDS[self.index].signature.name,
+            request,
+            keys: &self.keys,
+            as_of: context.caller.as_of(),
+        }
     }
 
     pub(super) fn handler(&self) -> Handler {
@@ -102,14 +116,11 @@ impl Executor {
         checked: &Checked,
     ) -> CommandResult {
         self.count(checked);
-        let call = Call {
-            name: COMMANDS[checked.index].signature.name,
-            request,
-            keys: &checked.keys,
-            as_of: context.caller.as_of(),
-        };
-        context.is_lookup =
-            matches!(checked.usage, Usage::Read | Usage::LocalUpdate) || call.name == "GETEX";
+        let call = checked.call(request, context);
+        context.is_lookup = matches!(
+            checked.usage,
+            Usage::Read | Usage::Combine | Usage::LocalUpdate
+        ) || call.name == "GETEX";
         let start = context.out.mark();
         let mut deadline = None;
         let mut pause = ROOM_PAUSE;
@@ -117,6 +128,11 @@ impl Executor {
             let result = match checked.handler() {
                 Handler::Awaited(function) => function(context, call).await,
                 Handler::Immediate(function) => function(context, call),
+                Handler::Query(parse) => match parse(call) {
+                    Ok(question) => Box::pin(question.ask(context, call.key())).await,
+                    Err(error) => Err(error),
+                },
+                Handler::Edit(command) => Box::pin(command.run(context, call)).await,
                 Handler::Reset => {
                     context.client.reset();
                     context.out.is_resp3 = false;
@@ -183,7 +199,10 @@ fn check_key(
 ) -> CommandResult<Key> {
     let limit = context.port.limits.key_max_chars;
     // No character has more than four bytes, so a name that is cut here is still too long.
-    let text = database.key_text(&name[..name.len().min(4 * limit)]);
+    let mut text = database.key_text(&name[..name.len().min(4 * limit)]);
+    if limit == Key::MAX_CHARS {
+        names::abbreviate(&mut text, name);
+    }
     context.client.check_grants(usage, &text)?;
     let key = Key::within(&text, limit).ok_or_else(|| {
         let prefix = database.prefix(b"");

@@ -10,20 +10,22 @@
 //! | module | job |
 //! |---|---|
 //! | `error`, `refusals` | error replies; the reasons for which commands are refused |
-//! | `request`, `inline`, `parser` | RESP requests, within bounds |
+//! | `request`, `inline`, `parser`, `doubles` | RESP requests, within bounds; the text of scores |
 //! | `input`, `output` | a connection's buffers, within the node's budgets |
 //! | `names`, `stored` | the stored format of keys and values |
 //! | `glob`, `cursors`, `turns`, `pace` | patterns; SCAN's positions; the order for each key; yielding |
 //! | `pipeline`, `shutdown`, `statistics` | a failed pipeline; a planned stop; INFO's counts |
 //! | `signature`, `port` | a command's keys and grants; the state of the node and of a connection |
 //! | `call`, `commands`, `table` | a running command; one function for each; their list |
-//! | `executor`, `transaction`, `session` | checks and retries; MULTI; the order of a pipeline |
+//! | `executor`, `transaction` | checks and retries; MULTI |
+//! | `runs`, `session` | the commands of a pipeline that travel together; the order of all |
 //! | `connection` | reading, writing and timeouts |
 
 mod call;
 mod commands;
 mod connection;
 mod cursors;
+mod doubles;
 mod error;
 mod executor;
 mod glob;
@@ -37,6 +39,7 @@ mod pipeline;
 mod port;
 mod refusals;
 mod request;
+mod runs;
 mod session;
 mod shutdown;
 mod signature;

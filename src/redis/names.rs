@@ -1,18 +1,11 @@
-//! The stored format of keys, field names and members, which Redis allows to be any bytes.
-//!
-//! A byte B that is not valid UTF-8 becomes the character U+EF00+B. Characters of that range are
-//! escaped byte by byte, so different names stay different.
+//! The stored keys of the databases.
 
 use std::borrow::Cow;
 
 use crate::core::id::Key;
 use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
-use crate::core::write::boxes::into_bytes;
-
-const ESCAPE_BASE: u32 = 0xef00;
-
-/// The first byte of every escape in UTF-8.
-const ESCAPE_LEAD: u8 = 0xee;
+use crate::core::write::label::{escape, unescape};
+use crate::security::crypto::sha256;
 
 /// One of the numbered key spaces that SELECT chooses from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,13 +31,12 @@ impl Database {
 
     /// Returns the text of the stored key for `name`.
     pub(super) fn key_text(self, name: &[u8]) -> String {
-        [
-            REDIS_KEY_ROOT,
-            itoa::Buffer::new().format(self.0),
-            "/",
-            &escape(name),
-        ]
-        .concat()
+        let label = escape(name);
+        let mut text = String::with_capacity(REDIS_KEY_ROOT.len() + "15/".len() + label.len());
+        text.push_str(REDIS_KEY_ROOT);
+        text.push_str(itoa::Buffer::new().format(self.0));
+        text.push('/');
+        text + &label
     }
 
     /// Returns a prefix of the stored keys of all names that begin with `start`.
@@ -55,6 +47,16 @@ impl Database {
             .last()
             .map_or(0, |it| it.invalid().len());
         self.key_text(&start[..start.len() - unfinished])
+    }
+}
+
+/// Ends a text that is too long for a key with a hash of the whole `name`. Frameworks build cache
+/// keys from URLs and arguments. A listing shows the short form, which names the same key.
+pub(super) fn abbreviate(text: &mut String, name: &[u8]) {
+    const KEPT_CHARS: usize = 950;
+    if text.len() > Key::MAX_CHARS && text.chars().nth(Key::MAX_CHARS).is_some() {
+        *text = text.chars().take(KEPT_CHARS).collect();
+        text.extend(["~", &hex::encode(sha256(name))]);
     }
 }
 
@@ -69,61 +71,10 @@ pub(super) fn key_name(key: &Key) -> Cow<'_, [u8]> {
     )
 }
 
-pub(super) fn escape(name: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = str::from_utf8(name)
-        && !name.contains(&ESCAPE_LEAD)
-    {
-        return text.into();
-    }
-    let mut text = String::with_capacity(name.len());
-    for chunk in name.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match escaped_byte(character) {
-                Some(_) => text.extend(character.encode_utf8(&mut [0; 4]).bytes().map(escape_of)),
-                None => text.push(character),
-            }
-        }
-        text.extend(chunk.invalid().iter().copied().map(escape_of));
-    }
-    text.into()
-}
-
-/// Also escapes a leading `$`, which would make a hash look like a box.
-pub(super) fn escape_field(name: &[u8]) -> Cow<'_, str> {
-    match name {
-        [b'$', rest @ ..] => format!("{}{}", escape_of(b'$'), escape(rest)).into(),
-        _ => escape(name),
-    }
-}
-
-pub(super) fn unescape(text: Cow<'_, str>) -> Cow<'_, [u8]> {
-    if !text.as_bytes().contains(&ESCAPE_LEAD) {
-        return into_bytes(text);
-    }
-    let mut name = Vec::with_capacity(text.len());
-    for character in text.chars() {
-        match escaped_byte(character) {
-            Some(byte) => name.push(byte),
-            None => name.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
-    }
-    name.into()
-}
-
-fn escape_of(byte: u8) -> char {
-    char::from_u32(ESCAPE_BASE + u32::from(byte)).expect("the range has no surrogates")
-}
-
-fn escaped_byte(character: char) -> Option<u8> {
-    u32::from(character)
-        .checked_sub(ESCAPE_BASE)?
-        .try_into()
-        .ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::write::label::escape_field;
 
     #[test]
     fn every_short_name_round_trips_and_keeps_its_prefixes() {

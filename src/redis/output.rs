@@ -4,9 +4,11 @@
 //! data can be refused for lack of room. A command therefore writes such a reply before it changes
 //! anything, and the reply is taken back if the command fails.
 
+use super::doubles;
 use super::error::{CommandError, CommandResult, DAMAGED, OVERFLOW};
 use crate::budget::{Charge, ResponseBudget};
 use crate::core::write::Value;
+use crate::core::write::score::Score;
 
 /// The unit in which the buffer is charged. A smaller buffer is free, so small replies work while
 /// the budget is used up.
@@ -25,6 +27,8 @@ pub(super) enum Aggregate {
     Set,
     /// Its length counts pairs.
     Map,
+    /// Its length counts pairs, which are arrays of their own in RESP 3.
+    Pairs,
 }
 
 /// A position in the buffer. It is valid until bytes are sent.
@@ -220,6 +224,16 @@ impl Output {
         Ok(())
     }
 
+    pub(super) fn score(&mut self, score: Score) -> CommandResult {
+        let text = doubles::print(score);
+        if !self.is_resp3 {
+            return self.bulk(text);
+        }
+        self.reserve(text.len())?;
+        self.line(b',', text.as_bytes());
+        Ok(())
+    }
+
     /// Writes a text for people, which clients show without quotes.
     pub(super) fn verbatim(&mut self, text: &str) -> CommandResult {
         if !self.is_resp3 {
@@ -235,7 +249,7 @@ impl Output {
         match (aggregate, self.is_resp3) {
             (Aggregate::Set, true) => self.number(b'~', length),
             (Aggregate::Map, true) => self.number(b'%', length),
-            (Aggregate::Map, false) => self.number(b'*', 2 * length),
+            (Aggregate::Map | Aggregate::Pairs, false) => self.number(b'*', 2 * length),
             _ => self.number(b'*', length),
         }
     }

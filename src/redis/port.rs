@@ -9,6 +9,8 @@ use super::cursors::Cursors;
 use super::error::{CommandError, CommandResult};
 use super::input::Overdraft;
 use super::names::Database;
+use super::parser::RequestLimits;
+use super::request::ARGUMENT_WEIGHT;
 use super::shutdown::Shutdown;
 use super::signature::Usage;
 use super::statistics::{Counted, Statistics};
@@ -21,8 +23,9 @@ use crate::security::tokens::Token;
 use crate::service::{LogLimiter, Router, SharedClient, SharedMetadata};
 use crate::time::Uptime;
 
-/// The most arguments of a command, and the most commands or keys of a transaction.
-pub(super) const ITEMS_MAX: usize = 100_000;
+/// The range of the most arguments of a command, and of the most commands or keys of a transaction.
+const ITEMS_MIN: usize = 100_000;
+const ITEMS_MAX: usize = 1 << 20;
 
 /// The Redis port of one node.
 #[derive(Debug)]
@@ -87,6 +90,16 @@ impl Port {
 
     pub(super) fn cursors(&self) -> MutexGuard<'_, Cursors> {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Frameworks clear a cache by one DEL of all its keys. The bytes and the arguments of a command
+    /// may each take half of the budget for bodies.
+    pub(super) fn request_limits(&self) -> RequestLimits {
+        let half = self.limits.bodies_max_bytes / 2;
+        RequestLimits {
+            bytes: half.max(self.limits.body_max_bytes),
+            arguments: (half / ARGUMENT_WEIGHT).clamp(ITEMS_MIN, ITEMS_MAX),
+        }
     }
 
     pub(super) fn client_timeout(&self) -> Duration {

@@ -2,7 +2,7 @@
 
 /// The memory that an argument takes on its way to the store, apart from its bytes: as a key with
 /// its turn, or as a part of a patch.
-const ARGUMENT_WEIGHT: usize = 96;
+pub(super) const ARGUMENT_WEIGHT: usize = 96;
 
 /// One command. Its name is argument 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,21 +1,21 @@
 //! Answers a connection's requests in order.
 //!
-//! Consecutive GETs share one snapshot read, and so one round trip to each shard. Other commands
-//! run one after another, and each depends on those before it.
+//! Each command depends on those before it, whether it runs alone or in a [`Run`].
 
 use std::net::SocketAddr;
 
 use super::call::Context;
 use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::executor::{self, Executor};
-use super::input::{Input, Parsed};
+use super::input::Input;
 use super::output::Output;
 use super::pace::Pace;
 use super::parser::{ParseError, RequestLimits};
 use super::pipeline::Pipeline;
-use super::port::{ITEMS_MAX, Port};
+use super::port::Port;
 use super::refusals;
-use super::request::{Request, is_word};
+use super::request::Request;
+use super::runs::Run;
 use super::table::Handler;
 use super::transaction::{Execution, Transaction};
 use crate::service::Caller;
@@ -28,9 +28,6 @@ const LOGIN_LIMITS: RequestLimits = RequestLimits {
 
 /// The most requests that are parsed ahead.
 const LOOKAHEAD: usize = 64;
-
-/// Fewer GETs cost less one by one.
-const SHARED_READ_MIN: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct Session<'a> {
@@ -47,7 +44,7 @@ pub(super) struct Session<'a> {
     /// True if the pipeline has skipped a change of the connection's settings. The client may rely
     /// on that change, so the connection ends with the pipeline.
     has_stale_settings: bool,
-    /// The number of next requests whose shared read has failed.
+    /// The number of next requests whose run has failed.
     unshared: usize,
 }
 
@@ -112,31 +109,18 @@ impl<'a> Session<'a> {
             // The next request may be the AUTH that raises the limits.
             return input.fill(LOGIN_LIMITS, 1);
         }
-        let bytes = self.context.port.limits.body_max_bytes;
-        input.fill(
-            RequestLimits {
-                bytes,
-                arguments: ITEMS_MAX,
-            },
-            LOOKAHEAD,
-        )
+        input.fill(self.context.port.request_limits(), LOOKAHEAD)
     }
 
     /// Answers at least one of the ready requests.
     pub(super) async fn answer(&mut self, input: &mut Input<'_>) {
-        let count = input.ready().map_while(as_get).count();
-        if count >= SHARED_READ_MIN && self.unshared == 0 && self.transaction.is_none() {
-            let start = self.context.out.mark();
-            if Box::pin(self.share_read(input.ready().map_while(as_get)))
-                .await
-                .is_some()
-            {
-                (0..count).for_each(|_| drop(input.take()));
-                self.pipeline.advance();
-                return;
-            }
-            self.context.out.rewind(start);
-            self.unshared = count;
+        if self.unshared == 0
+            && self.transaction.is_none()
+            && !self.pipeline.has_failed()
+            && let Some(run) = Run::at_start_of(input, &self.context)
+            && Box::pin(self.answer_run(run, input)).await
+        {
+            return;
         }
         self.unshared = self.unshared.saturating_sub(1);
         match input.take() {
@@ -178,31 +162,22 @@ impl<'a> Session<'a> {
         self.context.out.owe_refusal();
     }
 
-    /// Returns `None` after any failure. The GETs then run one by one, and get their own errors.
-    async fn share_read(&mut self, requests: impl Iterator<Item = &Request>) -> Option<()> {
-        let context = &mut self.context;
-        let mut commands = Vec::with_capacity(LOOKAHEAD);
-        for request in requests {
-            commands.push(
-                executor::check(context, request, context.client.database)
-                    .await
-                    .ok()?,
-            );
+    /// Returns false if it has answered no request. Those of the run then go one by one, and get
+    /// their own errors.
+    async fn answer_run(&mut self, run: Run, input: &mut Input<'_>) -> bool {
+        let replies = run.execute(self.executor, &mut self.context, input).await;
+        if replies.is_empty() {
+            self.unshared = run.length;
         }
-        let keys: Vec<_> = commands.iter_mut().filter_map(|it| it.keys.pop()).collect();
-        let _turn = executor::take_turn(context.port, context.port.turns.hashes(&keys), false)
-            .await
-            .ok()?;
-        context.is_lookup = true;
-        let snapshot = context.snapshot(&keys).await.ok()??;
-        for key in &keys {
-            let value = snapshot.get(key).and_then(|it| it.value.as_ref());
-            context.reply_with(value).await.ok()?;
+        let has_replies = !replies.is_empty();
+        for reply in replies {
+            let request = input.take().and_then(Result::ok);
+            if let Err(error) = reply.write(&mut self.context.out) {
+                self.refuse(request.as_ref(), error);
+            }
+            self.pipeline.advance();
         }
-        for checked in &commands {
-            self.executor.count(checked);
-        }
-        Some(())
+        has_replies
     }
 
     async fn dispatch(&mut self, request: &Request) -> CommandResult {
@@ -254,7 +229,7 @@ impl<'a> Session<'a> {
         let _turn = executor::take_turn(
             port,
             port.turns.hashes(&checked.keys),
-            checked.is_exclusive(),
+            checked.is_exclusive(request, context.store),
         )
         .await?;
         self.executor.run(context, request, &checked).await
@@ -304,7 +279,7 @@ impl<'a> Session<'a> {
             ParseError::TooLarge(_) if self.needs_login() => CommandError::NoAuth,
             ParseError::TooLarge(RequestLimits { bytes, arguments }) => {
                 CommandError::unsupported(format!(
-                    "the command exceeds {bytes} bytes (--body-max-bytes) or {arguments} arguments"
+                    "the command exceeds {bytes} bytes or {arguments} arguments (--bodies-max-bytes)"
                 ))
             }
             ParseError::NoRoom => CommandError::NoRoom,
@@ -325,11 +300,4 @@ impl<'a> Session<'a> {
         };
         self.refuse(None, error);
     }
-}
-
-fn as_get(parsed: &Parsed) -> Option<&Request> {
-    parsed
-        .as_ref()
-        .ok()
-        .filter(|it| is_word(it.argument(0), "GET"))
 }

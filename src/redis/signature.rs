@@ -10,6 +10,8 @@ pub(super) enum KeyPlaces {
     Each,
     /// Each key is followed by its value.
     Pairs,
+    /// The key follows the subcommand USAGE. Any other has none.
+    AfterUsage,
 }
 
 /// A command's use of its keys, which decides its grants and its kind of turn.
@@ -20,6 +22,8 @@ pub(super) enum Usage {
     /// Uses no keys.
     Nothing,
     Read,
+    /// Reads keys that may be too large for one snapshot.
+    Combine,
     /// Writes in one step. The reply tells at most whether the key existed.
     Write,
     /// Like `Write`, after a read that the reply does not show.
@@ -38,12 +42,15 @@ impl Usage {
     pub(super) fn reads(self) -> bool {
         matches!(
             self,
-            Self::Read | Self::Count | Self::Update | Self::LocalUpdate
+            Self::Read | Self::Combine | Self::Count | Self::Update | Self::LocalUpdate
         )
     }
 
     pub(super) fn writes(self) -> bool {
-        !matches!(self, Self::Login | Self::Nothing | Self::Read)
+        !matches!(
+            self,
+            Self::Login | Self::Nothing | Self::Read | Self::Combine
+        )
     }
 
     /// True if the keys must be under `redis-local`.
@@ -53,7 +60,8 @@ impl Usage {
 
     /// True if no other command may use any of the `keys` meanwhile.
     pub(super) fn is_exclusive(self, keys: usize) -> bool {
-        self.writes() && (keys > 1 || !matches!(self, Self::Write | Self::Count))
+        self == Self::Combine
+            || self.writes() && (keys > 1 || !matches!(self, Self::Write | Self::Count))
     }
 }
 
@@ -78,13 +86,14 @@ impl Signature {
         &self,
         request: &'a Request,
     ) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
-        let (step, count) = match self.keys {
-            KeyPlaces::Keyless => (1, 0),
-            KeyPlaces::First => (1, 1),
-            KeyPlaces::Each => (1, usize::MAX),
-            KeyPlaces::Pairs => (2, usize::MAX),
+        let (first, step, count) = match self.keys {
+            KeyPlaces::Keyless => (1, 1, 0),
+            KeyPlaces::First => (1, 1, 1),
+            KeyPlaces::Each => (1, 1, usize::MAX),
+            KeyPlaces::Pairs => (1, 2, usize::MAX),
+            KeyPlaces::AfterUsage => (2, 1, is_word(request.argument(1), "USAGE").into()),
         };
-        request.arguments(1).step_by(step).take(count)
+        request.arguments(first).step_by(step).take(count)
     }
 
     /// Returns the usage with the options of SET or of an expiry, which follow its two arguments.

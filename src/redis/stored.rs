@@ -5,51 +5,28 @@
 //! | A string | A raw string, or one of the forms in [`boxes`] |
 //! | A hash | `{"f":"text","g":{"base64":"/w=="}}` |
 //! | A set | `["a"]` |
+//! | A sorted set | `{"$z:a":"1.5"}` |
 
 use std::borrow::Cow;
-
-use serde_json::value::RawValue;
+use std::sync::Arc;
 
 use super::error::{CommandError, CommandResult, DAMAGED};
-use super::names::unescape;
+use crate::core::request::{AnswerPart, RedisType};
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
+use crate::core::write::label::{escape, escape_field, unescape};
+use crate::core::write::score::{SCORE_MARKER, Score};
 use crate::service::conversion;
-
-/// The types of Redis that the port has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RedisType {
-    String,
-    Hash,
-    Set,
-}
-
-impl RedisType {
-    pub(super) fn of(value: &Value) -> Self {
-        match value.as_ref().first() {
-            _ if value.is_string() => Self::String,
-            Some(b'{') => Self::Hash,
-            _ => Self::Set,
-        }
-    }
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::String => "string",
-            Self::Hash => "hash",
-            Self::Set => "set",
-        }
-    }
-}
 
 /// Returns the bytes of a string.
 pub(super) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
-    value
-        .string_bytes()
-        .ok_or_else(|| match RedisType::of(value) {
-            RedisType::String => DAMAGED,
-            _ => CommandError::WrongType,
-        })
+    value.string_bytes().ok_or_else(|| {
+        if value.is_string() {
+            DAMAGED
+        } else {
+            CommandError::WrongType
+        }
+    })
 }
 
 /// Returns the value of a string at level 4. Its JSON form must have at most `limit` bytes, so that
@@ -83,48 +60,28 @@ pub(super) fn encode_field(bytes: &[u8], limit: usize) -> CommandResult<Value> {
     within(JsonForm::of_content(bytes), limit).map(JsonForm::to_value)
 }
 
-/// A field of a hash, or a member of a set, in JSON.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct StoredPart<'a> {
-    name: &'a str,
-    /// Empty for a member.
-    content: &'a str,
-}
-
-impl<'a> StoredPart<'a> {
-    /// Returns the name as a patch must spell it.
-    pub(super) fn label(self) -> Cow<'a, str> {
-        boxes::text(self.name)
-    }
-
-    pub(super) fn name(self) -> Cow<'a, [u8]> {
-        unescape(self.label())
-    }
-
-    pub(super) fn content(self) -> Cow<'a, [u8]> {
-        boxes::decode(self.content)
-    }
-
-    pub(super) fn size(self) -> usize {
-        self.name.len() + self.content.len()
+/// Returns the label of the field or member `name`.
+pub(super) fn label(kind: RedisType, name: &[u8]) -> Arc<str> {
+    match kind {
+        RedisType::Hash => escape_field(name).into(),
+        RedisType::SortedSet => [SCORE_MARKER, &escape(name)].concat().into(),
+        RedisType::Set | RedisType::String => escape(name).into(),
     }
 }
 
-/// Iterates over an object or an array without collecting it, so the caller can pause at any part.
-pub(super) fn parts(value: &Value) -> impl Iterator<Item = StoredPart<'_>> {
-    let mut rest = value.json();
-    let has_contents = rest.starts_with('{');
-    let mut token = move || {
-        // One bracket, comma or colon precedes each token.
-        let start = rest.trim_ascii_start().strip_prefix(['{', '[', ',', ':'])?;
-        let mut tokens = serde_json::Deserializer::from_str(start).into_iter::<&RawValue>();
-        let token = tokens.next()?.ok()?;
-        rest = &start[tokens.byte_offset()..];
-        Some(token.get())
-    };
-    std::iter::from_fn(move || {
-        let name = token()?;
-        let content = if has_contents { token()? } else { "" };
-        Some(StoredPart { name, content })
-    })
+/// Reverses [`label`].
+pub(super) fn name(kind: RedisType, label: &str) -> Cow<'_, [u8]> {
+    let member = label
+        .strip_prefix(SCORE_MARKER)
+        .filter(|_| kind == RedisType::SortedSet);
+    unescape(member.unwrap_or(label).into())
+}
+
+/// Reverses [`encode_field`].
+pub(super) fn content(part: AnswerPart<'_>) -> Cow<'_, [u8]> {
+    boxes::decode(str::from_utf8(part.content).unwrap_or_default())
+}
+
+pub(super) fn score(part: AnswerPart) -> CommandResult<Score> {
+    Score::of_field(SCORE_MARKER.as_bytes(), part.content).ok_or(DAMAGED)
 }

@@ -2,25 +2,33 @@
 
 use futures::future::LocalBoxFuture;
 
-use self::Handler::{Discard, Exec, Immediate, Multi, Quit, Reset, Unwatch};
+use self::Handler::{Discard, Edit, Exec, Immediate, Multi, Query, Quit, Reset, Unwatch};
 use super::call::{Call, Context};
-use super::commands::collections::Shown::{Both, Contents, Names};
+use super::commands::edits::EditCommand;
 use super::commands::expiry::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
-use super::commands::{client, collections, expiry, info, keys, scans, server, set, strings};
+use super::commands::questions::Shown::{Both, Content, ContentLength, Name, Presence};
+use super::commands::questions::{KeyFact, Question};
+use super::commands::sets::Combination;
+use super::commands::sorted_sets::RangeBy;
+use super::commands::{
+    client, edits, expiry, info, keys, rename, scans, server, set, sets, sorted_sets, strings,
+};
 use super::error::CommandResult;
 use super::request::is_word;
-use super::signature::KeyPlaces::{self, Each, First, Keyless, Pairs};
+use super::signature::KeyPlaces::{self, AfterUsage, Each, First, Keyless, Pairs};
 use super::signature::Signature;
 use super::signature::Usage::{
-    self, Count, LocalReplace, LocalUpdate, Login, Nothing, Read, Replace, Update, Write,
+    self, Combine, Count, LocalReplace, LocalUpdate, Login, Nothing, Read, Replace, Update, Write,
 };
-use super::stored::RedisType::{Hash, Set};
+use crate::core::request::RedisType::{Hash, Set, SortedSet};
 
-/// The way in which a command is executed. The session itself acts on all but the first two.
+/// The way in which a command is executed. The session itself acts on all but the first four.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Handler {
     Awaited(for<'a> fn(&'a mut Context<'_>, Call<'a>) -> LocalBoxFuture<'a, CommandResult>),
     Immediate(fn(&mut Context, Call) -> CommandResult),
+    Query(fn(Call) -> CommandResult<Question>),
+    Edit(EditCommand),
     Unwatch,
     Reset,
     Multi,
@@ -59,6 +67,12 @@ macro_rules! awaited {
     };
 }
 
+macro_rules! fact {
+    ($fact:expr) => {
+        Query(|_| Ok(Question::about($fact)))
+    };
+}
+
 /// Returns the index of a command in [`COMMANDS`].
 pub(super) fn find(name: &[u8]) -> Option<usize> {
     COMMANDS
@@ -78,6 +92,8 @@ pub(super) static COMMANDS: &[Command] = &[
     command("MSET", -3, Pairs, Write, awaited!(set::mset)),
     command("GETEX", -2, First, Update, awaited!(strings::getex)),
     command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
+    command("GETRANGE", 4, First, Read, awaited!(strings::getrange)),
+    command("SUBSTR", 4, First, Read, awaited!(strings::getrange)),
     command("INCR", 2, First, Count, awaited!(strings::incr, 1)),
     command("DECR", 2, First, Count, awaited!(strings::incr, -1)),
     command("INCRBY", 3, First, Count, awaited!(strings::incrby, 1)),
@@ -90,40 +106,68 @@ pub(super) static COMMANDS: &[Command] = &[
     command("UNLINK", -2, Each, Write, awaited!(keys::del)),
     command("EXISTS", -2, Each, Read, awaited!(keys::exists)),
     command("TOUCH", -2, Each, Read, awaited!(keys::exists)),
-    command("TYPE", 2, First, Read, awaited!(keys::type_of)),
-    command("RENAME", 3, Each, Update, awaited!(keys::rename)),
+    command("TYPE", 2, First, Read, fact!(KeyFact::Type)),
+    command("MEMORY", -2, AfterUsage, Read, Query(keys::memory)),
+    command("RENAME", 3, Each, Update, awaited!(rename::rename)),
     command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds)),
     command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis)),
     command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds)),
     command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis)),
     command("PERSIST", 2, First, Update, awaited!(expiry::persist)),
-    command("TTL", 2, First, Read, awaited!(expiry::ttl, 1_000)),
-    command("PTTL", 2, First, Read, awaited!(expiry::ttl, 1)),
+    command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))),
+    command("PTTL", 2, First, Read, fact!(KeyFact::TimeLeft(1))),
+    command("EXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1_000))),
+    command("PEXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1))),
     command("SCAN", -2, Keyless, Read, awaited!(scans::scan)),
     command("KEYS", 2, Keyless, Read, awaited!(scans::keys)),
     command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
     command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)),
     command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)),
 
-    command("HSET", -4, First, Update, awaited!(collections::hset)),
-    command("HMSET", -4, First, Replace, awaited!(collections::hmset)),
-    command("HGET", 3, First, Read, awaited!(collections::hget)),
-    command("HMGET", -3, First, Read, awaited!(collections::hmget)),
-    command("HGETALL", 2, First, Read, awaited!(collections::all, Hash, Both)),
-    command("HKEYS", 2, First, Read, awaited!(collections::all, Hash, Names)),
-    command("HVALS", 2, First, Read, awaited!(collections::all, Hash, Contents)),
-    command("HDEL", -3, First, Update, awaited!(collections::remove, Hash)),
-    command("HEXISTS", 3, First, Read, awaited!(collections::contains, Hash)),
-    command("HLEN", 2, First, Read, awaited!(collections::count, Hash)),
+    command("HSET", -4, First, Update, Edit(EditCommand::Hset)),
+    command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)),
+    command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))),
+    command("HGET", 3, First, Read, Query(|call| Ok(Question::for_part(call, Hash, Content)))),
+    command("HMGET", -3, First, Read, Query(|call| Ok(Question::for_parts(call, Hash, Content)))),
+    command("HEXISTS", 3, First, Read, Query(|call| Ok(Question::for_part(call, Hash, Presence)))),
+    command("HSTRLEN", 3, First, Read, Query(|call| Ok(Question::for_part(call, Hash, ContentLength)))),
+    command("HGETALL", 2, First, Read, Query(|_| Ok(Question::for_all(Hash, Both)))),
+    command("HKEYS", 2, First, Read, Query(|_| Ok(Question::for_all(Hash, Name)))),
+    command("HVALS", 2, First, Read, Query(|_| Ok(Question::for_all(Hash, Content)))),
+    command("HLEN", 2, First, Read, fact!(KeyFact::Length(Hash))),
     command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)),
 
-    command("SADD", -3, First, Update, awaited!(collections::sadd)),
-    command("SREM", -3, First, Update, awaited!(collections::remove, Set)),
-    command("SMEMBERS", 2, First, Read, awaited!(collections::all, Set, Names)),
-    command("SISMEMBER", 3, First, Read, awaited!(collections::contains, Set)),
-    command("SMISMEMBER", -3, First, Read, awaited!(collections::smismember)),
-    command("SCARD", 2, First, Read, awaited!(collections::count, Set)),
+    command("SADD", -3, First, Update, Edit(EditCommand::Sadd)),
+    command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))),
+    command("SMEMBERS", 2, First, Read, Query(|_| Ok(Question::for_all(Set, Name)))),
+    command("SISMEMBER", 3, First, Read, Query(|call| Ok(Question::for_part(call, Set, Presence)))),
+    command("SMISMEMBER", -3, First, Read, Query(|call| Ok(Question::for_parts(call, Set, Presence)))),
+    command("SCARD", 2, First, Read, fact!(KeyFact::Length(Set))),
+    command("SRANDMEMBER", -2, First, Read, Query(sets::srandmember)),
+    command("SUNION", -2, Each, Combine, awaited!(sets::combine, Combination::Union)),
+    command("SINTER", -2, Each, Combine, awaited!(sets::combine, Combination::Intersection)),
+    command("SDIFF", -2, Each, Combine, awaited!(sets::combine, Combination::Difference)),
     command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)),
+
+    command("ZADD", -4, First, Update, Edit(EditCommand::Zadd)),
+    command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))),
+    command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(edits::remove_range, RangeBy::Score)),
+    command("ZREMRANGEBYRANK", 4, First, Update, awaited!(edits::remove_range, RangeBy::Rank)),
+    command("ZREMRANGEBYLEX", 4, First, Update, awaited!(edits::remove_range, RangeBy::Name)),
+    command("ZSCORE", 3, First, Read, Query(|call| Ok(Question::for_part(call, SortedSet, Content)))),
+    command("ZMSCORE", -3, First, Read, Query(|call| Ok(Question::for_parts(call, SortedSet, Content)))),
+    command("ZCARD", 2, First, Read, fact!(KeyFact::Length(SortedSet))),
+    command("ZCOUNT", 4, First, Read, Query(|call| sorted_sets::count(call, RangeBy::Score))),
+    command("ZLEXCOUNT", 4, First, Read, Query(|call| sorted_sets::count(call, RangeBy::Name))),
+    command("ZRANK", 3, First, Read, Query(|call| Ok(sorted_sets::rank(call, false)))),
+    command("ZREVRANK", 3, First, Read, Query(|call| Ok(sorted_sets::rank(call, true)))),
+    command("ZRANGE", -4, First, Read, Query(|call| sorted_sets::range(call, None, false))),
+    command("ZREVRANGE", -4, First, Read, Query(|call| sorted_sets::range(call, Some(RangeBy::Rank), true))),
+    command("ZRANGEBYSCORE", -4, First, Read, Query(|call| sorted_sets::range(call, Some(RangeBy::Score), false))),
+    command("ZREVRANGEBYSCORE", -4, First, Read, Query(|call| sorted_sets::range(call, Some(RangeBy::Score), true))),
+    command("ZRANGEBYLEX", -4, First, Read, Query(|call| sorted_sets::range(call, Some(RangeBy::Name), false))),
+    command("ZREVRANGEBYLEX", -4, First, Read, Query(|call| sorted_sets::range(call, Some(RangeBy::Name), true))),
+    command("ZSCAN", -3, First, Read, awaited!(scans::scan_parts, SortedSet)),
 
     command("HELLO", -1, Keyless, Login, Immediate(client::hello)),
     command("AUTH", -2, Keyless, Login, Immediate(client::auth)),

@@ -10,7 +10,7 @@ use super::executor::{self, Checked, Executor};
 use super::input::FREE_WEIGHT;
 use super::names::Database;
 use super::output::Aggregate;
-use super::port::{ITEMS_MAX, Port};
+use super::port::Port;
 use super::request::{Request, is_word};
 use super::turns::{KeyHash, Turn};
 use crate::budget::Reservation;
@@ -77,9 +77,10 @@ impl<'a> Transaction<'a> {
         queue.keys.extend(port.turns.hashes(&checked.keys));
         queue.weight += request.weight() + COMMAND_WEIGHT;
         let limit = FREE_WEIGHT.max(port.limits.bodies_max_bytes / 2);
-        if queue.weight > limit || queue.keys.len().max(queue.requests.len() + 1) > ITEMS_MAX {
+        let items_max = port.request_limits().arguments;
+        if queue.weight > limit || queue.keys.len().max(queue.requests.len() + 1) > items_max {
             return Err(CommandError::unsupported(format!(
-                "the transaction exceeds {ITEMS_MAX} commands or keys, or {limit} bytes of memory; use a pipeline without MULTI"
+                "the transaction exceeds {items_max} commands or keys, or {limit} bytes of memory; use a pipeline without MULTI"
             )));
         }
         let reserved = queue.room.resize(queue.weight.saturating_sub(FREE_WEIGHT));

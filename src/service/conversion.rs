@@ -1,4 +1,4 @@
-//! Compresses, expands and prints strings without holding up the actors (ADR 46).
+//! Converts strings and writes long answers without holding up the actors (ADR 46).
 //!
 //! Connections may share the actors' thread, so large values are converted on another. Only a few
 //! conversions run at a time, which bounds the memory of results that no budget counts yet.
@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::request::{Change, ClientWrite};
+use crate::core::request::{Change, ClientRefusal, ClientWrite};
 use crate::core::store::is_redis_key;
 use crate::core::wire::Level;
 use crate::core::write::Value;
@@ -50,13 +50,22 @@ pub(crate) async fn convert(values: Vec<&mut Value>, conversion: fn(&Value) -> V
     let mut results = Vec::new();
     if values.iter().map(|it| it.expanded_size()).sum::<usize>() > INLINE_BYTES_MAX {
         let inputs: Vec<Value> = values.iter().map(|it| Value::clone(it)).collect();
-        let permit = THREADS.acquire().await;
-        let task = spawn_blocking(move || (inputs.iter().map(conversion).collect(), permit));
-        // The task fails only if the runtime is ending.
-        results = task.await.map_or(results, |(converted, _)| converted);
+        let converted = off_thread(move || inputs.iter().map(conversion).collect()).await;
+        results = converted.unwrap_or_default();
     }
     let mut results = results.into_iter();
     for value in values {
         *value = results.next().unwrap_or_else(|| conversion(value));
+    }
+}
+
+/// Runs `work` on another thread. Fails only if the runtime is ending.
+pub(crate) async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ServiceError> {
+    let permit = THREADS.acquire().await;
+    match spawn_blocking(move || (work(), permit)).await {
+        Ok((result, _)) => Ok(result),
+        Err(_) => Err(ClientRefusal::Stopping.into()),
     }
 }

@@ -313,14 +313,14 @@ impl Forwarder {
         wait: Wait,
         topology: &Topology,
     ) -> Option<ForwardResponse> {
-        let ForwardedOperation::Kvs(request) = operation else {
+        // The batches of HTTP travel as calls.
+        if !self.accepts_any_owner && !matches!(operation, ForwardedOperation::Kvs(_)) {
             return None;
-        };
-        let mut request = LinkRequest {
+        }
+        let request = LinkRequest {
             map: topology.map.id(),
-            request: request.clone(),
+            operation: operation.with_wait(wait),
         };
-        request.request.wait = Some(wait);
         if !request.fits_in_frame() {
             return None;
         }

@@ -4,7 +4,7 @@
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use super::write_run;
+use super::{conversion, write_run};
 use crate::core::compat;
 use crate::core::gate::{ClientOutcome, ClientResponse, FeedStart, Operation};
 use crate::core::id::ShardId;
@@ -40,6 +40,9 @@ pub(super) async fn submit(
     let operation = actor_operation(request)?;
     let metadata = request.metadata.clone();
     let response = handle.execute(operation, metadata, request.wait).await?;
+    if matches!(response.outcome, ClientOutcome::Unfinished(_)) {
+        return Box::pin(finish_query(response)).await;
+    }
     match (response.outcome, &request.operation) {
         (ClientOutcome::Refused(refusal), _) => Err(refusal.into()),
         (_, KvsOperation::Invalid { error, .. }) => Err(ServiceError::Invalid(error.clone())),
@@ -50,11 +53,19 @@ pub(super) async fn submit(
     }
 }
 
+async fn finish_query(mut response: ClientResponse) -> Result<ClientResponse, ServiceError> {
+    if let ClientOutcome::Unfinished(query) = response.outcome {
+        response.outcome = conversion::off_thread(move || query.finish()).await?.into();
+    }
+    Ok(response)
+}
+
 /// Returns the operation to send to the actors. For most invalid requests, that operation only
 /// checks the causal dependencies. The API must report unmet dependencies before most other errors.
 fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
     Ok(match &request.operation {
         KvsOperation::Get { key } => Operation::Get { key: key.clone() },
+        KvsOperation::Query(key, query) => Operation::Query(key.clone(), query.clone()),
         KvsOperation::Write(write) => Operation::Write(write.clone()),
         KvsOperation::Invalid { error, .. } if error.hides_metadata() => {
             return Err(ServiceError::Invalid(error.clone()));

@@ -131,14 +131,14 @@ fn decode<M: DeserializeOwned>(
 pub async fn handle_link_request(
     handle: &NodeHandle,
     from: Address,
-    LinkRequest { map, request }: LinkRequest,
+    LinkRequest { map, operation }: LinkRequest,
 ) -> ForwardResponse {
     handle.metrics().link_forwards_received.inc();
     let timeout_ms = handle.forward_timeout_ms(handle.topology().distance_to(from));
     let request = ForwardRequest {
         from,
         map,
-        operation: ForwardedOperation::Kvs(request),
+        operation,
     };
     let timeout = Duration::from_millis(timeout_ms);
     let response = tokio::time::timeout(timeout, handle_forward(handle, request)).await;

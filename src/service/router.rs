@@ -18,7 +18,7 @@ use crate::core::id::{Key, ShardId};
 use crate::core::replica::survey::Survey;
 use crate::core::request::ClientRefusal;
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{KeyOrder, ListQuery};
+use crate::core::store::{KeyOrder, ListQuery, Selection};
 use crate::core::wire::ServingStatus;
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, SHORT_WAIT_MAX_MS, Wait,
@@ -275,6 +275,18 @@ impl Router {
     ) -> Result<Served<Snapshot>, ServiceError> {
         self.count_batch("get", keys.len());
         self.reader(context).keys(keys).await
+    }
+
+    /// Like [`Router::snapshot`], for [`Selection::Queries`].
+    ///
+    /// # Errors
+    /// As for [`Router::snapshot`].
+    pub async fn answers(
+        &self,
+        queries: &Selection,
+        context: &RequestContext,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        self.reader(context).selected(queries).await
     }
 
     /// Lists one page of keys from all shards, as a snapshot if that is possible.

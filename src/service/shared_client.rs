@@ -24,7 +24,7 @@ use super::router::Router;
 use super::shared_metadata::SharedMetadata;
 use super::snapshot::{KeyCount, RequestContext};
 use super::unconfirmed::Unconfirmed;
-use super::waiver::{are_writers_up, waiver};
+use super::waiver::{Served, are_writers_up, waiver};
 use super::{admin, examination, local, scatter};
 use crate::core::clock::Clock;
 use crate::core::id::Key;
@@ -35,7 +35,7 @@ use crate::core::metadata::waiver::{Waiver, WriterCaps};
 use crate::core::replica::TimePin;
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
-use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery};
+use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, Selection};
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Part,
     PartRequest, Wait,
@@ -103,12 +103,17 @@ impl SharedClient {
         Ok(())
     }
 
-    /// True if the cluster takes saves and raw strings.
+    /// True if the cluster takes saves, raw strings, queries and edits.
     pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
         if !self.has_strings.get() && Box::pin(self.level()).await? >= Level::Strings {
             self.has_strings.set(true);
         }
         Ok(self.has_strings.get())
+    }
+
+    /// Like [`SharedClient::has_strings`], as of its latest call.
+    pub(crate) fn is_known_to_have_strings(&self) -> bool {
+        self.has_strings.get()
     }
 
     async fn level(&self) -> Result<Level, ServiceError> {
@@ -274,16 +279,20 @@ impl SharedClient {
         keys: &[Key],
         caller: &Caller,
     ) -> Result<Snapshot, ServiceError> {
-        self.retry(caller.as_of(), async |context| {
-            let served = self.router.snapshot(keys, &context).await?;
-            let read = served.response;
-            self.observe(
-                &context.metadata,
-                &read.metadata,
-                &served.missing,
-                &read.lost,
-            );
-            Ok(read)
+        self.read(caller, async |context| {
+            self.router.snapshot(keys, context).await
+        })
+        .await
+    }
+
+    /// Reads a snapshot of the answers to [`Selection::Queries`].
+    pub(crate) async fn answers(
+        &self,
+        queries: &Selection,
+        caller: &Caller,
+    ) -> Result<Snapshot, ServiceError> {
+        self.read(caller, async |context| {
+            self.router.answers(queries, context).await
         })
         .await
     }
@@ -294,19 +303,26 @@ impl SharedClient {
         query: &ListQuery,
         caller: &Caller,
     ) -> Result<Snapshot, ServiceError> {
+        self.read(caller, async |context| {
+            self.router.list(query, KeyOrder::Ascending, context).await
+        })
+        .await
+    }
+
+    async fn read(
+        &self,
+        caller: &Caller,
+        attempt: impl AsyncFn(&RequestContext) -> Result<Served<Snapshot>, ServiceError>,
+    ) -> Result<Snapshot, ServiceError> {
         self.retry(caller.as_of(), async |context| {
-            let served = self
-                .router
-                .list(query, KeyOrder::Ascending, &context)
-                .await?;
-            let page = served.response;
+            let Served { response, missing } = attempt(&context).await?;
             self.observe(
                 &context.metadata,
-                &page.metadata,
-                &served.missing,
-                &page.lost,
+                &response.metadata,
+                &missing,
+                &response.lost,
             );
-            Ok(page)
+            Ok(response)
         })
         .await
     }
@@ -345,25 +361,62 @@ impl SharedClient {
             write_concern: self.router.write_concern(None, None),
         };
         self.retry(caller.as_of(), async |context| {
-            let sent = context.metadata.clone();
-            let served = self.router.write_batch(&batch, context).await?;
-            let response = served.response;
-            self.observe(&sent, &response.metadata, &served.missing, &response.lost);
-            for receipt in response.results.iter().flatten() {
-                on_written(receipt.outcome);
-                if let Some(id) = receipt.id {
-                    self.record_write(id, caller);
-                }
-            }
-            let mut results = response.results.iter();
+            let results = self.write_batch(&batch, context, caller).await?;
+            results.iter().flatten().for_each(|it| on_written(*it));
+            let mut each = results.iter();
             batch
                 .writes
-                .retain(|_| results.next().is_none_or(Result::is_err));
-            let errors = response.results.into_iter().filter_map(Result::err);
+                .retain(|_| each.next().is_none_or(Result::is_err));
+            let errors = results.into_iter().filter_map(Result::err);
             let worst = errors.max_by_key(|it| (it.may_have_applied(), !is_transient(it)));
             worst.map_or(Ok(()), Err)
         })
         .await
+    }
+
+    /// Makes unconditional writes in order, each after the one before. Returns a result for each
+    /// write that was or may have been executed, and retries none of the others.
+    pub(crate) async fn write_in_order(
+        &self,
+        writes: Vec<ClientWrite>,
+        caller: &mut Caller,
+    ) -> Vec<Result<KeyOutcome, ServiceError>> {
+        let batch = Batch {
+            writes,
+            is_ordered: true,
+            write_concern: self.router.write_concern(None, None),
+        };
+        let Ok(context) = self
+            .context(caller.as_of(), &Retries::default(), &WriterCaps::new())
+            .await
+        else {
+            return Vec::new();
+        };
+        let mut results = self
+            .write_batch(&batch, context, caller)
+            .await
+            .unwrap_or_default();
+        results.pop_if(|it| it.as_ref().is_err_and(|it| !it.may_have_applied()));
+        results
+    }
+
+    async fn write_batch(
+        &self,
+        batch: &Batch,
+        context: RequestContext,
+        caller: &mut Caller,
+    ) -> Result<Vec<Result<KeyOutcome, ServiceError>>, ServiceError> {
+        let sent = context.metadata.clone();
+        let Served { response, missing } = self.router.write_batch(batch, context).await?;
+        self.observe(&sent, &response.metadata, &missing, &response.lost);
+        for id in response.results.iter().flatten().filter_map(|it| it.id) {
+            self.record_write(id, caller);
+        }
+        Ok(response
+            .results
+            .into_iter()
+            .map(|it| Ok(it?.outcome))
+            .collect())
     }
 
     /// Waits up to `wait_ms` until every shard has the writes of `token`, and then depends on them.

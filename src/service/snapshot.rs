@@ -80,12 +80,7 @@ impl<'a> Reader<'a> {
     /// Reads single keys. Fails unless they form a snapshot.
     pub(super) async fn keys(&self, keys: &[Key]) -> Result<Served<Snapshot>, ServiceError> {
         let bytes_max = self.handle.limits().body_max_bytes;
-        let selection = Selection::of_keys(keys, bytes_max);
-        let served = scatter::under_one_map(self.handle, async |map| {
-            let read = self.first_round(&selection, map).await?;
-            self.complete(read, self.deadline).await
-        });
-        let served = served.await?;
+        let served = self.selected(&Selection::of_keys(keys, bytes_max)).await?;
         let bytes = keys.iter().filter_map(|key| served.response.get(key));
         if bytes.map(PartEntry::value_bytes).sum::<usize>() > bytes_max {
             return Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(
@@ -93,6 +88,18 @@ impl<'a> Reader<'a> {
             )));
         }
         Ok(served)
+    }
+
+    /// Like [`Reader::keys`], for keys or queries.
+    pub(super) async fn selected(
+        &self,
+        selection: &Selection,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        scatter::under_one_map(self.handle, async |map| {
+            let read = self.first_round(selection, map).await?;
+            self.complete(read, self.deadline).await
+        })
+        .await
     }
 
     /// Reads a page. If it cannot become a snapshot without waiting for more than the writes that

@@ -11,6 +11,7 @@ use causet::core::membership::cluster::NodeIdentity;
 use causet::core::metadata::Metadata;
 use causet::core::request::ClientWrite;
 use causet::core::sharding::map::ShardMap;
+use causet::core::wire::forward::ForwardedOperation;
 use causet::core::wire::forward::{KvsOperation, KvsRequest, Wait};
 use causet::core::wire::link::LinkRequest;
 use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
@@ -165,5 +166,8 @@ pub(crate) fn link_request(length: usize) -> Box<LinkRequest> {
     let mut request = KvsRequest::new(operation, Metadata::default());
     request.wait = Some(Wait::NEVER);
     let map = ShardMap::unsharded().id();
-    Box::new(LinkRequest { map, request })
+    Box::new(LinkRequest {
+        map,
+        operation: ForwardedOperation::Kvs(request),
+    })
 }

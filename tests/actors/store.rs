@@ -203,6 +203,7 @@ impl Fixture {
 
     async fn read_at(&self, name: &str, now_ms: u64) -> Outcome {
         let response = self.actor.ask(|sender| ReadKey {
+            query: None,
             key: key(name),
             now: at(now_ms),
             reply: ClientReply::new(sender),

@@ -101,8 +101,19 @@ impl Causality {
             }
             GateEffect::ReadKey(key, reply) => {
                 let now = reply.now();
-                edges.read_key.tell(ReadKey { key, now, reply });
+                edges.read_key.tell(ReadKey {
+                    key,
+                    query: None,
+                    now,
+                    reply,
+                });
             }
+            GateEffect::QueryKey(key, query, reply) => edges.read_key.tell(ReadKey {
+                key,
+                query: Some(query),
+                now: reply.now(),
+                reply,
+            }),
             GateEffect::ReadPart(read, reply) => edges.read_part.tell(ReadPart { read, reply }),
             GateEffect::OpenFeed(start, progress, reply) => edges.open_feed.tell(OpenFeed {
                 query: start.query,

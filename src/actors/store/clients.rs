@@ -3,7 +3,10 @@
 use actix::{Context, Handler};
 
 use super::Store;
+use crate::core::gate::ClientOutcome;
+use crate::core::request::ClientRefusal;
 use crate::core::store::EvictionTrigger;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{ApplyLocalWrite, CheckWrite, ReadKey, WriteChecked};
 
@@ -32,8 +35,24 @@ impl Handler<Mail<ReadKey>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadKey>, ctx: &mut Context<Self>) {
-        let ReadKey { key, now, reply } = mail.open();
-        reply.send(self.versions.read_key(&key, now).into());
+        let ReadKey {
+            key,
+            query,
+            now,
+            reply,
+        } = mail.open();
+        let store = &self.versions;
+        reply.send(match query {
+            Some(query) => store
+                .query_key(&key, query, now)
+                .map_or_else(ClientOutcome::Unfinished, Into::into),
+            None => match store.read_key(&key, now) {
+                result if store.is_summary(&key, &result, now) => {
+                    ClientOutcome::Refused(ClientRefusal::ValuesTooLarge(WHOLE_BYTES_MAX))
+                }
+                result => result.into(),
+            },
+        });
         self.end_message(ctx);
     }
 }

@@ -49,6 +49,9 @@ impl Store {
             turn::begin_step(job.name());
             self.run(job);
         }
+        if let Some(erased) = self.versions.take_erased() {
+            std::thread::spawn(move || drop(erased));
+        }
         let pending = as_gauge(self.jobs.pending_count());
         self.parts.metrics.jobs_pending.set(pending);
         // This also reports a disk that has filled up while a batch waits for room.

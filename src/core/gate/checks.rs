@@ -5,8 +5,7 @@
 //!
 //! Invariant: a key has an entry exactly while one of its checks is open.
 
-use std::collections::BTreeMap;
-
+use super::key_map::KeyMap;
 use crate::core::id::Key;
 use crate::core::write::Write;
 
@@ -36,7 +35,7 @@ struct CheckedKey {
 /// The keys whose checks the store has not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct OpenChecks {
-    keys: BTreeMap<Key, CheckedKey>,
+    keys: KeyMap<CheckedKey>,
 }
 
 impl OpenChecks {

@@ -8,7 +8,7 @@ use super::request::{ClientOutcome, FeedStart, GateRequest, ReplyTo};
 use super::room::RoomReport;
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
-use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyQuery, KeyResult};
 use crate::core::snapshot::AdmittedQuery;
 use crate::core::store::{PatchContext, RepairPage, StagingStep, WritePlan};
 use crate::core::watch::FeedProgress;
@@ -51,6 +51,8 @@ pub enum GateEffect<C> {
     Respond(ReplyTo<C>, ClientOutcome),
     /// Has the store answer a GET.
     ReadKey(Key, ReplyTo<C>),
+    /// Has the store answer a query of the Redis port.
+    QueryKey(Key, Arc<KeyQuery>, ReplyTo<C>),
     /// Has the store answer with a part of a snapshot.
     ReadPart(Box<AdmittedQuery>, ReplyTo<C>),
     /// Has the store open a feed, and answer with its ID.

@@ -7,8 +7,9 @@ use crate::core::id::writer::ShardRange;
 use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::replica::{Admission, AdmitError, RequestScope};
-use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyQuery, KeyResult};
 use crate::core::snapshot::PartContents;
+use crate::core::store::LongQuery;
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::wire::forward::{PartQuery, Wait};
 use crate::core::write::Version;
@@ -70,6 +71,8 @@ pub enum Operation {
         /// The key to read.
         key: Key,
     },
+    /// Reads the answer to a query, in place of the key's value.
+    Query(Key, Arc<KeyQuery>),
     /// Reads this replica's part of a snapshot. If the replica owns another shard range than the
     /// query names, the request is refused with [`ClientRefusal::Moved`].
     ReadPart(Box<PartQuery>),
@@ -97,7 +100,9 @@ impl Operation {
     /// Returns the keys that the operation concerns, for use in the dependency check.
     pub fn subject(&self) -> RequestScope<'_> {
         match self {
-            Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
+            Self::Write(ClientWrite { key, .. }) | Self::Get { key } | Self::Query(key, _) => {
+                RequestScope::Key(key)
+            }
             Self::ReadPart(_) | Self::OpenFeed(_) => RequestScope::All,
             Self::CheckDependencies => RequestScope::Any,
         }
@@ -109,6 +114,8 @@ impl Operation {
 pub enum ClientOutcome {
     /// The outcome for one key, and the [state](KeyResult::state) on which the client now depends.
     Key(KeyOutcome, Option<Arc<Version>>),
+    /// The caller must finish this query, away from the actors.
+    Unfinished(Box<LongQuery>),
     /// The store has read a part of a snapshot.
     Part(Box<PartContents>),
     /// The store has opened this feed.

@@ -8,8 +8,9 @@
 //! Only those that already waited when the check began may do so: a later one may depend on writes
 //! that the check has not seen.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use super::key_map::KeyMap;
 use crate::core::id::Key;
 
 /// The most patches that share another's check. A longer run would delay other keys' requests.
@@ -18,14 +19,14 @@ const FOLLOWERS_MAX: usize = 64;
 /// The keys that have a patch in progress, each with the patches that wait for it.
 #[derive(Debug)]
 pub(super) struct Turns<T> {
-    keys: BTreeMap<Key, VecDeque<T>>,
+    keys: KeyMap<VecDeque<T>>,
     waiting: usize,
 }
 
 impl<T> Default for Turns<T> {
     fn default() -> Self {
         Self {
-            keys: BTreeMap::new(),
+            keys: KeyMap::default(),
             waiting: 0,
         }
     }

@@ -116,13 +116,11 @@ impl<C: ReplyChannel> Writing<C> {
         verdict: Result<WritePlan, KeyResult>,
         context: &mut WriteContext<'_, '_, C>,
     ) {
+        let interference = self.checks.end(&check.pending.write.key, check.stamp);
+        let is_valid = verdict
+            .as_ref()
+            .is_ok_and(|plan| is_still_valid(&check, plan, interference, context));
         let pending = check.pending;
-        let interference = self.checks.end(&pending.write.key, check.stamp);
-        // Only a patch builds on the level, and on the totals of the node's writer.
-        let present = context.node.replica.patch_context(context.node.now);
-        let has_new_context = !present.is_some_and(|it| it.continues(check.context));
-        let is_outdated = is_outdated_by(interference, &pending.write)
-            || has_new_context && takes_turns(&pending.write);
         let next = match (verdict, readmission_refusal(&pending, context.node)) {
             _ if pending.reply.channel.is_closed() => self.end_turn(&pending.write),
             (_, Some(refusal)) => {
@@ -138,8 +136,7 @@ impl<C: ReplyChannel> Writing<C> {
                     .push(GateEffect::Respond(pending.reply, result.into()));
                 next
             }
-            (Ok(_), None) if is_outdated => Some(pending),
-            (Ok(_), None) if has_clock_gone_back(&pending, context) => Some(pending),
+            (Ok(_), None) if !is_valid => Some(pending),
             (Ok(plan), None) => self.commit_with_followers(pending, plan, check.followers, context),
         };
         self.check_next(next, context);
@@ -283,8 +280,8 @@ impl<C: ReplyChannel> Writing<C> {
             let now = context.node.replica.time_for(&metadata, wall);
             Timestamp::from_ms(now.ms().saturating_add(ttl_ms))
         });
-        if let Some(value) = plan.put.take() {
-            write.change = Change::Put(value);
+        if let Some(change) = plan.chosen.take() {
+            write.change = change;
             deadline = plan.patch.deadline;
         }
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
@@ -305,7 +302,7 @@ impl<C: ReplyChannel> Writing<C> {
             (Change::Put(value), None) => Content::Value(value),
             (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
             (Change::Delete, _) => Content::Tombstone,
-            (Change::Patch(_) | Change::Touch | Change::Save(_), _) => {
+            (Change::Patch(_) | Change::Touch | Change::Save(_) | Change::Edit(_), _) => {
                 Content::Patch(plan.patch.changes(patch.as_deref(), id))
             }
         };
@@ -334,11 +331,38 @@ impl<C: ReplyChannel> Writing<C> {
     }
 }
 
-/// True if the node's clock was corrected after the check of `pending`. The plan would otherwise
-/// count its deadline from a time that is later than the write.
-fn has_clock_gone_back<C>(pending: &PendingWrite<C>, context: &WriteContext<'_, '_, C>) -> bool {
+/// True if a new check would lead to the same write as `plan`.
+fn is_still_valid<C>(
+    check: &WriteCheck<C>,
+    plan: &WritePlan,
+    interference: Interference,
+    context: &WriteContext<'_, '_, C>,
+) -> bool {
+    let PendingWrite {
+        write,
+        metadata,
+        reply,
+    } = &*check.pending;
     let replica = &*context.node.replica;
-    replica.time_for(&pending.metadata, context.wall) < pending.reply.admitted.now
+    let has_same_key = match interference {
+        Interference::None => true,
+        // A write with the turn has met only the patches of other replicas, and merges with them.
+        Interference::Patch => {
+            takes_turns(write)
+                && write.if_unchanged.is_none()
+                && plan.chosen != Some(Change::Delete)
+        }
+        Interference::Version => false,
+    };
+    // Only a patch builds on the level, and on the totals of the node's writer.
+    let has_same_context = !takes_turns(write)
+        || replica
+            .patch_context(context.node.now)
+            .is_some_and(|it| it.continues(check.context));
+    // After a correction of the clock, the deadline would count from a time later than the write.
+    has_same_key
+        && has_same_context
+        && reply.admitted.now <= replica.time_for(metadata, context.wall)
 }
 
 /// Returns the most that a write adds to the store. Removing what exists needs no room. Neither
@@ -380,16 +404,6 @@ fn with_causes_of(plan: &PatchPlan, metadata: &Metadata) -> Option<Metadata> {
 /// True if a write waits for the earlier patches of its key. Any other is checked at once.
 fn takes_turns(write: &ClientWrite) -> bool {
     write.change.writes_cells()
-}
-
-/// True if the check of `write` must be repeated after this change of its key.
-fn is_outdated_by(interference: Interference, write: &ClientWrite) -> bool {
-    match interference {
-        Interference::None => false,
-        // A write with the turn has met only the patches of other replicas, and merges with them.
-        Interference::Patch => !takes_turns(write) || write.if_unchanged.is_some(),
-        Interference::Version => true,
-    }
 }
 
 /// Returns a refusal if the node or its shard map has changed since the write was admitted.

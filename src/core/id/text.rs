@@ -1,4 +1,4 @@
-//! Short texts without an allocation, for keys and the members of sets.
+//! Short texts without an allocation, for keys.
 
 use triomphe::Arc;
 

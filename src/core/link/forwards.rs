@@ -44,7 +44,8 @@ impl Forwards {
 
     /// Returns the ID for `request`, or `None` if it must travel as a call.
     pub fn begin(&mut self, request: &LinkRequest) -> Option<RequestId> {
-        let has_room = compat::has_forward_frames(self.version) && self.sent.len() < FORWARD_WINDOW;
+        let has_room = compat::has_frame_for(self.version, &request.operation)
+            && self.sent.len() < FORWARD_WINDOW;
         (has_room && request.fits_in_frame()).then(|| {
             self.next_id += 1;
             self.sent.insert(self.next_id);
@@ -61,13 +62,15 @@ impl Forwards {
             _ if !compat::has_forward_frames(self.version) => "a frame of a later version",
             ForwardFrame::Response(id, _) if self.sent.remove(id) => return Ok(()),
             ForwardFrame::Response(..) => "a response without a request",
-            ForwardFrame::Request(_, it) if !it.request.never_waits() => "a request that may wait",
+            ForwardFrame::Request(_, it) if !it.operation.never_waits() => {
+                "a request that may wait"
+            }
             ForwardFrame::Request(id, _) if self.received.contains_key(id) => "a repeated request",
             ForwardFrame::Request(..) if self.received.len() == FORWARD_WINDOW => {
                 "too many requests"
             }
             ForwardFrame::Request(id, it) => {
-                self.received.insert(*id, it.request.operation.is_write());
+                self.received.insert(*id, !it.operation.is_repeatable());
                 return Ok(());
             }
         };
@@ -110,7 +113,7 @@ mod tests {
     use crate::core::request::{ClientWrite, KeyOutcome};
     use crate::core::sharding::map::ShardMap;
     use crate::core::wire::forward::{
-        KvsOperation, KvsRequest, KvsResponse, LossReport, StoredValue, Wait,
+        ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, StoredValue, Wait,
     };
     use crate::core::write::Value;
 
@@ -128,7 +131,15 @@ mod tests {
         let mut request = KvsRequest::new(operation, Metadata::default());
         request.wait = Some(Wait::NEVER);
         let map = ShardMap::unsharded().id();
-        LinkRequest { map, request }
+        let operation = ForwardedOperation::Kvs(request);
+        LinkRequest { map, operation }
+    }
+
+    fn kvs(request: &mut LinkRequest) -> &mut KvsRequest {
+        let ForwardedOperation::Kvs(request) = &mut request.operation else {
+            unreachable!();
+        };
+        request
     }
 
     fn found(bytes: usize) -> ForwardResponse {
@@ -153,12 +164,12 @@ mod tests {
     fn a_request_that_is_large_or_may_wait_or_has_a_condition_needs_a_call() {
         let changes: [fn(&mut LinkRequest); 5] = [
             |it| *it = request(Some(FORWARD_MAX_BYTES)),
-            |it| it.request.wait = None,
-            |it| it.request.wait = Some(Wait::Short(5)),
-            |it| it.request.write_concern.replicas = 2,
+            |it| kvs(it).wait = None,
+            |it| kvs(it).wait = Some(Wait::Short(5)),
+            |it| kvs(it).write_concern.replicas = 2,
             |it| {
                 *it = request(Some(1));
-                it.request.require_unchanged(&Metadata::default());
+                kvs(it).require_unchanged(&Metadata::default());
             },
         ];
         let mut forwards = Forwards::new(8);
@@ -201,7 +212,7 @@ mod tests {
             assert_eq!(forwards.receive(&frame), Ok(()));
             assert!(forwards.receive(&frame).is_err());
         }
-        waiting.request.wait = Some(Wait::Stated(1));
+        kvs(&mut waiting).wait = Some(Wait::Stated(1));
         assert!(forwards.receive(&frame(id + 1, waiting)).is_err());
     }
 

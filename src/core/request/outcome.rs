@@ -10,7 +10,7 @@ use crate::core::write::patch::PatchError;
 pub enum KeyOutcome {
     /// A GET found a value.
     Found,
-    /// A GET found no value, or a write that requires one. Nothing was written.
+    /// A GET found no value, or a write found nothing to change. Nothing was written.
     Absent,
     /// A PUT wrote a key that did not exist.
     Created,
@@ -25,6 +25,8 @@ pub enum KeyOutcome {
         /// True if the key did not exist before, and exists afterwards.
         is_created: bool,
     },
+    /// An edit was written, and has counted so many parts.
+    Edited(u32),
     /// The key has changed since the client read it. Nothing was written.
     Conflict,
     /// The key does not take the patch. Nothing was written.
@@ -39,8 +41,18 @@ impl KeyOutcome {
             | Self::Replaced
             | Self::Deleted
             | Self::DeletedAbsent
+            | Self::Edited(_)
             | Self::Patched { .. } => true,
             Self::Found | Self::Absent | Self::Conflict | Self::Rejected(_) => false,
+        }
+    }
+
+    /// Returns the number with which Redis replies: the parts that an edit has counted, or 1 for
+    /// a deletion or a touch that has found its key.
+    pub fn count(self) -> u32 {
+        match self {
+            Self::Edited(count) => count,
+            other => matches!(other, Self::Deleted | Self::Patched { .. }).into(),
         }
     }
 

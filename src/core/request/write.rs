@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::KeyOutcome;
+use super::{Edit, KeyOutcome};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
@@ -76,6 +76,8 @@ pub enum Change {
     /// Stores a Redis string, by the write that the key's owner chooses. Without
     /// [`WriteOptions::expire`], the key keeps its deadline. Only a node at level 4 may send it.
     Save(Value),
+    /// Changes a Redis collection, by the write that the key's owner chooses. It needs level 4 too.
+    Edit(Arc<Edit>),
 }
 
 impl ClientWrite {
@@ -119,10 +121,26 @@ impl ClientWrite {
         write
     }
 
+    /// Returns an unconditional edit.
+    pub fn edit(key: Key, edit: Edit) -> Self {
+        Self::new(key, Change::Edit(edit.into()))
+    }
+
+    /// Estimates the size of the write on the wire, in bytes.
+    pub fn weight(&self) -> usize {
+        self.key.as_bytes().len()
+            + match &self.change {
+                Change::Put(value) | Change::Save(value) => value.size(),
+                Change::Patch(patch) => patch.bytes(),
+                Change::Edit(edit) => edit.bytes(),
+                Change::Delete | Change::Touch => 0,
+            }
+    }
+
     /// True if the write stems from a node at level 4, and needs that level.
     pub fn needs_strings(&self) -> bool {
         match &self.change {
-            Change::Save(_) => true,
+            Change::Save(_) | Change::Edit(_) => true,
             Change::Put(value) => value.is_raw(),
             Change::Delete | Change::Patch(_) | Change::Touch => false,
         }
@@ -159,6 +177,7 @@ impl ClientWrite {
             Change::Delete => None,
             Change::Patch(patch) if patch.only_removes() && self.options.expire.is_none() => None,
             Change::Patch(patch) => Some(patch.bytes()),
+            Change::Edit(edit) => (!edit.only_removes()).then(|| edit.bytes()),
             // Only the check tells the size of the value that the lease copies.
             Change::Touch => Some(0),
         }
@@ -170,13 +189,16 @@ impl Change {
     pub fn as_patch(&self) -> Option<&Arc<Patch>> {
         match self {
             Self::Patch(patch) => Some(patch),
-            Self::Put(_) | Self::Delete | Self::Touch | Self::Save(_) => None,
+            Self::Put(_) | Self::Delete | Self::Touch | Self::Save(_) | Self::Edit(_) => None,
         }
     }
 
     /// True if the change may write cells, and leave the key's version in place.
     pub fn writes_cells(&self) -> bool {
-        matches!(self, Self::Patch(_) | Self::Touch | Self::Save(_))
+        matches!(
+            self,
+            Self::Patch(_) | Self::Touch | Self::Save(_) | Self::Edit(_)
+        )
     }
 
     /// True for the only change whose response has the key's new value.

@@ -10,42 +10,56 @@
 //!
 //! Each kind of value has a type with its rules: `Counter`, `Object`, `Set` and `Strings`. The
 //! first three see the parts through `LiveParts`, and know nothing of deadlines. [`Planner`] checks
-//! a write, and [`KeyGarbage`] finds what can be collected.
+//! a write, and [`KeyGarbage`] finds what can be collected. The Redis port reads and edits single
+//! parts through a [`KeyView`].
 //!
 //! Invariant: the sums of the parts agree with the lives. Every change of the lives is therefore
-//! followed by [`Parts::follow`] or [`Parts::recount`].
+//! followed by [`Parts::follow`] or [`Parts::recounted`].
 
+mod answering;
 mod base;
 mod causes;
 mod codec;
+mod collection;
 mod counter;
+mod editing;
 mod form;
 mod garbage;
 mod groups;
 mod json_text;
+mod key_view;
 mod leases;
 mod list;
 mod live;
 mod lives;
 mod lone_string;
 mod object;
+mod overlaps;
 mod packed;
+mod part_text;
 mod parts;
 mod plan;
 mod query;
+mod ranking;
 mod read;
 mod repair;
 mod save;
+mod sequence;
 mod set;
 mod stored;
 mod strings;
+mod templates;
+mod version_parts;
 
 use std::sync::Arc;
 
+pub(super) use self::answering::AnswerBudget;
 use self::causes::Causes;
+pub use self::editing::ResolvedEdit;
 pub use self::form::PatchedForm;
 pub(super) use self::garbage::Garbage;
 use self::garbage::KeyGarbage;
+pub use self::key_view::KeyView;
 use self::lives::Lives;
 pub(super) use self::lone_string::LoneString;
 pub(super) use self::packed::PackedCells;
@@ -55,6 +69,7 @@ pub use self::query::{PatchContext, PatchQuery};
 pub use self::read::Detail;
 pub(super) use self::repair::{CellQuery, ListedCells};
 pub(super) use self::save::{Save, SaveKind};
+pub(super) use self::version_parts::PartSpans;
 use super::schedule::{ByCleanup, Cleanup};
 use super::{StoreSummary, weights};
 use crate::core::clock::watermark::Watermark;
@@ -62,6 +77,7 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellChange, CellName, NameRef};
+use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::core::write::{Content, Dependencies, Value, Version, Write, fingerprint};
 
 /// The most cells in one of the writes that recreate a key.
@@ -161,10 +177,29 @@ impl KeyCells {
         }
     }
 
-    /// Adopts the key's new version, and erases the cells that are older than it.
-    pub(super) fn set_version(&mut self, version: Option<&Version>) {
+    /// Adopts the key's new version, and erases the cells that are older than it. Returns the
+    /// number of cells that it has counted again.
+    pub(super) fn set_version(&mut self, version: Option<&Version>) -> usize {
         self.lives.set_version(version);
+        // The tombstone of a DELETE is collected while its key is being filled again.
+        if let Some(parts) = &mut self.parts
+            && self.lives.value_id().is_none()
+            && parts.is_large()
+            && parts.is_independent_of_version()
+        {
+            Arc::make_mut(parts).forget_version();
+            return 0;
+        }
         self.recount();
+        self.len()
+    }
+
+    /// Returns the next cells of `garbage` in a large key, which may be none. Returns `None` once
+    /// the rest can be collected in one step.
+    pub(super) fn sweep(&mut self, garbage: &Garbage) -> Option<Vec<(CellName, WriteId)>> {
+        let (cells, last) = self.garbage().next_cells_of(garbage)?;
+        Arc::make_mut(self.parts.as_mut()?).swept_upto = last.map(Box::new);
+        Some(cells)
     }
 
     /// Removes the values whose deadline is at most `upto`. The cells stay whole, because a
@@ -181,7 +216,7 @@ impl KeyCells {
 
     fn recount(&mut self) {
         if let Some(parts) = &mut self.parts {
-            Arc::make_mut(parts).recount(&self.lives);
+            *parts = parts.recounted(&self.lives).into();
         }
     }
 
@@ -222,6 +257,16 @@ impl KeyCells {
 
     pub(super) fn version_id(&self) -> Option<WriteId> {
         self.lives.version_id()
+    }
+
+    /// True if the value at `now` is too large for one response.
+    pub(super) fn is_oversized(&self, now: Timestamp) -> bool {
+        self.cell_bytes(now) > WHOLE_BYTES_MAX
+    }
+
+    /// Returns the size of the parts that are live at `now`, in a message.
+    pub(super) fn cell_bytes(&self, now: Timestamp) -> usize {
+        self.live_parts(now).map_or(0, live::LiveParts::cell_bytes)
     }
 
     fn stored_cells(&self) -> impl Iterator<Item = &stored::StoredCell> {

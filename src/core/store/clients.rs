@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::cells::{Detail, PatchContext, PatchQuery, Planner, Save, SaveKind};
+use super::cells::{Detail, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind};
 use super::conflicts::is_cache_entry;
 use super::contents::Contents;
 use super::keyspace::Keyspace;
@@ -31,8 +31,9 @@ pub struct WritePlan {
     pub fits_in_place: bool,
     /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
     pub may_use_reserve: bool,
-    /// The value of a save that becomes a PUT, with the deadline of `patch`.
-    pub put: Option<Value>,
+    /// The change that an edit becomes, or the PUT that a save becomes. Such a PUT has the deadline
+    /// of `patch`.
+    pub chosen: Option<Change>,
 }
 
 /// Answers a GET at the time `now`.
@@ -83,6 +84,22 @@ pub(super) fn check_write(
             Err(failure(KeyOutcome::Absent, Detail::Outline))
         }
         Change::Save(value) => Ok(plan_save(contents, key, value, query)),
+        Change::Edit(edit) => {
+            let view = contents.view_of(key, contents.cells_or_none(key), now);
+            let resolved = KeyView::resolve(view.as_ref(), key, edit);
+            let resolved = resolved.map_err(|it| failure(it, Detail::Outline))?;
+            let chosen = if resolved.leaves_empty_version {
+                ClientWrite::delete(key.clone())
+            } else {
+                resolved.patch
+            };
+            let plan = check_write(contents, &chosen, context, now)?;
+            Ok(WritePlan {
+                outcome: Some(KeyOutcome::Edited(resolved.count)),
+                chosen: Some(chosen.change),
+                ..plan
+            })
+        }
         Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
         Change::Delete if exists() => Ok(WritePlan::default()),
         Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
@@ -112,7 +129,7 @@ fn plan_cells(planner: &Planner, plan: (PatchPlan, usize), is_created: bool) -> 
         patch,
         added_bytes,
         outcome: Some(KeyOutcome::Patched { is_created }),
-        put: None,
+        chosen: None,
     }
 }
 
@@ -137,7 +154,7 @@ fn plan_save(contents: &Contents, key: &Key, value: &Value, query: PatchQuery) -
         SaveKind::Put => {
             let mut plan = plan_put(contents, key, &value, query.context);
             plan.patch.deadline = deadline;
-            plan.put = Some(value);
+            plan.chosen = Some(Change::Put(value));
             plan
         }
     }

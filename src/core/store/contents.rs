@@ -10,7 +10,8 @@ use std::cell::{Cell, RefCell};
 use std::hint::black_box;
 use std::sync::Arc;
 
-use super::cells::{Detail, KeyCells};
+use super::cells::{Detail, KeyCells, KeyView, PartSpans};
+use super::databases::is_redis_key;
 use super::ledger::Ledger;
 use super::list::{KeyIndex, Listing};
 use super::merge_cache::MergeCache;
@@ -29,7 +30,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::{Value, Version, Write};
+use crate::core::write::{Content, Value, Version, Write, fingerprint};
 
 /// The number of writes whose keys are loaded into the CPU's cache together.
 pub(super) const PRELOAD_COUNT: usize = 32;
@@ -150,7 +151,52 @@ impl Contents {
         if cells.merge_bytes() < CACHED_BYTES_MIN {
             return merge();
         }
+        if is_redis_key(key)
+            && cells.is_oversized(now)
+            && let Some(view) = self.view_of(key, Cow::Borrowed(cells), now)
+        {
+            return view.summary();
+        }
         self.merge_cache.borrow_mut().get(key, fingerprint, merge)
+    }
+
+    /// True if `state`, which was just read, has a summary in place of its value.
+    pub(super) fn is_summary(&self, key: &Key, state: &Version, now: Timestamp) -> bool {
+        matches!(&state.content, Content::Merged(it) if it.value.as_ref().is_some_and(|it| !it.is_raw()))
+            && is_redis_key(key)
+            && self
+                .patched(key)
+                .is_some_and(|it| it.packed_len() == 0 && it.cells().is_oversized(now))
+    }
+
+    /// Returns a key with these cells as the Redis port sees it, unless it is absent.
+    pub(super) fn view_of<'a>(
+        &self,
+        key: &Key,
+        cells: Cow<'a, KeyCells>,
+        now: Timestamp,
+    ) -> Option<KeyView<'a>> {
+        let id = cells.version_id();
+        KeyView::of_cells(cells, now, |value| self.part_spans(key, id, value))
+    }
+
+    /// Returns the places of the parts in `value`, which the version `id` has written.
+    pub(super) fn part_spans(
+        &self,
+        key: &Key,
+        id: Option<WriteId>,
+        value: &Value,
+    ) -> Arc<PartSpans> {
+        let parse = || {
+            self.meter.count_bytes(value.size());
+            Arc::new(PartSpans::of(value))
+        };
+        if value.size() < CACHED_BYTES_MIN {
+            return parse();
+        }
+        self.merge_cache
+            .borrow_mut()
+            .spans(key, fingerprint(key, id), parse)
     }
 
     /// Returns the key's cells, or an empty set of cells over its version.
@@ -188,12 +234,16 @@ impl Contents {
     /// Like [`Contents::read`], for a client. A hit protects the key from eviction.
     pub(super) fn read_value(&self, key: &Key, now: Timestamp) -> Option<Version> {
         let state = self.read(key, now, Detail::Value)?;
+        self.note_read(key, &state, now);
+        Some(state)
+    }
+
+    pub(super) fn note_read(&self, key: &Key, state: &Version, now: Timestamp) {
         if let Some(recent_use) = self.recent_use_of(key)
             && state.value_at(now).is_some()
         {
             recent_use.note_read(KeyHash::of(key));
         }
-        Some(state)
     }
 
     pub(super) fn note_write(&self, key: &Key) {

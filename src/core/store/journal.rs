@@ -9,14 +9,17 @@
 //!
 //! The journal runs only while snapshots need further rounds, and holds no state of any one read.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use super::cells::AnswerBudget;
 use super::contents::Contents;
 use super::part::{PageBudget, PartReader, Versions};
+use super::queries::Outline;
 use crate::core::Millis;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
@@ -181,6 +184,7 @@ impl Resume {
         let reader = PartReader { stable, ..reader };
         let mut changes = Versions::default();
         let mut budget = PageBudget::new(usize::MAX);
+        let mut answers = AnswerBudget::of_step();
         for (key, writes) in by_key {
             let covered = writes.iter().filter(|it| is_covered(it));
             let Some(newest) = covered.map(|it| &it.write).max_by_key(|it| it.id()) else {
@@ -189,12 +193,16 @@ impl Resume {
             if budget.is_spent() {
                 return None;
             }
-            if writes.iter().all(|it| it.replaced.is_none()) {
-                reader.add(&mut changes, key, &newest.version);
+            let outline = if writes.iter().all(|it| it.replaced.is_none()) {
+                Outline {
+                    state: Version::clone(&newest.version),
+                    cells: None,
+                }
             } else {
-                let state = replay_patches(store.contents(), newest, &writes, is_covered, reader)?;
-                reader.add(&mut changes, key, &state);
-            }
+                replay_patches(store.contents(), newest, &writes, is_covered, reader)?
+            };
+            let state = reader.complete(store.contents(), key, outline, &mut answers)?;
+            reader.add(&mut changes, key, &state);
             budget.spend(changes.entries.last());
         }
         Some(changes)
@@ -210,7 +218,7 @@ fn replay_patches(
     patches: &[&Applied],
     is_covered: impl Fn(&Applied) -> bool,
     reader: PartReader<'_>,
-) -> Option<Version> {
+) -> Option<Outline<'static>> {
     let mut cells = contents.cells_or_none(&newest.key).into_owned();
     contents.meter.count_scan(cells.len());
     for patch in patches.iter().rev() {
@@ -235,5 +243,8 @@ fn replay_patches(
     let detail = reader.selection.detail();
     let content = (contents.merged(&newest.key, &cells, id, reader.now, detail)).content;
     let deps = Arc::new(deps);
-    Some(Version { id, deps, content })
+    Some(Outline {
+        state: Version { id, deps, content },
+        cells: Some(Cow::Owned(cells)),
+    })
 }

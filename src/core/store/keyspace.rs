@@ -35,7 +35,7 @@ use super::prefixes::KeyPrefixes;
 use super::recent_deletes::{CopiedDeletes, RecentDeletes};
 use super::recent_use::RecentUse;
 use super::schedule::Cleanup;
-use super::slot::{ReleasedSlots, SlotData};
+use super::slot::{ErasedCells, ReleasedSlots, SlotData};
 use super::sorted_keys::{KeySource, SortedKeys};
 use super::staging::{Staging, StagingStep};
 use super::stored_deps::StoredDeps;
@@ -47,6 +47,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
+use crate::core::request::PARTS_PER_STEP;
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::cell::{CellChange, CellName};
@@ -56,6 +57,8 @@ use crate::core::write::{Content, Write};
 const BUSY_KEYS_MAX: usize = 256;
 /// A late write removes so many cells at a time, because their names take more memory than they do.
 const REMOVED_AT_ONCE: usize = 1_000;
+/// Freeing a key with more cells would exceed a step.
+const FREED_AT_ONCE: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Keyspace {
@@ -67,6 +70,8 @@ pub(super) struct Keyspace {
     /// Has each key that [awaits packing](PatchedKey::awaits_packing), oldest first.
     busy_keys: VecDeque<(Slot, Key)>,
     staging: Staging,
+    /// `None` unless a caller takes these.
+    erased: Option<ErasedCells>,
 }
 
 /// Changes of keys.
@@ -134,7 +139,10 @@ impl Keyspace {
     pub(super) fn expire(&mut self, key: &Key, upto: Timestamp) {
         self.contents.meter.count_keys(1);
         if let Some(cells) = self.contents.patched(key) {
-            self.contents.meter.count_keys(cells.len());
+            // The expiry of a large key changes only its groups.
+            self.contents
+                .meter
+                .count_keys(cells.len().min(PARTS_PER_STEP));
             return self.change_cells(key, |cells| cells.expire(upto));
         }
         let hash = KeyHash::of(key);
@@ -148,6 +156,24 @@ impl Keyspace {
                 Some(position)
             });
         }
+    }
+
+    /// Removes the next cells of `garbage` from a large key, and returns their number. Returns
+    /// `None` once [`Keyspace::collect`] can remove the rest in one step.
+    pub(super) fn sweep(
+        &mut self,
+        key: &Key,
+        garbage: &Garbage,
+        due_at: Timestamp,
+    ) -> Option<usize> {
+        if matches!(garbage, Garbage::Cell(_))
+            || self.contents.patched(key)?.len() <= PARTS_PER_STEP
+        {
+            return None;
+        }
+        let cells = self.change_cells(key, |it| it.sweep(garbage))?;
+        self.contents.meter.count_scan(4 * PARTS_PER_STEP);
+        Some(self.discard(key.clone(), &cells, false, due_at))
     }
 
     /// Removes `garbage` from a key, and records it as collected. Returns the number of its
@@ -350,12 +376,15 @@ impl Keyspace {
     /// Tells the cells of a key that its version has changed or gone.
     fn rebase_cells(&mut self, key: &Key) {
         let version = self.contents.version(key);
-        let count = self.change_cells(key, |cells| {
-            let count = cells.len();
-            cells.set_version(version.as_ref());
-            count
-        });
-        self.contents.meter.count_keys(count);
+        let old = self.contents.patched(key);
+        let mut freed = old.map_or(0, PatchedKey::len);
+        if let Some(erased) = self.erased.as_mut().filter(|_| freed > FREED_AT_ONCE) {
+            erased.0.extend(old.map(|it| it.cells().into_owned()));
+            // This much work makes the next step overdue, which frees them.
+            freed = PARTS_PER_STEP;
+        }
+        let recounted = self.change_cells(key, |cells| cells.set_version(version.as_ref()));
+        self.contents.meter.count_keys(recounted.max(freed));
     }
 
     /// Runs `change` on the cells of a key, and updates its record, the ledger and the index.
@@ -619,6 +648,11 @@ impl Keyspace {
             contents.ledger.cutoff.finish_move();
         }
         contents.ledger.cutoff.is_at(cutoff)
+    }
+
+    pub(super) fn take_erased(&mut self) -> Option<ErasedCells> {
+        let erased = self.erased.get_or_insert_default();
+        (!erased.0.is_empty()).then(|| std::mem::take(erased))
     }
 
     pub(super) fn stage(&mut self, step: StagingStep) {

@@ -1,10 +1,13 @@
-//! Keeps the merged values of large objects and sets, so that their readers share one merge.
+//! Keeps the merged values of large objects and sets, so that their readers share one merge. It
+//! also keeps the places of the parts in large versions, for the queries of the Redis port.
 //!
 //! An entry carries the fingerprint of the writes that make up its value. Any change of the value
 //! changes that fingerprint, so no entry needs to be invalidated.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::cells::PartSpans;
 use crate::core::id::Key;
 use crate::core::write::Value;
 
@@ -23,10 +26,11 @@ pub struct MergeStats {
     pub cached_bytes: usize,
 }
 
-#[derive(Debug)]
+/// The results for one key, each with its fingerprint.
+#[derive(Debug, Default)]
 struct CachedValue {
-    fingerprint: u64,
-    value: Value,
+    merged: Option<(u64, Value)>,
+    spans: Option<(u64, Arc<PartSpans>)>,
     used_at: u64,
 }
 
@@ -71,16 +75,26 @@ impl MergeCache {
         fingerprint: u64,
         merge: impl FnOnce() -> Value,
     ) -> Value {
-        let cached = self.remove(key).filter(|it| it.fingerprint == fingerprint);
-        let value = cached.map_or_else(merge, |it| it.value);
+        self.with_entry(key, |it| refresh(&mut it.merged, fingerprint, merge))
+    }
+
+    /// Like [`MergeCache::get`], for the places of the parts in the key's version.
+    pub(super) fn spans(
+        &mut self,
+        key: &Key,
+        fingerprint: u64,
+        parse: impl FnOnce() -> Arc<PartSpans>,
+    ) -> Arc<PartSpans> {
+        self.with_entry(key, |it| refresh(&mut it.spans, fingerprint, parse))
+    }
+
+    fn with_entry<T>(&mut self, key: &Key, read: impl FnOnce(&mut CachedValue) -> T) -> T {
+        let mut entry = self.remove(key).unwrap_or_default();
+        let value = read(&mut entry);
         self.uses += 1;
-        self.bytes += weight(key, &value);
+        entry.used_at = self.uses;
+        self.bytes += weight(key, &entry);
         self.by_use.insert(self.uses, key.clone());
-        let entry = CachedValue {
-            fingerprint,
-            value: value.clone(),
-            used_at: self.uses,
-        };
         self.values.insert(key.clone(), entry);
         while self.bytes > self.bytes_max
             && let Some((_, oldest)) = self.by_use.pop_first()
@@ -98,13 +112,26 @@ impl MergeCache {
     fn remove(&mut self, key: &Key) -> Option<CachedValue> {
         let entry = self.values.remove(key)?;
         self.by_use.remove(&entry.used_at);
-        self.bytes -= weight(key, &entry.value);
+        self.bytes -= weight(key, &entry);
         Some(entry)
     }
 }
 
-fn weight(key: &Key, value: &Value) -> usize {
-    ENTRY_BYTES + key.as_bytes().len() + value.size()
+/// Returns the result in `place` if it has this fingerprint, and otherwise a new one.
+fn refresh<T: Clone>(
+    place: &mut Option<(u64, T)>,
+    fingerprint: u64,
+    make: impl FnOnce() -> T,
+) -> T {
+    place.take_if(|(old, _)| *old != fingerprint);
+    place.get_or_insert_with(|| (fingerprint, make())).1.clone()
+}
+
+fn weight(key: &Key, entry: &CachedValue) -> usize {
+    ENTRY_BYTES
+        + key.as_bytes().len()
+        + entry.merged.as_ref().map_or(0, |(_, it)| it.size())
+        + entry.spans.as_ref().map_or(0, |(_, it)| it.weight())
 }
 
 #[cfg(test)]

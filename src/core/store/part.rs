@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::cells::AnswerBudget;
 use super::contents::Contents;
 use super::list::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PAGE_KEY_BYTES_MAX};
+use super::queries::Outline;
 use super::{Detail, Store};
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::metadata::{Metadata, read_token};
-use crate::core::request::ClientRefusal;
+use crate::core::request::{ClientRefusal, KeyQuery};
 use crate::core::sharding::placement::slot_of;
 use crate::core::write::{Content, Value, Version};
 
@@ -69,6 +71,9 @@ pub enum Selection {
     },
     /// One page of a list.
     Page(ListQuery, KeyOrder),
+    /// These keys in ascending order, each with the answers to its queries in place of its value.
+    /// The read fails if they exceed a step. Only a node at level 4 may send it.
+    Queries(Arc<[(Key, Vec<KeyQuery>)]>),
 }
 
 impl Selection {
@@ -84,7 +89,7 @@ impl Selection {
     /// Returns the order of the entries.
     pub fn order(&self) -> KeyOrder {
         match self {
-            Self::Keys { .. } => KeyOrder::Ascending,
+            Self::Keys { .. } | Self::Queries(_) => KeyOrder::Ascending,
             Self::Page(_, order) => *order,
         }
     }
@@ -94,13 +99,22 @@ impl Selection {
     }
 
     pub(super) fn detail(&self) -> Detail {
-        Detail::with_values(self.has_values())
+        Detail::with_values(self.has_values() && !matches!(self, Self::Queries(_)))
+    }
+
+    fn queries_for(&self, key: &Key) -> Option<&[KeyQuery]> {
+        let Self::Queries(all) = self else {
+            return None;
+        };
+        let index = all.binary_search_by(|(it, _)| it.cmp(key)).ok()?;
+        Some(&all[index].1)
     }
 
     /// True if the selection includes `key`, given that its page ends at `end`.
     pub fn contains(&self, key: &Key, end: Option<&Key>) -> bool {
         let (query, order) = match self {
             Self::Keys { keys, .. } => return keys.binary_search(key).is_ok(),
+            Self::Queries(_) => return self.queries_for(key).is_some(),
             Self::Page(query, order) => (query, order),
         };
         let key = key.as_bytes();
@@ -212,13 +226,28 @@ impl PartReader<'_> {
         let contents = store.contents();
         match self.selection {
             Selection::Page(query, order) => self.read_keys_in_order(contents, query, *order),
+            Selection::Queries(all) => {
+                let mut versions = Versions::default();
+                let mut budget = AnswerBudget::of_step();
+                for (key, _) in all.iter() {
+                    if let Some(outline) = Outline::read(contents, key, self.now) {
+                        let state = self.complete(contents, key, outline, &mut budget);
+                        self.add(
+                            &mut versions,
+                            key,
+                            &state.ok_or(ReadError::TooLarge(VALUE_BYTES_MAX))?,
+                        );
+                    }
+                }
+                Ok(versions)
+            }
             Selection::Keys { keys, bytes_max } => {
                 let mut versions = Versions::default();
                 let mut bytes = 0;
                 for key in keys.iter() {
                     if let Some(version) = contents.read_value(key, self.now) {
                         bytes += version.value_at(self.now).map_or(0, Value::expanded_size);
-                        if bytes > *bytes_max {
+                        if bytes > *bytes_max || contents.is_summary(key, &version, self.now) {
                             return Err(ReadError::TooLarge(*bytes_max));
                         }
                         self.add(&mut versions, key, &version);
@@ -268,6 +297,20 @@ impl PartReader<'_> {
         Ok(page)
     }
 
+    /// Returns a key's state with the answers to any queries, unless they exceed `budget`.
+    pub(super) fn complete(
+        &self,
+        contents: &Contents,
+        key: &Key,
+        outline: Outline,
+        budget: &mut AnswerBudget,
+    ) -> Option<Version> {
+        match self.selection.queries_for(key) {
+            Some(queries) => outline.answer(contents, key, queries, self.now, budget),
+            None => Some(outline.state),
+        }
+    }
+
     /// Records that `version` was read, and adds its entry unless no later round can need it.
     pub(super) fn add(&self, versions: &mut Versions, key: &Key, version: &Version) {
         let observed = &mut versions.observed;
@@ -288,7 +331,7 @@ impl PartReader<'_> {
         let value = version.value_at(self.now);
         let absent_from = version.absent_from();
         observed.timestamp = observed.timestamp.max(version.changed_at(self.now));
-        let needs_id = !is_stable || matches!(self.selection, Selection::Keys { .. });
+        let needs_id = !is_stable || !matches!(self.selection, Selection::Page(..));
         if value.is_some() || !is_stable {
             versions.entries.push(PartEntry {
                 key: key.clone(),

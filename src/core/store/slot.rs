@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::cells::KeyCells;
 use super::patched_keys::PatchedKeys;
 use super::schedule::Cleanup;
 use super::summary::StoreSummary;
@@ -76,3 +77,8 @@ impl ReleasedSlots {
         summary
     }
 }
+
+/// The cells of large keys that the store no longer has. The caller may drop them on another
+/// thread.
+#[derive(Debug, Default)]
+pub struct ErasedCells(pub(super) Vec<KeyCells>);

@@ -1,16 +1,14 @@
 //! Point-in-time snapshots of the store, for slow readers such as exports and index builds.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
-use super::Store;
 use super::slot::SlotData;
 use super::sorted_keys::SortedKeys;
 use super::table::Row;
-use crate::core::id::Key;
+use super::{Store, export_lines};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::{Dependencies, Value};
+use crate::core::write::Dependencies;
 
 /// The contents of some slots at one moment. A snapshot shares its data with the store. The store
 /// copies a shared slot before modifying it.
@@ -83,60 +81,8 @@ impl StoreSnapshot {
     }
 
     /// Returns one line of JSON for each key with a value, grouped into chunks. No chunk is empty,
-    /// and all but the last have at least `bytes` bytes.
+    /// and all but the last have at least `bytes` bytes. The line of a large collection spans chunks.
     pub fn lines(self, bytes: usize) -> impl Iterator<Item = String> {
-        let mut slot_data = self.slots.into_iter();
-        let now = self.now;
-        std::iter::from_fn(move || {
-            let mut lines = String::new();
-            while lines.len() < bytes
-                && let Some(data) = slot_data.next()
-            {
-                push_lines(&mut lines, &data, now);
-            }
-            (!lines.is_empty()).then_some(lines)
-        })
+        export_lines::chunks(self.slots, self.now, bytes)
     }
-}
-
-fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
-    for row in data.versions.sorted_rows() {
-        let until = row.deadline().unwrap_or(Timestamp::MAX);
-        let is_plain = data.cells.get(row.key()).is_none();
-        if let Some(value) = row.value().filter(|_| is_plain && now < until) {
-            push_line(lines, row.key(), value, until, &[]);
-        }
-    }
-    for (key, patched) in data.cells.iter() {
-        let cells = patched.cells();
-        if let Some((value, until)) = cells.value_at(now) {
-            push_line(lines, key, &value, until, &cells.increments_at(now));
-        }
-    }
-}
-
-/// `ids` are the increments with an `id` that the value includes.
-fn push_line(lines: &mut String, key: &Key, value: &Value, until: Timestamp, ids: &[(&str, i128)]) {
-    let key = serde_json::Value::from(key.as_str());
-    let deadline_ms = (until < Timestamp::MAX).then(|| until.ms());
-    let expires = deadline_ms.map_or_else(String::new, |ms| {
-        format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
-    });
-    // Writing to a string cannot fail.
-    let _ = write!(lines, r#"{{"key":{key},"value":"#);
-    let value = value.to_json();
-    lines.reserve(value.size() + expires.len() + 2);
-    // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
-    for (index, part) in value.json().split(['\n', '\r']).enumerate() {
-        if index > 0 {
-            lines.push(' ');
-        }
-        lines.push_str(part);
-    }
-    lines.push_str(&expires);
-    for (index, (id, amount)) in ids.iter().enumerate() {
-        let start = if index == 0 { r#","ids":{"# } else { "," };
-        let _ = write!(lines, "{start}{}:{amount}", serde_json::Value::from(*id));
-    }
-    lines.push_str(if ids.is_empty() { "}\n" } else { "}}\n" });
 }

@@ -174,6 +174,10 @@ fn collect_in(
     let mut count = 0;
     let oldest = oldest_garbage(keyspace.contents(), slot, cleanup, rule, upto, count_max);
     for (due_at, key, garbage) in oldest {
+        // Other garbage of the key must wait, because a key has one position for its sweep.
+        if let Some(swept) = keyspace.sweep(&key, &garbage, due_at) {
+            return count + swept;
+        }
         count += keyspace.collect(key, &garbage, due_at);
         if count >= count_max {
             break;

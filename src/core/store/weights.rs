@@ -43,7 +43,9 @@ pub(super) const SEPARATE_TOUCH: usize = 32;
 pub(super) const GROUP: usize = 112;
 /// A cell's entry in its key.
 pub(super) const CELL_ENTRY: usize = 48;
-/// The allocation of a [`Cell`](crate::core::write::cell::Cell), which members share.
+/// A member's entry in the order of its sorted set.
+pub(super) const RANK: usize = 40;
+/// The allocation of a [`Cell`](crate::core::write::cell::Cell), or of a template.
 pub(super) const CELL: usize = 208;
 
 /// Returns the memory of a shared text with this many bytes.
@@ -51,7 +53,7 @@ pub(super) fn allocation(bytes: usize) -> usize {
     (size_of::<usize>() + bytes).next_multiple_of(16)
 }
 
-/// Returns the memory that a key or a member takes beyond its record.
+/// Returns the memory that a key takes beyond its record.
 pub(super) fn text(bytes: usize) -> usize {
     if bytes <= INLINE_BYTES {
         0

@@ -15,6 +15,7 @@ pub use self::batch::{
     PART_ENTRIES_MAX_BYTES, Part, PartKind, PartQuery, PartRequest, RunResponse, VersionTag,
     WriteReceipt, WriteRun,
 };
+use self::kvs::metadata_weight;
 pub use self::kvs::{
     InvalidRequest, KvsMethod, KvsOperation, KvsRequest, KvsResponse, StoredValue, WriteConcern,
 };
@@ -25,9 +26,9 @@ use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::binary::MetadataFields;
-use crate::core::request::{ClientRefusal, ClientWrite};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyQuery};
 use crate::core::sharding::map::{MapId, ShardMap};
-use crate::core::store::{CacheShare, Examination, Examined, ListQuery};
+use crate::core::store::{CacheShare, Examination, Examined, ListQuery, PartEntry, Selection};
 use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::write::{Dependencies, Value};
 
@@ -142,6 +143,41 @@ impl ForwardedOperation {
             | Self::Examine(ExamineRequest { wait, .. })
             | Self::OpenFeed(FeedRequest { wait, .. }) => wait.map_or(0, Wait::limit_ms),
             Self::KeyCount(_) | Self::ShrinkCache(..) => 0,
+        }
+    }
+
+    /// True if the operation is of a kind that links carry, waits neither for dependencies nor for
+    /// replicas, and has no condition. A failed condition returns a value of any size.
+    pub fn never_waits(&self) -> bool {
+        let (Self::Kvs(KvsRequest { wait, .. })
+        | Self::ReadPart(PartRequest { wait, .. })
+        | Self::WriteRun(WriteRun { wait, .. })) = self
+        else {
+            return false;
+        };
+        *wait == Some(Wait::NEVER)
+            && !self.write_concern().waits_for_peers()
+            && !self.is_conditional()
+    }
+
+    /// Estimates the size on the wire, in bytes. Returns `None` for the kinds whose responses are
+    /// often too large for a link.
+    pub fn weight(&self) -> Option<usize> {
+        match self {
+            Self::Kvs(request) => Some(request.weight()),
+            Self::WriteRun(run) if run.is_ordered => {
+                let writes = run.writes.iter().map(ClientWrite::weight);
+                Some(writes.sum::<usize>() + metadata_weight(&run.metadata))
+            }
+            Self::ReadPart(request) => {
+                let Selection::Queries(all) = &request.query.selection else {
+                    return None;
+                };
+                let keys = all.iter().map(|(key, _)| key.as_bytes().len());
+                let queries = all.iter().flat_map(|(_, it)| it).map(KeyQuery::weight);
+                Some(keys.chain(queries).sum::<usize>() + metadata_weight(&request.metadata))
+            }
+            _ => None,
         }
     }
 
@@ -316,11 +352,18 @@ impl ForwardResponse {
         })
     }
 
-    /// Estimates the size of the value and the metadata in the response to a [`KvsRequest`], in
+    /// Estimates the size of the values and the metadata in the response to a read on a link, in
     /// bytes. A refusal has neither.
     pub fn weight(&self) -> usize {
         match self {
             Self::Kvs(response) => response.weight(),
+            Self::Part(part) => {
+                part.entries
+                    .iter()
+                    .map(PartEntry::value_bytes)
+                    .sum::<usize>()
+                    + metadata_weight(&part.metadata)
+            }
             _ => 0,
         }
     }

@@ -68,6 +68,15 @@ impl CellName {
         }
     }
 
+    /// Returns the name of a field or member of the same kind, with another label.
+    pub(crate) fn with_label(&self, label: Arc<str>) -> Self {
+        match self {
+            Self::Field(_) => Self::Field(label),
+            Self::FieldOf(_, life) => Self::FieldOf(label, *life),
+            _ => Self::Member(label),
+        }
+    }
+
     /// Returns the write that began the life of a string or a rewrite; `None` for any other cell.
     pub fn string_origin(&self) -> Option<WriteId> {
         match self {

@@ -11,8 +11,12 @@ use crate::core::write::cell::{CellContent, CellName, ValueType};
 use crate::core::write::value::Value;
 
 /// A patch that would grow the visible parts of a key beyond this many bytes is refused, because a
-/// response and a repair send a key whole.
+/// response sends a key whole. At level 4, the collections of the Redis port are exempt.
 pub const KEY_BYTES_MAX: usize = 8 << 20;
+
+/// A larger collection of the Redis port is read only in parts. Concurrent patches can give other
+/// keys about this size.
+pub const WHOLE_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 
 /// The most fields or members in one patch.
 pub const PARTS_MAX: usize = 10_000;

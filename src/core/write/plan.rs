@@ -11,6 +11,7 @@ use crate::core::id::writer::WriteId;
 use crate::core::write::cell::{Cell, CellChange, CellContent, CellName};
 use crate::core::write::life::{Basis, Life, LifeTag};
 use crate::core::write::patch::Patch;
+use crate::core::write::score::has_marker;
 use crate::core::write::value::Value;
 
 /// The facts about a key that a replica needs to write a patch or a touch.
@@ -126,7 +127,10 @@ impl PatchPlan {
 
     fn name_in(&self, life: Life, part: CellName) -> CellName {
         match part {
-            CellName::Field(label) if self.is_named_by_life => CellName::FieldOf(label, life),
+            // ZADD has no `if-exists`, so no DELETE hides its cells.
+            CellName::Field(label) if self.is_named_by_life && !has_marker(label.as_bytes()) => {
+                CellName::FieldOf(label, life)
+            }
             CellName::Increment(_) if self.is_named_by_life => CellName::InitialOf(life),
             other => other,
         }

@@ -25,6 +25,15 @@ impl Value {
         boxes::integer(bytes).map(|it| Self::from_trusted(itoa::Buffer::new().format(it)))
     }
 
+    /// Returns a raw string that may keep the buffer of `bytes`.
+    pub(crate) fn of_buffer(bytes: Vec<u8>) -> Self {
+        let trailer = Trailer {
+            is_compressed: false,
+            is_boxed: false,
+        };
+        Self::from_payload(bytes, trailer)
+    }
+
     /// Returns a raw string, for a caller that has it [compressed](Self::compressed) elsewhere.
     pub(crate) fn uncompressed(bytes: &[u8], is_boxed: bool) -> Self {
         copy(

@@ -308,7 +308,9 @@ pub(super) fn describe(outcome: KeyOutcome) -> (StatusCode, &'static str) {
         KeyOutcome::Created | KeyOutcome::Patched { is_created: true } => {
             (StatusCode::CREATED, r#""result":"created""#)
         }
-        KeyOutcome::Patched { is_created: false } => (StatusCode::OK, r#""result":"updated""#),
+        KeyOutcome::Patched { is_created: false } | KeyOutcome::Edited(_) => {
+            (StatusCode::OK, r#""result":"updated""#)
+        }
         KeyOutcome::Replaced => (StatusCode::OK, r#""result":"replaced""#),
         KeyOutcome::Deleted => (StatusCode::OK, r#""result":"deleted""#),
         KeyOutcome::DeletedAbsent => (StatusCode::OK, r#""result":"absent""#),

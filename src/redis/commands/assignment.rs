@@ -1,6 +1,6 @@
 //! The arguments of SET and its variants.
 
-use super::lifetime::{Lifetime, TimeOption};
+use super::lifetime::{Lifetime, TimeOption, TimeUnit};
 use crate::core::id::Key;
 use crate::core::request::ClientWrite;
 use crate::core::write::boxes::integer;
@@ -54,6 +54,13 @@ impl<'a> Assignment<'a> {
         }
         assignment.lifetime = time.parse(call)?.or(assignment.lifetime);
         Ok(assignment)
+    }
+
+    pub(super) fn of_setex(call: Call<'a>, unit: TimeUnit) -> CommandResult<Self> {
+        Ok(Self {
+            lifetime: Some(unit.parse(call.argument(2), call)?),
+            ..Self::plain(call.key(), call.argument(3))
+        })
     }
 
     /// False if NX or XX prevents the write to a key in this state.

@@ -1,8 +1,9 @@
-//! The commands that read and move deadlines.
+//! The commands that move deadlines.
 
+use super::answers;
 use super::lifetime::Lifetime;
 pub(in crate::redis) use super::lifetime::TimeUnit;
-use crate::core::request::KeyOutcome;
+use crate::core::request::ClientWrite;
 use crate::redis::call::{Call, Context};
 use crate::redis::error::{CommandError, CommandResult, shown};
 use crate::redis::request::is_word;
@@ -15,10 +16,11 @@ pub(in crate::redis) async fn expire(
     unit: TimeUnit,
 ) -> CommandResult {
     let [nx, xx, gt, lt] = conditions(call)?;
+    let call = context.with_exact_time(call).await?;
     let new = unit.lifetime(call.integer(2)?, call)?;
     if nx || xx || gt || lt {
-        let state = context.read(call.key()).await?;
-        let old = Lifetime::left(state.ttl_ms);
+        let head = Box::pin(answers::outline(context, call.key())).await?;
+        let old = Lifetime::left(head.and_then(|it| it.ttl_ms));
         let has_deadline = old != Lifetime::Unlimited;
         let fails = [
             nx && has_deadline,
@@ -26,16 +28,13 @@ pub(in crate::redis) async fn expire(
             gt && new <= old,
             lt && new >= old,
         ];
-        if state.value.is_none() || fails.contains(&true) {
+        if head.is_none() || fails.contains(&true) {
             context.out.flag(false);
             return Ok(());
         }
     }
     let outcome = context.try_write(new.write_for(call.key())).await?.outcome;
-    context.out.flag(!matches!(
-        outcome,
-        KeyOutcome::Absent | KeyOutcome::DeletedAbsent
-    ));
+    context.out.integer(outcome.count());
     Ok(())
 }
 
@@ -58,7 +57,9 @@ fn conditions(call: Call) -> CommandResult<[bool; 4]> {
 }
 
 pub(in crate::redis) async fn persist(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let has_deadline = context.read(call.key()).await?.ttl_ms.is_some();
+    let has_deadline = answers::outline(context, call.key())
+        .await?
+        .is_some_and(|it| it.ttl_ms.is_some());
     if has_deadline {
         context
             .write(Lifetime::Unlimited.write_for(call.key()))
@@ -68,16 +69,8 @@ pub(in crate::redis) async fn persist(context: &mut Context<'_>, call: Call<'_>)
     Ok(())
 }
 
-pub(in crate::redis) async fn ttl(
-    context: &mut Context<'_>,
-    call: Call<'_>,
-    unit_ms: u64,
-) -> CommandResult {
-    let state = context.read(call.key()).await?;
-    match (state.value, state.ttl_ms) {
-        (None, _) => context.out.integer(-2),
-        (_, None) => context.out.integer(-1),
-        (_, Some(ms)) => context.out.integer((ms + unit_ms / 2) / unit_ms),
-    }
-    Ok(())
+/// Returns the write of an expiry without a condition, unless its time is bad.
+pub(in crate::redis) fn to_write(call: Call, unit: TimeUnit) -> Option<ClientWrite> {
+    let lifetime = unit.lifetime(call.integer(2).ok()?, call).ok()?;
+    (call.request.count() == 3).then(|| lifetime.write_for(call.key()))
 }

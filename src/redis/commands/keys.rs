@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::lifetime::Lifetime;
-use super::set;
-use crate::core::request::ClientWrite;
-use crate::core::write::boxes::box_field;
+use super::answers;
+use super::questions::{KeyFact, Question, ReplyForm};
+use crate::core::batch::BATCH_MAX;
+use crate::core::request::KeyQuery;
+use crate::core::write::boxes::integer;
 use crate::redis::call::{Call, Context, WriteProgress, deletion};
-use crate::redis::error::{CommandError, CommandResult};
-use crate::redis::stored::{self, RedisType};
+use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::request::is_word;
 
 pub(in crate::redis) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let mut progress = WriteProgress::default();
@@ -21,62 +22,48 @@ pub(in crate::redis) async fn del(context: &mut Context<'_>, call: Call<'_>) -> 
             .write_all(distinct.map(deletion), &mut progress)
             .await?;
     }
-    context.out.integer(progress.deleted);
+    context.out.integer(progress.count);
     Ok(())
 }
 
 pub(in crate::redis) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    if let [key] = call.keys {
+        return Question::about(KeyFact::Exists).ask(context, key).await;
+    }
     let mut count = 0;
-    let counted = context.read_each(call.keys, async |_, value| {
-        count += usize::from(value.is_some());
-        Ok(())
-    });
-    counted.await?;
+    for keys in call.keys.chunks(BATCH_MAX) {
+        count += Box::pin(answers::each(context, keys, &KeyQuery::Outline))
+            .await?
+            .iter()
+            .flatten()
+            .count();
+    }
     context.out.integer(count);
     Ok(())
 }
 
-pub(in crate::redis) async fn type_of(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let value = context.read(call.key()).await?.value;
-    context
-        .out
-        .status(value.map_or("none", |it| RedisType::of(&it).name()));
-    Ok(())
-}
-
-/// Copies by one PUT, so that a refusal leaves the target as it was.
-pub(in crate::redis) async fn rename(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let target = &call.keys[1];
-    context.pin_time().await?;
-    let state = context.read(call.key()).await?;
-    let mut value = state.value.ok_or(CommandError::invalid("no such key"))?;
-    if target != call.key() {
-        let limit = context.port.limits.body_max_bytes;
-        let ttl_ms = Lifetime::left(state.ttl_ms).ttl_ms();
-        if box_field(&value).is_some() {
-            let has_strings = context.store.has_strings().await?;
-            value = set::encode(
-                &stored::string(&value)?,
-                ttl_ms.is_some(),
-                has_strings,
-                limit,
-            )
-            .await?;
-        } else if ttl_ms.is_none() {
-            value = value.with_box(false);
-        }
-        if value.size() > limit {
-            return Err(CommandError::too_large(limit));
-        }
-        context
-            .write(ClientWrite {
-                ttl_ms,
-                ..ClientWrite::put(target.clone(), value)
-            })
-            .await?;
-        let deleted = context.write(deletion(call.key())).await;
-        deleted.map_err(CommandError::after_some_writes)?;
+/// MEMORY USAGE, whose figure needs no samples.
+pub(in crate::redis) fn memory(call: Call) -> CommandResult<Question> {
+    if !is_word(call.argument(1), "USAGE") {
+        return Err(CommandError::unsupported(
+            "MEMORY has only USAGE; see `causet usage`",
+        ));
     }
-    context.out.ok();
-    Ok(())
+    if call.keys.is_empty() {
+        return Err(CommandError::arity("memory|usage"));
+    }
+    let mut options = call.request.arguments(3);
+    while let Some(option) = options.next() {
+        let samples = options
+            .next()
+            .filter(|_| is_word(option, "SAMPLES"))
+            .ok_or(SYNTAX)?;
+        if integer(samples).ok_or(NOT_AN_INTEGER)? < 0 {
+            return Err(SYNTAX);
+        }
+    }
+    Ok(Question {
+        query: KeyQuery::Memory,
+        reply: ReplyForm::Fact(KeyFact::Memory),
+    })
 }

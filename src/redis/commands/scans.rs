@@ -2,20 +2,21 @@
 //!
 //! A listing needs the grants for the literal start of its pattern. It is never filtered by grants.
 
-use super::collections::{self, Shown};
+use super::answers;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
+use crate::core::request::{Answer, KeyQuery, RedisType};
 use crate::core::store::{ListQuery, PartEntry};
 use crate::core::write::boxes::integer;
 use crate::redis::call::{Call, Context, WriteProgress, deletion};
-use crate::redis::cursors;
+use crate::redis::cursors::{self, Position};
 use crate::redis::error::{CommandError, CommandResult, INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX};
 use crate::redis::glob::Pattern;
 use crate::redis::names::{Database, key_name};
 use crate::redis::output::Aggregate;
 use crate::redis::request::is_word;
 use crate::redis::signature::Usage;
-use crate::redis::stored::RedisType;
+use crate::redis::{doubles, stored};
 use crate::service::ServiceError;
 
 const COUNT_DEFAULT: usize = 10;
@@ -56,11 +57,6 @@ impl<'a> ScanOptions<'a> {
             count,
             type_name,
         })
-    }
-
-    fn has_type_of(&self, entry: &PartEntry) -> bool {
-        let pair = self.type_name.zip(entry.value.as_ref());
-        pair.is_none_or(|(name, value)| is_word(name, RedisType::of(value).name()))
     }
 }
 
@@ -120,15 +116,22 @@ pub(in crate::redis) async fn scan(context: &mut Context<'_>, call: Call<'_>) ->
         .prefix(&options.pattern.literal_start());
     let mut query = first_page(context, prefix, Usage::Read)?;
     query.limit = options.count;
-    query.values = options.type_name.is_some();
     let position = context.port.cursors().position(cursor);
-    let position = position.filter(|key| key.as_str().starts_with(&query.prefix));
+    let position = position
+        .filter(|it| it.label.is_none())
+        .map(|it| it.key)
+        .filter(|key| key.as_str().starts_with(&query.prefix));
     if cursor != 0 && !turn_page(&mut query, position) {
         cursor = cursors::restarted(cursor).ok_or(CommandError::EndlessScan)?;
     }
     let mut page = context.store.list(&query, &context.caller).await?;
-    page.entries.retain(|entry| options.has_type_of(entry));
-    let next = context.port.cursors().advance(cursor, page.after);
+    if let Some(name) = options.type_name {
+        retain_type(context, &mut page.entries, name).await?;
+    }
+    let next = context
+        .port
+        .cursors()
+        .advance(cursor, page.after.map(Position::from));
     context.out.begin(Aggregate::Array, 2);
     context.out.bulk(next.to_string())?;
     let start = context.out.mark();
@@ -137,27 +140,91 @@ pub(in crate::redis) async fn scan(context: &mut Context<'_>, call: Call<'_>) ->
     Ok(())
 }
 
-/// HSCAN and SSCAN return all parts at once, because each page would read the whole key.
+/// Keeps the entries whose keys have the type `name`.
+async fn retain_type(
+    context: &mut Context<'_>,
+    entries: &mut Vec<PartEntry>,
+    name: &[u8],
+) -> CommandResult {
+    context.is_lookup = false;
+    let keys: Vec<_> = entries.iter().map(|it| it.key.clone()).collect();
+    let mut outlines = answers::each(context, &keys, &KeyQuery::Outline)
+        .await?
+        .into_iter();
+    entries.retain(|_| {
+        outlines
+            .next()
+            .flatten()
+            .is_some_and(|it| is_word(name, it.head.kind.name()))
+    });
+    Ok(())
+}
+
+/// HSCAN, SSCAN and ZSCAN.
+///
+/// A node that does not know the cursor returns all parts at once, so a scan ends even if it
+/// alternates between nodes. So does a node at level 3, where each page would read the whole key.
 pub(in crate::redis) async fn scan_parts(
     context: &mut Context<'_>,
     call: Call<'_>,
     kind: RedisType,
 ) -> CommandResult {
-    parse_cursor(call.argument(2))?;
-    let value = collections::read(context, call.key(), kind).await?;
-    let pattern = match value {
-        Some(_) => ScanOptions::parse(call)?.pattern,
+    let key = call.key();
+    let mut cursor = parse_cursor(call.argument(2))?;
+    let options = ScanOptions::parse(call);
+    let position = context.port.cursors().position(cursor);
+    let after = position.filter(|it| it.key == *key).and_then(|it| it.label);
+    let is_lost = cursor != 0 && after.is_none();
+    if is_lost {
+        cursor = cursors::restarted(cursor).ok_or(CommandError::EndlessScan)?;
+    }
+    let limit = if is_lost || !context.store.has_strings().await? {
+        usize::MAX
+    } else {
+        options.as_ref().map_or(0, |it| it.count)
+    };
+    let query = KeyQuery::Page {
+        after,
+        limit,
+        has_contents: true,
+    };
+    let page = answers::one(context, key, query).await?;
+    answers::check_type(page.as_ref(), kind)?;
+    let pattern = match page {
+        Some(_) => options?.pattern,
         None => Pattern::any(),
     };
-    let (shown, width) = match kind {
-        RedisType::Hash => (Shown::Both, 2),
-        _ => (Shown::Names, 1),
-    };
+    let next = page
+        .as_ref()
+        .and_then(answers::next_page)
+        .map(|it| Position {
+            key: key.clone(),
+            label: Some(it),
+        });
     context.out.begin(Aggregate::Array, 2);
-    context.out.bulk("0")?;
+    context
+        .out
+        .bulk(context.port.cursors().advance(cursor, next).to_string())?;
     let start = context.out.mark();
-    let count = collections::write_parts(context, value.as_ref(), &pattern, shown).await?;
-    context.out.enclose(start, Aggregate::Array, width * count);
+    let mut count = 0;
+    for part in page.iter().flat_map(Answer::parts).flatten() {
+        let name = stored::name(kind, part.label);
+        let comparison = pattern.compare(&name)?;
+        if comparison.is_match {
+            count += if kind == RedisType::Set { 1 } else { 2 };
+            context.out.bulk(name)?;
+            match kind {
+                RedisType::Hash => context.out.bulk(stored::content(part))?,
+                RedisType::SortedSet => context.out.bulk(doubles::print(stored::score(part)?))?,
+                RedisType::Set | RedisType::String => {}
+            }
+        }
+        context
+            .pace
+            .spend(part.content.len() + comparison.steps)
+            .await;
+    }
+    context.out.enclose(start, Aggregate::Array, count);
     Ok(())
 }
 

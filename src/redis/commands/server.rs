@@ -121,11 +121,11 @@ fn describe(out: &mut Output, signature: &Signature) -> CommandResult {
     out.status(match signature.usage {
         Usage::Login => "no_auth",
         Usage::Nothing => "fast",
-        Usage::Read => "readonly",
+        Usage::Read | Usage::Combine => "readonly",
         _ => "write",
     });
     let first_last_and_step = match signature.keys {
-        KeyPlaces::Keyless => [0, 0, 0],
+        KeyPlaces::Keyless | KeyPlaces::AfterUsage => [0, 0, 0],
         KeyPlaces::First => [1, 1, 1],
         KeyPlaces::Each => [1, (signature.arity - 1).max(-1), 1],
         KeyPlaces::Pairs => [1, -1, 2],

@@ -81,7 +81,7 @@ pub(super) async fn encode(
 }
 
 pub(in crate::redis) async fn set(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    let assignment = Assignment::of_set(call)?;
+    let assignment = Assignment::of_set(context.with_exact_time(call).await?)?;
     match assignment.run(context).await? {
         _ if assignment.replies_with_old => {}
         true => context.out.ok(),
@@ -95,11 +95,25 @@ pub(in crate::redis) async fn setex(
     call: Call<'_>,
     unit: TimeUnit,
 ) -> CommandResult {
-    let mut assignment = Assignment::plain(call.key(), call.argument(3));
-    assignment.lifetime = Some(unit.parse(call.argument(2), call)?);
-    assignment.run(context).await?;
+    Assignment::of_setex(call, unit)?.run(context).await?;
     context.out.ok();
     Ok(())
+}
+
+/// Returns the write at level 4 of a SET whose reply is `OK`, or of a SETEX in this `unit`.
+pub(in crate::redis) async fn to_write(
+    call: Call<'_>,
+    unit: Option<TimeUnit>,
+    limit: usize,
+) -> Option<ClientWrite> {
+    let assignment = unit.map_or_else(
+        || Assignment::of_set(call),
+        |it| Assignment::of_setex(call, it),
+    );
+    let plain = assignment
+        .ok()
+        .filter(|it| it.must_exist.is_none() && !it.replies_with_old)?;
+    plain.to_write(limit).await.ok()
 }
 
 pub(in crate::redis) async fn setnx(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
@@ -128,8 +142,8 @@ pub(in crate::redis) async fn mset(context: &mut Context<'_>, call: Call<'_>) ->
         context.pace.spend(bytes.len()).await;
         let value = encode(bytes, false, has_strings, limit).await?;
         size += value.size();
-        if size > limit {
-            return Err(CommandError::too_large(limit));
+        if size > context.port.request_limits().bytes {
+            return Err(CommandError::too_large(context.port.request_limits().bytes));
         }
         values.insert(key, value);
     }

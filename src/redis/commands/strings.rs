@@ -1,14 +1,16 @@
 //! The commands that read strings, and those for counters.
 
+use super::answers;
 use super::lifetime::{Lifetime, TimeOption};
-use crate::core::request::{ClientWrite, KeyOutcome};
+use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
+use crate::core::write::Value;
 use crate::core::write::patch::Patch;
 use crate::redis::call::{Call, Context, deletion};
 use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
 use crate::redis::output::Aggregate;
 use crate::redis::request::is_word;
-use crate::redis::stored::{self, RedisType};
-use crate::service::ServiceError;
+use crate::redis::stored;
+use crate::service::{ServiceError, conversion};
 
 pub(in crate::redis) async fn get(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
@@ -34,7 +36,31 @@ pub(in crate::redis) async fn strlen(context: &mut Context<'_>, call: Call<'_>) 
     Ok(())
 }
 
+pub(in crate::redis) async fn getrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let first = call.integer(2)?;
+    let last = call.integer(3)?;
+    let Some(mut value) = context.read(call.key()).await?.value else {
+        return context.out.bulk("");
+    };
+    context.hold(value.expanded_size()).await?;
+    conversion::convert(vec![&mut value], Value::expanded).await;
+    let bytes = stored::string(&value)?;
+    let index = |offset: i64| {
+        let distance = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);
+        if offset < 0 {
+            bytes.len().saturating_sub(distance)
+        } else {
+            distance
+        }
+    };
+    let range = index(first)..index(last).saturating_add(1).min(bytes.len());
+    // Two offsets before the start both stand for the first byte, unless they are out of order.
+    let selected = bytes.get(range).filter(|_| first >= 0 || first <= last);
+    context.out.bulk(selected.unwrap_or_default())
+}
+
 pub(in crate::redis) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let call = context.with_exact_time(call).await?;
     let mut time = TimeOption::default();
     let mut persists = false;
     let mut options = call.request.arguments(2);
@@ -93,8 +119,8 @@ pub(in crate::redis) async fn incr(
     let write = ClientWrite::patch(call.key().clone(), Patch::Increment { amount, id: None });
     let response = match context.try_write(write).await {
         Err(CommandError::WrongType) => {
-            let value = context.read(call.key()).await?.value;
-            return Err(match value.as_ref().map(RedisType::of) {
+            let head = Box::pin(answers::outline(context, call.key())).await?;
+            return Err(match head.map(|it| it.kind) {
                 Some(RedisType::String) => NOT_AN_INTEGER,
                 Some(_) => CommandError::WrongType,
                 None => CommandError::Changed,

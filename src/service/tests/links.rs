@@ -3,13 +3,22 @@
 use tokio::time::Instant;
 
 use super::*;
+use crate::core::wire::forward::ForwardedOperation;
 use crate::core::wire::link::LinkRequest;
 use crate::service::{ServiceError, peer};
 
 async fn receive(node: &Fixture, mut request: KvsRequest) -> ForwardResponse {
     request.wait = Some(Wait::NEVER);
     let map = first_map().id();
-    peer::handle_link_request(node.handle(), address(2), LinkRequest { map, request }).await
+    peer::handle_link_request(
+        node.handle(),
+        address(2),
+        LinkRequest {
+            map,
+            operation: ForwardedOperation::Kvs(request),
+        },
+    )
+    .await
 }
 
 #[actix_rt::test]

@@ -1,5 +1,6 @@
 //! The hello and the frames of a link.
 
+use causet::core::wire::forward::ForwardedOperation;
 use causet::core::wire::link::{
     CONFIRMATION, CONTINUATION, ForwardFrame, Frame, LinkRequest, VersionRange,
 };
@@ -27,7 +28,13 @@ fn forward_frames() -> impl Iterator<Item = ForwardFrame> {
     let requests = ids().zip(kvs_requests().chain(more_kvs_requests()));
     let requests = requests.map(|(id, request)| {
         let map = samples::resharded_map().id();
-        ForwardFrame::Request(id, Box::new(LinkRequest { map, request }))
+        ForwardFrame::Request(
+            id,
+            Box::new(LinkRequest {
+                map,
+                operation: ForwardedOperation::Kvs(request),
+            }),
+        )
     });
     let responses = responses().into_iter().map(Box::new).map(Some);
     let responses = ids().zip(responses.chain([None]));

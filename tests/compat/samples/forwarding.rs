@@ -33,7 +33,8 @@ pub(crate) fn kvs_requests() -> impl Iterator<Item = KvsRequest> {
         method,
         error: InvalidRequest::KeyTooLong,
     }));
-    let plain = every_variant_before(operations, &["Patch", "WithOptions"]).map(plain_request);
+    let plain =
+        every_variant_before(operations, &["Patch", "WithOptions", "Query"]).map(plain_request);
     let waits = every_variant([Wait::Stated(15_000), Wait::Short(1_000)]);
     let conditional = waits.map(move |wait| FrozenRequest {
         operation: put(Some(60_000)),
@@ -131,7 +132,13 @@ fn kvs_responses() -> impl Iterator<Item = KvsResponse> {
             FrozenOutcome::Conflict(Some(stored(None))),
             FrozenOutcome::Conflict(None),
         ],
-        &["Patched", "Rejected", "DeletedAbsent", "PatchedExpiring"],
+        &[
+            "Patched",
+            "Rejected",
+            "DeletedAbsent",
+            "PatchedExpiring",
+            "Edited",
+        ],
     );
     outcomes.map(response).map(|it| KvsResponse {
         shard: Some(ShardId(1)),

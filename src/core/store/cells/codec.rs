@@ -131,10 +131,14 @@ impl Packer {
         if let Some(deadline) = cell.deadline() {
             self.put_time(deadline);
         }
-        self.put(&match cell.content() {
-            CellContent::Field(value) => PackedContent::Field(value),
-            other => PackedContent::Other(other.clone()),
-        });
+        match cell.json() {
+            [] => self.put(&PackedContent::<()>::Other(cell.shared.content.clone())),
+            json => {
+                // This is the encoding of a slice, which would be written byte by byte.
+                self.put(&PackedContent::Field(json.len()));
+                self.bytes.extend_from_slice(json);
+            }
+        }
         self.put(&cell.tag().is_some());
         if let Some(tag) = cell.tag() {
             self.put_tag(tag);

@@ -1,7 +1,7 @@
 //! Decides which cells of a key can be collected, and when (protocol §22).
 //!
 //! - The parts of a life go together, once all have expired. Otherwise a late touch would restore
-//!   some of them, and different ones at each replica.
+//!   some of them, and different ones at each replica. In a large key, that takes several steps.
 //! - The version's life includes the cells that expire with it. They would otherwise return under
 //!   their own deadlines.
 //! - A cell stays while it may hide a field or member of the version. A touch can restore a removed
@@ -16,6 +16,7 @@ use super::parts::Parts;
 use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::StoreSummary;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::write::cell::CellName;
@@ -34,6 +35,20 @@ pub(in crate::core::store) enum Garbage {
     /// A tombstone, an unused lease, or a string that does not lead.
     Cell(CellName),
 }
+
+impl Garbage {
+    /// True if all cells of `group` belong to the garbage.
+    fn includes(&self, group: &Group) -> bool {
+        let key = group.key;
+        match self {
+            Self::Value => key.follows_version,
+            Self::Life(life) => !key.follows_version && key.life == *life && !key.hides,
+            Self::OutvotedVersion | Self::Cell(_) => false,
+        }
+    }
+}
+
+type NamedIds = Vec<(CellName, WriteId)>;
 
 /// The parts of one key, as the collection sees them.
 #[derive(Debug, Clone, Copy)]
@@ -121,19 +136,19 @@ impl<'a> KeyGarbage<'a> {
     }
 
     /// Returns the names and write IDs of the cells that make up `garbage`.
-    pub(in crate::core::store) fn cells_of(self, garbage: &Garbage) -> Vec<(CellName, WriteId)> {
+    pub(in crate::core::store) fn cells_of(self, garbage: &Garbage) -> NamedIds {
         let mut cells = Vec::new();
+        if self.has_groups_in(garbage) {
+            cells.extend(self.parts_where(|group, _| garbage.includes(group)));
+        }
         match garbage {
             Garbage::Cell(name) => {
                 let part = || Some(self.parts?.cells().get(name.into())?.id());
                 let id = self.lives.id_of(name).or_else(part);
                 cells.extend(id.map(|id| (name.clone(), id)));
             }
-            Garbage::Life(life) => cells.extend(self.parts_where(|group, _| {
-                !group.key.follows_version && group.key.life == *life && !group.key.hides
-            })),
+            Garbage::Life(_) => {}
             Garbage::Value => {
-                cells.extend(self.parts_where(|group, _| group.key.follows_version));
                 for string in self.lives.string_lives() {
                     cells.push((string.cell.name.clone(), string.cell.id));
                     let lease = self
@@ -152,6 +167,28 @@ impl<'a> KeyGarbage<'a> {
             }
         }
         cells
+    }
+
+    /// Examines the next cells of a large key. Returns those that belong to `garbage`, and the name
+    /// after which the search goes on. Returns `None` if [`Self::cells_of`] needs no long search.
+    pub(super) fn next_cells_of(self, garbage: &Garbage) -> Option<(NamedIds, Option<CellName>)> {
+        let parts = self
+            .parts
+            .filter(|it| it.is_large() && self.has_groups_in(garbage))?;
+        let after = parts.swept_upto.as_deref().map(Into::into);
+        let cells = parts.cells().effective(after, None, parts.base());
+        let examined: Vec<_> = cells.take(PARTS_PER_STEP).collect();
+        let found = examined.iter().filter(|cell| {
+            parts
+                .group_of(cell, self.lives)
+                .is_some_and(|it| garbage.includes(it))
+        });
+        let found = found.map(|it| (it.to_name(), it.id())).collect();
+        Some((found, examined.last().map(|it| it.to_name())))
+    }
+
+    fn has_groups_in(self, garbage: &Garbage) -> bool {
+        self.groups().iter().any(|it| garbage.includes(it))
     }
 
     /// Returns the names and write IDs of the parts with a value that satisfy `includes`.

@@ -5,6 +5,7 @@
 
 use super::codec::{Packer, Unpacker};
 use super::lives::{Lives, Term};
+use super::ranking::ScoreList;
 use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::cell::ValueType;
@@ -21,6 +22,12 @@ pub(super) struct GroupKey {
     pub(super) value_type: ValueType,
     /// True if the cells override fields or members of the version.
     pub(super) hides: bool,
+}
+
+impl GroupKey {
+    pub(super) fn deadline_under(self, lives: &Lives) -> Timestamp {
+        lives.deadline_of(self.life, self.follows_version, self.deadline)
+    }
 }
 
 /// Sums over some cells.
@@ -71,6 +78,8 @@ pub(super) struct Group {
     pub(super) latest: Timestamp,
     /// True once the cells count as removed. They are then hidden even from a slow clock.
     pub(super) is_expired: bool,
+    /// The cells that are members of a sorted set; `None` until there is one.
+    pub(super) scores: Option<Box<ScoreList>>,
 }
 
 impl Group {
@@ -114,6 +123,7 @@ impl Groups {
                 sums: Sums::default(),
                 latest: Timestamp::ZERO,
                 is_expired: ends_with(term, key.deadline),
+                scores: None,
             };
             self.0.reserve_exact(self.0.len() / 8 + 1);
             self.0.insert(at, group);
@@ -122,6 +132,12 @@ impl Groups {
         let group = &mut self.0[at];
         group.sums.add(Sums::of(cell));
         group.latest = group.latest.max(cell.id().timestamp);
+        if let Some((score, text)) = cell.score() {
+            group
+                .scores
+                .get_or_insert_default()
+                .insert(score, text.clone());
+        }
     }
 
     pub(super) fn subtract(&mut self, key: GroupKey, cell: &StoredCell) {
@@ -129,6 +145,11 @@ impl Groups {
             .search(key)
             .expect("every cell with a value has its group");
         self.0[at].sums.subtract(Sums::of(cell));
+        if let Some(scores) = &mut self.0[at].scores
+            && let Some((score, text)) = cell.score()
+        {
+            scores.remove(score, text.label());
+        }
         if self.0[at].sums.count == 0 {
             self.0.remove(at);
             if self.0.len() <= self.0.capacity() / 4 {
@@ -143,7 +164,7 @@ impl Groups {
         let mut visible_from = Timestamp::MAX;
         for group in &mut self.0 {
             let key = group.key;
-            let deadline = lives.deadline_of(key.life, key.follows_version, key.deadline);
+            let deadline = key.deadline_under(lives);
             if deadline != key.deadline {
                 visible_from = visible_from.min(group.live_until()).min(deadline);
                 group.key.deadline = deadline;
@@ -156,6 +177,9 @@ impl Groups {
                 first.sums.add(second.sums);
                 first.latest = first.latest.max(second.latest);
                 first.is_expired |= second.is_expired;
+                if let Some(scores) = second.scores.take() {
+                    first.scores.get_or_insert_default().absorb(*scores);
+                }
             }
             first.key == second.key
         });

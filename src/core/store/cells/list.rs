@@ -6,15 +6,15 @@
 //! In an outage, a small set can gather millions of tombstones. Each run therefore has a summary,
 //! by which scans skip it, and the copies of a list share the runs that neither has changed.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
 
 use super::base::Base;
+use super::sequence::{grow_by_one, shrink};
 use super::stored::StoredCell;
+use super::templates::Templates;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
-use crate::core::store::weights;
-use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
+use crate::core::write::cell::NameRef;
 
 /// A run with this many cells is split before it takes another.
 const RUN_LENGTH_MAX: usize = 64;
@@ -33,13 +33,6 @@ struct Run {
 /// Returns the kind of a tombstone that hides no part of the version.
 fn garbage_kind(cell: &StoredCell, base: &Base) -> Option<Cleanup> {
     cell.cleanup().filter(|_| base.part(cell.name()).is_none())
-}
-
-/// Moves the cells, because shrinking in place would not make the allocator take back the rest.
-fn shrink(cells: &mut Vec<StoredCell>) {
-    let mut fitting = Vec::with_capacity(cells.len());
-    fitting.append(cells);
-    *cells = fitting;
 }
 
 impl Run {
@@ -94,10 +87,9 @@ impl Run {
 #[derive(Debug, Clone, Default)]
 pub(super) struct CellList {
     /// No run is empty.
-    runs: Vec<Run>,
+    runs: VecDeque<Run>,
     len: usize,
-    /// The templates of the members in the order of their traits, each with its number of members.
-    templates: Vec<(Arc<Cell>, usize)>,
+    templates: Templates,
 }
 
 impl CellList {
@@ -105,9 +97,8 @@ impl CellList {
         self.len
     }
 
-    /// Returns the memory of the templates.
-    pub(super) fn shared_weight(&self) -> usize {
-        self.templates.len() * weights::CELL
+    pub(super) fn templates(&self) -> &Templates {
+        &self.templates
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &StoredCell> {
@@ -167,7 +158,7 @@ impl CellList {
     ) -> impl Iterator<Item = &'a StoredCell> {
         let first = after.map_or(0, |name| self.run_for(name));
         let end = upto.map_or(usize::MAX, |name| self.run_for(name) + 1);
-        let runs = self.runs.iter().take(end).skip(first);
+        let runs = self.runs.range(first..).take(end.saturating_sub(first));
         runs.filter(move |run| selects(run))
             .flat_map(move |run| {
                 &run.cells[run.cells.partition_point(|it| Some(it.name()) <= after)..]
@@ -175,10 +166,32 @@ impl CellList {
             .take_while(move |it| upto.is_none_or(|last| it.name() <= last))
     }
 
-    pub(super) fn into_cells(self) -> impl Iterator<Item = StoredCell> {
+    /// Iterates over the cells, but may omit those that are earlier than `time`.
+    pub(super) fn written_from(&self, time: Timestamp) -> impl Iterator<Item = &StoredCell> {
+        self.scan(None, None, move |run| run.newest >= time)
+    }
+
+    /// Iterates over the cells of all lives for one field. The one that they share comes first.
+    pub(super) fn copies_of<'a>(&'a self, label: &[u8]) -> impl Iterator<Item = &'a StoredCell> {
+        let first = NameRef::Field(label, None);
+        let mut runs = self.runs.range(self.run_for(first)..);
+        let start = runs.next().map_or(&[][..], |run| {
+            &run.cells[run.cells.partition_point(|it| it.name() < first)..]
+        });
+        let cells = start.iter().chain(runs.flat_map(|run| run.cells.iter()));
+        cells.take_while(move |it| matches!(it.name(), NameRef::Field(own, _) if own == label))
+    }
+
+    /// Returns the number of places, of which each has one cell or none.
+    pub(super) fn place_count(&self) -> usize {
+        self.runs.len() * RUN_LENGTH_MAX
+    }
+
+    pub(super) fn at_place(&self, place: usize) -> Option<&StoredCell> {
         self.runs
-            .into_iter()
-            .flat_map(|run| triomphe::Arc::unwrap_or_clone(run.cells))
+            .get(place / RUN_LENGTH_MAX)?
+            .cells
+            .get(place % RUN_LENGTH_MAX)
     }
 
     pub(super) fn get(&self, name: NameRef<'_>) -> Option<&StoredCell> {
@@ -189,16 +202,16 @@ impl CellList {
     /// Returns the index of the run to which `name` belongs. Sorted input needs one comparison.
     fn run_for(&self, name: NameRef<'_>) -> usize {
         let begins_by = |run: &Run| run.cells[0].name() <= name;
-        match &self.runs[..] {
-            [] | [_] => 0,
-            [.., last] if begins_by(last) => self.runs.len() - 1,
-            [_, later @ ..] => later.partition_point(begins_by),
+        match self.runs.len() {
+            0 | 1 => 0,
+            count if begins_by(&self.runs[count - 1]) => count - 1,
+            _ => self.runs.partition_point(begins_by).saturating_sub(1),
         }
     }
 
     /// Stores a cell, and returns the one that had its name.
     pub(super) fn insert(&mut self, mut cell: StoredCell, base: &Base) -> Option<StoredCell> {
-        self.share_template(&mut cell);
+        self.templates.share(&mut cell);
         let index = self.run_for(cell.name());
         let found = self
             .runs
@@ -210,7 +223,7 @@ impl CellList {
                 let old = std::mem::replace(&mut run.cells_mut()[at], cell);
                 run.note_added(at, base);
                 run.note_removed(&old, base);
-                self.release_template(&old);
+                self.templates.release(&old);
                 Some(old)
             }
             Err(at) => {
@@ -223,14 +236,12 @@ impl CellList {
     fn insert_new(&mut self, index: usize, at: usize, cell: StoredCell, base: &Base) {
         self.len += 1;
         if self.runs.is_empty() {
-            self.runs = vec![Run::of(vec![cell], base)];
+            self.runs = [Run::of(vec![cell], base)].into();
             return;
         }
         let run = &mut self.runs[index];
         let cells = run.cells_mut();
-        if cells.len() == cells.capacity() {
-            cells.reserve_exact(cells.len() / 8 + 1);
-        }
+        grow_by_one(cells);
         cells.insert(at, cell);
         if cells.len() <= RUN_LENGTH_MAX {
             return run.note_added(at, base);
@@ -249,67 +260,27 @@ impl CellList {
         run.note_removed(&old, base);
         if run.cells.is_empty() {
             self.runs.remove(index);
-        } else if run.cells.len() <= run.cells.capacity() / 4 * 3 {
+        } else {
             shrink(run.cells_mut());
         }
         if self.runs.len() <= self.runs.capacity() / 4 {
             self.runs.shrink_to_fit();
         }
         self.len -= 1;
-        self.release_template(&old);
+        self.templates.release(&old);
         Some(old)
-    }
-
-    fn share_template(&mut self, cell: &mut StoredCell) {
-        if !cell.is_member() {
-            return;
-        }
-        let index = self.find_template(&cell.shared).unwrap_or_else(|index| {
-            let template = Cell {
-                name: CellName::Member(Arc::default()),
-                id: WriteId {
-                    timestamp: Timestamp::ZERO,
-                    ..cell.id()
-                },
-                ..Cell::clone(&cell.shared)
-            };
-            self.templates.reserve_exact(self.templates.len() / 8 + 1);
-            self.templates.insert(index, (Arc::new(template), 0));
-            index
-        });
-        let (template, members) = &mut self.templates[index];
-        *members += 1;
-        cell.shared = template.clone();
-    }
-
-    /// Each touch gives later members another deadline, so a set may have many templates.
-    fn find_template(&self, member: &Cell) -> Result<usize, usize> {
-        fn traits(cell: &Cell) -> impl Ord {
-            let kind = (cell.is_tombstone(), cell.content == CellContent::Removed);
-            (cell.deadline, kind, cell.id.writer, &cell.tag)
-        }
-        (self.templates).binary_search_by(|(it, _)| traits(it).cmp(&traits(member)))
-    }
-
-    fn release_template(&mut self, cell: &StoredCell) {
-        if cell.is_member()
-            && let Ok(index) = self.find_template(&cell.shared)
-        {
-            self.templates[index].1 -= 1;
-            if self.templates[index].1 == 0 {
-                self.templates.remove(index);
-            }
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::sync::Arc;
 
     use super::*;
+    use crate::core::store::weights;
     use crate::core::testing::write_id;
-    use crate::core::write::cell::CellContent;
+    use crate::core::write::cell::{Cell, CellContent, CellName};
 
     #[test]
     fn the_list_agrees_with_a_btree_while_it_grows_and_shrinks() {
@@ -353,7 +324,7 @@ mod tests {
                     .eq(tombstones.cloned())
             );
             assert_eq!(list.len(), expected.len());
-            assert!(list.templates.len() <= list.len().min(6));
+            assert!(list.templates.weight() <= list.len().min(6) * weights::CELL);
         }
         assert!(
             list.iter()

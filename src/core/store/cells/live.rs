@@ -87,7 +87,11 @@ impl<'a> LiveParts<'a> {
     /// Returns the bytes of the version and the cells that a reader may see.
     pub(super) fn bytes(self) -> usize {
         let version = self.version().map_or(0, Value::size);
-        let cells: usize = self.groups().map(|it| it.sums.bytes).sum();
-        version.saturating_sub(self.parts.hidden().bytes) + cells
+        version.saturating_sub(self.parts.hidden().bytes) + self.cell_bytes()
+    }
+
+    /// Like [`LiveParts::bytes`], without the version.
+    pub(super) fn cell_bytes(self) -> usize {
+        self.groups().map(|it| it.sums.bytes).sum()
     }
 }

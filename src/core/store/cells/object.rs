@@ -7,8 +7,7 @@ use super::json_text::{close, push_string};
 use super::live::LiveParts;
 use super::stored::StoredCell;
 use crate::core::write::Value;
-use crate::core::write::cell::{CellContent, CellName, NameRef, ValueType};
-use crate::core::write::life::Life;
+use crate::core::write::cell::{NameRef, ValueType};
 use crate::core::write::patch::{Patch, object_fields};
 use crate::core::write::plan::PatchPlan;
 
@@ -20,15 +19,10 @@ impl<'a> Object<'a> {
     pub(super) fn end_other_copies(self, patch: &Patch, plan: &mut PatchPlan) {
         for (name, _) in patch.parts() {
             let written = plan.name_of(name);
-            let copies = Self::copies(self.0, written.label().as_bytes());
-            plan.ended.extend(copies.filter(|it| *it != written));
+            let copies = self.0.parts.cells().copies_of(written.label().as_bytes());
+            let others = copies.filter(|it| it.name() != (&written).into() && self.0.includes(it));
+            plan.ended.extend(others.map(StoredCell::to_name));
         }
-    }
-
-    fn copies<'b>(live: LiveParts<'b>, label: &'b [u8]) -> impl Iterator<Item = CellName> {
-        let shared = NameRef::Field(label, None);
-        let own = live.between(shared, NameRef::Field(label, Some(&Life::GREATEST)));
-        own.chain(live.get(shared)).map(StoredCell::to_name)
     }
 
     /// Returns for each field its latest live copy, or else the cell that hides the version's.
@@ -60,14 +54,13 @@ impl<'a> Object<'a> {
         // A name that repeats has its first place and its last value.
         let mut values = vec![None; original.len()];
         for repeats in by_name.chunk_by(|a, b| name(a) == name(b)) {
-            values[repeats[0]] = repeats.last().map(|last| original[*last].1.get());
+            values[repeats[0]] = repeats
+                .last()
+                .map(|last| original[*last].1.get().as_bytes());
         }
         let mut added = Vec::new();
         for cell in self.deciding_cells() {
-            let value = match cell.content() {
-                CellContent::Field(value) if self.0.includes(cell) => Some(value.json()),
-                _ => None,
-            };
+            let value = self.0.includes(cell).then(|| cell.json());
             let label = cell.label();
             let first = by_name.get(by_name.partition_point(|index| name(index) < label));
             match first.filter(|index| name(index) == label) {
@@ -81,7 +74,7 @@ impl<'a> Object<'a> {
         for (name, value) in kept.chain(added) {
             push_string(&mut json, name);
             json.push(b':');
-            json.extend_from_slice(value.as_bytes());
+            json.extend_from_slice(value);
         }
         close(json, b'}')
     }

@@ -12,12 +12,14 @@ use super::codec::{Packer, Unpacker};
 use super::groups::{Group, GroupKey, Groups};
 use super::list::CellList;
 use super::lives::{Lives, Ruler, Term};
+use super::overlaps::{Holder, Overlaps};
 use super::stored::StoredCell;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
+use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::schedule::{ByCleanup, Cleanup};
 use crate::core::store::weights;
-use crate::core::write::cell::{FIXED_BYTES, NameRef, WRITE_ID_BYTES};
+use crate::core::write::cell::{CellName, FIXED_BYTES, NameRef, WRITE_ID_BYTES};
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
 const SMALL_CELLS_MAX: usize = 16;
@@ -78,6 +80,8 @@ pub(super) struct Parts {
     base: Base,
     cells: CellList,
     groups: Groups,
+    /// `None` until a field is named after its life. No field has two copies before that.
+    overlaps: Option<Box<Overlaps>>,
     hidden: Hidden,
     tombstones: Tombstones,
     bounds: RulerBounds,
@@ -90,6 +94,8 @@ pub(super) struct Parts {
     /// The patches that were applied. They outlast overwritten cells.
     pub(super) writes: Causes,
     pub(super) newest: Option<WriteId>,
+    /// The last name that the collection of a large key has examined.
+    pub(super) swept_upto: Option<Box<CellName>>,
 }
 
 fn adjust(sum: &mut usize, part: usize, is_added: bool) {
@@ -114,32 +120,59 @@ impl Parts {
     }
 
     fn store(&mut self, cell: StoredCell, lives: &Lives) {
+        if matches!(cell.name(), NameRef::Field(_, Some(_))) {
+            self.overlaps.get_or_insert_default();
+        }
+        let contested = self.contested_label(cell.name());
+        self.count_overlap(contested.as_deref(), lives, false);
         self.count(&cell, lives, true);
         if let Some(old) = self.cells.insert(cell, &self.base) {
             self.count(&old, lives, false);
         }
+        self.count_overlap(contested.as_deref(), lives, true);
     }
 
     pub(super) fn remove(&mut self, name: NameRef<'_>, lives: &Lives) {
+        let contested = self.contested_label(name);
+        self.count_overlap(contested.as_deref(), lives, false);
         if let Some(old) = self.cells.remove(name, &self.base) {
             self.count(&old, lives, false);
         }
+        self.count_overlap(contested.as_deref(), lives, true);
     }
 
-    /// Counts all cells again under `lives`, and drops those that its version erases.
-    pub(super) fn recount(&mut self, lives: &Lives) {
-        let old = std::mem::replace(self, Self::over(lives));
-        for cell in old.cells.into_cells() {
+    fn count_overlap(&mut self, label: Option<&[u8]>, lives: &Lives, is_added: bool) {
+        match (label.map(|it| self.holders(it, lives)), &mut self.overlaps) {
+            (Some(holders), Some(overlaps)) if is_added => overlaps.add(holders),
+            (Some(holders), Some(overlaps)) => overlaps.subtract(&holders),
+            _ => {}
+        }
+    }
+
+    /// Returns the cells that the version of `lives` does not erase, counted again. Takes time in
+    /// proportion to their number.
+    pub(super) fn recounted(&self, lives: &Lives) -> Self {
+        let mut new = Self::over(lives);
+        let erased_before = lives
+            .version_id()
+            .map_or(Timestamp::ZERO, |it| it.timestamp);
+        for cell in self.cells.written_from(erased_before) {
             if !lives.erases(cell.first_id()) {
-                self.store(cell, lives);
+                new.store(cell.clone(), lives);
             }
         }
-        let expired = old.groups.as_slice().iter().filter(|it| it.is_expired);
+        let expired = self.groups().iter().filter(|it| it.is_expired);
         let passed: BTreeSet<_> = expired.map(|group| group.key.deadline).collect();
-        self.groups.expire(|deadline| passed.contains(&deadline));
-        self.expired_upto = old.expired_upto;
-        self.writes = old.writes;
-        self.newest = old.newest;
+        new.groups.expire(|deadline| passed.contains(&deadline));
+        new.expired_upto = self.expired_upto;
+        new.writes = self.writes.clone();
+        new.newest = self.newest;
+        new
+    }
+
+    /// Adapts [independent](Self::is_independent_of_version) parts to the removal of the version.
+    pub(super) fn forget_version(&mut self) {
+        self.base = Base::default();
     }
 
     /// Adapts the sums to a new lease or to the removal of a value. `before` is the version's
@@ -151,12 +184,22 @@ impl Parts {
             term.deadline == before.deadline || above < term.deadline && term.deadline <= upto;
         // The cells that have ended with a removed value are told by its deadline.
         let keeps_base = term == before || term.has_value && before.has_value;
-        if keeps_rulers && keeps_base {
-            self.groups.retime(lives)
-        } else {
-            self.recount(lives);
-            Timestamp::ZERO
+        // A large key keeps the base of a removed value. No cell goes before that version does.
+        let outlasts_value =
+            self.is_large() && term.is_removed() && term.deadline == before.deadline;
+        if !(keeps_rulers && keeps_base || outlasts_value) {
+            *self = self.recounted(lives);
+            return Timestamp::ZERO;
         }
+        if let Some(overlaps) = &mut self.overlaps {
+            overlaps.retime(lives);
+        }
+        let visible_from = self.groups.retime(lives);
+        if keeps_base {
+            return visible_from;
+        }
+        self.groups.expire(|deadline| deadline == term.deadline);
+        Timestamp::ZERO
     }
 
     /// Makes the cells whose deadline is at most `upto` count as removed.
@@ -314,6 +357,54 @@ impl Parts {
         self.groups.as_slice()
     }
 
+    /// True if a visit of all cells would exceed a step.
+    pub(super) fn is_large(&self) -> bool {
+        self.cells.len() > PARTS_PER_STEP
+    }
+
+    /// True if no sum would change without the version.
+    pub(super) fn is_independent_of_version(&self) -> bool {
+        self.hidden.count == 0
+            && !self.groups().iter().any(|it| it.key.follows_version)
+            && !self
+                .overlaps
+                .as_ref()
+                .is_some_and(|it| it.involve_version())
+    }
+
+    /// See [`Overlaps::surplus`].
+    pub(super) fn surplus_copies(&self, lives: &Lives, now: Timestamp) -> usize {
+        let is_live = |holder| match holder {
+            Holder::Version => lives.value_at(now).is_some(),
+            Holder::Group(key) => self.groups.get(key).is_some_and(|it| now < it.live_until()),
+        };
+        self.overlaps.as_ref().map_or(0, |it| it.surplus(is_live))
+    }
+
+    /// Returns the holders of the field `label`.
+    fn holders(&self, label: &[u8], lives: &Lives) -> Vec<Holder> {
+        let shared = NameRef::Field(label, None);
+        let is_visible = self.base.part(shared).is_some() && self.cells.get(shared).is_none();
+        let groups = self
+            .cells
+            .copies_of(label)
+            .filter_map(|it| self.group_of(it, lives));
+        let groups = groups.map(|it| Holder::Group(it.key));
+        groups
+            .chain(is_visible.then_some(Holder::Version))
+            .collect()
+    }
+
+    /// Returns the label of a field, if a change of the cell `name` may change the overlaps.
+    fn contested_label(&self, name: NameRef<'_>) -> Option<Vec<u8>> {
+        let (Some(_), NameRef::Field(label, _)) = (&self.overlaps, name) else {
+            return None;
+        };
+        let is_contested = self.base.part(NameRef::Field(label, None)).is_some()
+            || self.cells.copies_of(label).any(|it| it.name() != name);
+        is_contested.then(|| label.to_vec())
+    }
+
     pub(super) fn hidden(&self) -> Hidden {
         self.hidden
     }
@@ -351,7 +442,7 @@ impl Parts {
             + self.writes.weight()
             + self.base.weight()
             + self.groups.weight()
-            + self.cells.shared_weight()
+            + self.cells.templates().weight()
             + self.cell_weight
     }
 }

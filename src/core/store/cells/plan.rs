@@ -12,7 +12,6 @@ use super::parts::Parts;
 use super::query::PatchQuery;
 use super::read::Lead;
 use super::save::Save;
-use super::stored::StoredCell;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::Expire;
@@ -152,7 +151,7 @@ impl<'a> Planner<'a> {
                 parts.cells().get((&name).into()).is_some_and(|old| {
                     let needs_template =
                         old.is_member() && !parts.is_small() && old.deadline() != plan.deadline;
-                    content.bytes() <= old.content().bytes() && !needs_template
+                    content.bytes() <= old.json().len() && !needs_template
                 })
             })
         };
@@ -221,6 +220,14 @@ impl<'a> Planner<'a> {
     /// Returns the basis of an `if-exists` patch that has found no version, but cells of `life`.
     fn basis_among_cells(&self, life: Life, now: Timestamp) -> Basis {
         let parts = self.cells.live_parts(now);
+        // The first cell of the life may lie behind a million of another.
+        let large = parts.iter().filter(|it| it.parts.is_large());
+        let mut tags = large.flat_map(|it| it.parts.cells().templates().tags());
+        let is_live =
+            |basis: &Basis| *basis != Basis::Nothing && !basis.binds_to(self.lives.version_id());
+        if let Some(tag) = tags.find(|it| it.life == life && is_live(&it.basis)) {
+            return tag.basis.clone();
+        }
         let found = parts.and_then(|it| it.cells().find(|cell| cell.life() == life));
         found.map_or(Basis::Nothing, |cell| match cell.tag() {
             Some(tag) if tag.basis != Basis::Nothing => tag.basis.clone(),
@@ -234,18 +241,21 @@ impl<'a> Planner<'a> {
         live: LiveParts,
         plan: &mut PatchPlan,
     ) -> Result<(), PatchError> {
+        // The port reads a collection in parts, so only the store limits its size.
+        let is_collection = self.query.context.has_strings && is_redis_key(self.key);
         let (added, freed) = match patch {
             Patch::Increment { amount, id } => {
                 Counter(live).plan(*amount, id.as_deref(), self.query, plan)?;
                 let is_new = plan.repeated_amount.is_none() && plan.total.is_none();
                 (usize::from(is_new) * patch.bytes(), 0)
             }
-            Patch::Fields(_) if self.query.context.has_strings && is_redis_key(self.key) => {
+            Patch::Fields(_) if is_collection => {
                 plan.is_named_by_life = live.version().is_none();
                 Object(live).end_other_copies(patch, plan);
-                growth(patch, live, plan)
+                return Ok(());
             }
-            Patch::Fields(_) | Patch::Members(_) => growth(patch, live, plan),
+            Patch::Members(_) if is_collection => return Ok(()),
+            Patch::Fields(_) | Patch::Members(_) => growth(patch, live),
         };
         let is_full = live.bytes() + added > KEY_BYTES_MAX + freed
             || !self.query.context.has_lives
@@ -306,14 +316,12 @@ fn room_for_leases(plan: &PatchPlan) -> usize {
 }
 
 /// Returns the visible bytes that a patch of fields or members adds, and those that it frees.
-fn growth(patch: &Patch, live: LiveParts, plan: &PatchPlan) -> (usize, usize) {
+fn growth(patch: &Patch, live: LiveParts) -> (usize, usize) {
     let parts = live.parts;
     let has_version = live.version().is_some();
     let mut added = 0;
-    let ended = plan.ended.iter().filter_map(|it| live.get(it.into()));
-    let mut freed = ended.map(StoredCell::bytes).sum();
+    let mut freed = 0;
     for (name, content) in patch.parts() {
-        let name = plan.name_of(name);
         if content != CellContent::Removed {
             added += name.bytes() + content.bytes();
         }

@@ -171,7 +171,7 @@ impl KeyCells {
             return self.lives.value_at(now).cloned();
         };
         if let Some(field) = self.later_box_field(now) {
-            let content = field.shared.value().map_or("null", Value::json);
+            let content = str::from_utf8(field.json()).unwrap_or("null");
             return Some(Value::from_trusted(&format!(
                 r#"{{"{}":{content}}}"#,
                 field.label()

@@ -1,37 +1,49 @@
 //! The form in which a key keeps a cell.
 //!
-//! The members of a set differ only in their texts and timestamps. Each keeps those two, and shares
-//! a *template* for the rest: the writer, the deadline, the tag and the content.
+//! The members of a set, and fields with short values, differ mostly in their texts and timestamps.
+//! Each keeps those two, and shares a *template* for the rest: the writer, the deadline, the tag,
+//! and the kinds of its name and content.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::CellHeader;
-use crate::core::id::text::CompactText;
+use super::part_text::PartText;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 use crate::core::store::schedule::Cleanup;
 use crate::core::store::weights;
+use crate::core::write::Value;
 use crate::core::write::cell::{Cell, CellContent, CellName, NameRef, hash_with_id};
 use crate::core::write::life::{Basis, Life, LifeTag};
+use crate::core::write::score::{SCORE_BYTES_MAX, Score, has_marker};
+
+/// A field with a longer value keeps its own cell, so that repairs need not copy that value.
+const COPIED_BYTES_MAX: usize = 8 * SCORE_BYTES_MAX;
 
 /// A cell in the store that is a part of a value.
 #[derive(Debug, Clone)]
 pub(super) struct StoredCell {
-    /// The text of a member. Empty for any other cell.
-    member: CompactText,
+    text: PartText,
     timestamp: Timestamp,
-    /// The cell itself, or a member's template, whose name and timestamp mean nothing.
+    /// The cell itself, or a template, whose label, value and timestamp mean nothing.
     pub(super) shared: Arc<Cell>,
 }
 
 impl From<Arc<Cell>> for StoredCell {
     fn from(cell: Arc<Cell>) -> Self {
-        let member = match &cell.name {
-            CellName::Member(text) => text,
-            _ => "",
+        let json = cell.value().map_or(&[][..], Value::as_ref);
+        let text = match &cell.name {
+            CellName::Member(label) | CellName::Field(label) | CellName::FieldOf(label, _)
+                if json.len() <= COPIED_BYTES_MAX =>
+            {
+                PartText::new(label, json)
+            }
+            _ => PartText::Unused,
         };
         Self {
-            member: member.into(),
+            text,
             timestamp: cell.id.timestamp,
             shared: cell,
         }
@@ -43,41 +55,65 @@ impl StoredCell {
         matches!(self.shared.name, CellName::Member(_))
     }
 
+    pub(super) fn takes_template(&self) -> bool {
+        !matches!(self.text, PartText::Unused)
+    }
+
+    #[inline]
     pub(super) fn name(&self) -> NameRef<'_> {
-        if self.is_member() {
-            NameRef::Member(self.member.as_bytes())
-        } else {
-            NameRef::from(&self.shared.name)
+        match &self.shared.name {
+            name if !self.takes_template() => name.into(),
+            CellName::Field(_) => NameRef::Field(self.text.label(), None),
+            CellName::FieldOf(_, life) => NameRef::Field(self.text.label(), Some(life)),
+            _ => NameRef::Member(self.text.label()),
         }
     }
 
     pub(super) fn to_name(&self) -> CellName {
-        if self.is_member() {
-            CellName::Member(self.member.as_str().into())
+        if self.takes_template() {
+            self.shared.name.with_label(self.label().into())
         } else {
             self.shared.name.clone()
         }
     }
 
     pub(super) fn to_cell(&self) -> Arc<Cell> {
-        if !self.is_member() {
+        if !self.takes_template() {
             return self.shared.clone();
         }
         Arc::new(Cell {
             name: self.to_name(),
             id: self.id(),
             deadline: self.deadline(),
-            content: self.content().clone(),
+            content: match self.json() {
+                [] => self.shared.content.clone(),
+                json => CellContent::Field(Value::trusted_within(&Bytes::new(), json)),
+            },
             tag: self.tag().cloned(),
         })
     }
 
     pub(super) fn label(&self) -> &str {
-        if self.is_member() {
-            self.member.as_str()
+        if self.takes_template() {
+            self.text.label_text()
         } else {
             self.shared.name.label()
         }
+    }
+
+    /// Returns the value of a field. It is empty for any other cell, and for a tombstone.
+    pub(super) fn json(&self) -> &[u8] {
+        if self.takes_template() {
+            self.text.json()
+        } else {
+            self.shared.value().map_or(&[], Value::as_ref)
+        }
+    }
+
+    /// Returns the score and the text, if the cell is a member of a sorted set.
+    pub(super) fn score(&self) -> Option<(Score, &PartText)> {
+        let score = Score::of_field(self.text.label(), self.text.json())?;
+        matches!(self.shared.name, CellName::Field(_)).then_some((score, &self.text))
     }
 
     pub(super) fn id(&self) -> WriteId {
@@ -97,10 +133,6 @@ impl StoredCell {
 
     pub(super) fn deadline(&self) -> Option<Timestamp> {
         self.shared.deadline
-    }
-
-    pub(super) fn content(&self) -> &CellContent {
-        &self.shared.content
     }
 
     pub(super) fn is_tombstone(&self) -> bool {
@@ -129,7 +161,7 @@ impl StoredCell {
 
     /// Returns the cleanup that a tombstone needs, and `None` for any other cell.
     pub(super) fn cleanup(&self) -> Option<Cleanup> {
-        match self.content() {
+        match self.shared.content {
             CellContent::Expired => Some(Cleanup::CollectExpired),
             CellContent::Removed => Some(Cleanup::CollectDeleted),
             _ => None,
@@ -143,28 +175,33 @@ impl StoredCell {
 
     /// See [`Cell::bytes`].
     pub(super) fn bytes(&self) -> usize {
-        self.shared.bytes() - self.shared.name.label().len() + self.name().label().len()
+        let name = &self.shared.name;
+        name.bytes() - name.label().len() + self.name().label().len() + self.json().len()
     }
 
-    /// Returns the memory of the cell, without a member's template.
+    /// Returns the memory of the cell, without a template.
     pub(super) fn weight(&self) -> usize {
-        let name = self.name();
-        let rest = match name {
-            NameRef::Member(text) => weights::text(text.len()),
+        if self.takes_template() {
+            let is_ranked = has_marker(self.text.label()) && !self.text.json().is_empty();
+            return weights::CELL_ENTRY
+                + self.text.weight()
+                + usize::from(is_ranked) * weights::RANK;
+        }
+        let label = match self.name() {
             NameRef::Field(label, _) | NameRef::Increment(label) => {
-                weights::CELL + weights::allocation(size_of::<usize>() + label.len())
+                weights::allocation(size_of::<usize>() + label.len())
             }
-            _ => weights::CELL,
-        };
-        let value = match self.content() {
-            CellContent::Field(value) => weights::allocation(value.size()),
             _ => 0,
         };
+        let value = self
+            .shared
+            .value()
+            .map_or(0, |it| weights::allocation(it.size()));
         let basis = match self.tag().map(|tag| &tag.basis) {
-            Some(Basis::Patch(_)) if !self.is_member() => size_of::<WriteId>(),
+            Some(Basis::Patch(_)) => size_of::<WriteId>(),
             _ => 0,
         };
-        weights::CELL_ENTRY + rest + value + basis
+        weights::CELL_ENTRY + weights::CELL + label + value + basis
     }
 
     /// Hashes the name and the write ID. The result is the same on every replica.

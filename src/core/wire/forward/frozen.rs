@@ -23,7 +23,7 @@ use super::{LossReport, MetadataFields, Wait};
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
-use crate::core::request::{Change, ClientWrite, KeyOutcome, WriteOptions};
+use crate::core::request::{Change, ClientWrite, KeyOutcome, KeyQuery, WriteOptions};
 use crate::core::write::Value;
 use crate::core::write::patch::{Patch, PatchError};
 
@@ -93,16 +93,19 @@ pub enum FrozenOperation {
         ttl_ms: Option<u64>,
         options: WriteOptions,
     },
+    Query(Key, Arc<KeyQuery>),
 }
 
 /// True if a write needs the shapes of protocol 9.
 fn has_options(change: &Change, options: WriteOptions) -> bool {
-    options != WriteOptions::default() || matches!(change, Change::Touch | Change::Save(_))
+    options != WriteOptions::default()
+        || matches!(change, Change::Touch | Change::Save(_) | Change::Edit(_))
 }
 
 fn freeze_request(request: KvsRequest) -> FrozenRequest {
     let (operation, expected_token) = match request.operation {
         KvsOperation::Get { key } => (FrozenOperation::Get { key }, None),
+        KvsOperation::Query(key, query) => (FrozenOperation::Query(key, query), None),
         KvsOperation::Write(ClientWrite {
             key,
             change,
@@ -120,7 +123,7 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
                 Change::Put(value) | Change::Save(value) => {
                     FrozenOperation::Put { key, value, ttl_ms }
                 }
-                Change::Delete | Change::Touch => FrozenOperation::Delete { key },
+                Change::Delete | Change::Touch | Change::Edit(_) => FrozenOperation::Delete { key },
                 Change::Patch(patch) => FrozenOperation::Patch { key, patch, ttl_ms },
             };
             (operation, if_unchanged)
@@ -161,6 +164,7 @@ impl From<FrozenRequest> for KvsRequest {
             |key, change, ttl_ms| with_options(key, change, ttl_ms, WriteOptions::default());
         let operation = match frozen.operation {
             FrozenOperation::Get { key } => KvsOperation::Get { key },
+            FrozenOperation::Query(key, query) => KvsOperation::Query(key, query),
             FrozenOperation::Put { key, value, ttl_ms } => write(key, Change::Put(value), ttl_ms),
             FrozenOperation::Delete { key } => write(key, Change::Delete, None),
             FrozenOperation::Patch { key, patch, ttl_ms } => {
@@ -218,6 +222,7 @@ pub enum FrozenOutcome {
         is_created: bool,
         ttl_ms: u64,
     },
+    Edited(u32),
 }
 
 fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
@@ -229,6 +234,7 @@ fn freeze_response(response: KvsResponse) -> Option<FrozenResponse> {
         KeyOutcome::Absent => FrozenOutcome::Absent,
         KeyOutcome::Conflict => FrozenOutcome::Conflict(response.value),
         KeyOutcome::DeletedAbsent => FrozenOutcome::DeletedAbsent,
+        KeyOutcome::Edited(count) => FrozenOutcome::Edited(count),
         KeyOutcome::Patched { is_created } => match response.ttl_ms {
             Some(ttl_ms) => FrozenOutcome::PatchedExpiring { is_created, ttl_ms },
             None => FrozenOutcome::Patched {
@@ -266,6 +272,7 @@ impl From<FrozenResponse> for KvsResponse {
             } => (KeyOutcome::Patched { is_created }, counter),
             FrozenOutcome::Rejected(error) => (KeyOutcome::Rejected(error), None),
             FrozenOutcome::DeletedAbsent => (KeyOutcome::DeletedAbsent, None),
+            FrozenOutcome::Edited(count) => (KeyOutcome::Edited(count), None),
             FrozenOutcome::PatchedExpiring { is_created, .. } => {
                 (KeyOutcome::Patched { is_created }, None)
             }
@@ -324,7 +331,7 @@ fn freeze_write(write: ClientWrite) -> FrozenWrite {
             (None, Some(FrozenPatch::WithOptions(change, options)))
         }
         Change::Put(value) | Change::Save(value) => (Some(value), None),
-        Change::Delete | Change::Touch => (None, None),
+        Change::Delete | Change::Touch | Change::Edit(_) => (None, None),
         Change::Patch(patch) => (None, Some(patch.into())),
     };
     FrozenWrite {
@@ -383,6 +390,7 @@ pub enum FrozenReceipt {
         counter: Option<i128>,
         ttl_ms: u64,
     },
+    Edited(WriteId, u32),
 }
 
 fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
@@ -414,6 +422,7 @@ fn freeze_receipt(receipt: WriteReceipt) -> Option<FrozenReceipt> {
             }
         }
         KeyOutcome::Rejected(error) => FrozenReceipt::Rejected(error),
+        KeyOutcome::Edited(count) => FrozenReceipt::Edited(receipt.id?, count),
         KeyOutcome::Found => return None,
     })
 }
@@ -456,6 +465,7 @@ impl From<FrozenReceipt> for WriteReceipt {
                 ttl_ms,
             },
             FrozenReceipt::DeletedAbsent(id) => Self::new(KeyOutcome::DeletedAbsent, Some(id)),
+            FrozenReceipt::Edited(id, count) => Self::new(KeyOutcome::Edited(count), Some(id)),
             FrozenReceipt::Rejected(error) => Self::new(KeyOutcome::Rejected(error), None),
         }
     }

@@ -1,11 +1,13 @@
 //! A client's request for a single key, and its result.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{LossReport, Wait};
 use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
-use crate::core::request::{Change, ClientWrite, KeyOutcome};
+use crate::core::request::{ClientWrite, KeyOutcome, KeyQuery};
 use crate::core::write::{Value, Write};
 
 /// A client's parsed request for one key. Cheap to clone.
@@ -47,7 +49,7 @@ impl KvsRequest {
                 write.if_unchanged = Some(read.expected_token(&write.key));
             }
             KvsOperation::Invalid { is_conditional, .. } => *is_conditional = true,
-            KvsOperation::Get { .. } => {}
+            KvsOperation::Get { .. } | KvsOperation::Query(..) => {}
         }
     }
 
@@ -56,7 +58,7 @@ impl KvsRequest {
         match &self.operation {
             KvsOperation::Write(write) => write.if_unchanged.is_some(),
             KvsOperation::Invalid { is_conditional, .. } => *is_conditional,
-            KvsOperation::Get { .. } => false,
+            KvsOperation::Get { .. } | KvsOperation::Query(..) => false,
         }
     }
 
@@ -68,31 +70,20 @@ impl KvsRequest {
         }
     }
 
-    /// True if the request waits neither for dependencies nor for replicas, and has no condition. A
-    /// failed condition returns the current value, which may be of any size.
-    pub fn never_waits(&self) -> bool {
-        self.wait == Some(Wait::NEVER)
-            && !self.write_concern.waits_for_peers()
-            && !self.is_conditional()
-    }
-
     /// Estimates the request's size on the wire, in bytes.
     pub fn weight(&self) -> usize {
-        let content = match &self.operation {
-            KvsOperation::Write(write) => match &write.change {
-                Change::Put(value) | Change::Save(value) => value.size(),
-                Change::Patch(patch) => patch.bytes(),
-                Change::Delete | Change::Touch => 0,
-            },
-            KvsOperation::Invalid { error, .. } => error.explanation().len(),
-            KvsOperation::Get { .. } => 0,
-        };
         let key = self.operation.key().map_or(0, |key| key.as_bytes().len());
-        key + content + metadata_weight(&self.metadata)
+        let operation = match &self.operation {
+            KvsOperation::Write(write) => write.weight(),
+            KvsOperation::Query(_, query) => key + query.weight(),
+            KvsOperation::Invalid { error, .. } => key + error.explanation().len(),
+            KvsOperation::Get { .. } => key,
+        };
+        operation + metadata_weight(&self.metadata)
     }
 }
 
-fn metadata_weight(metadata: &Metadata) -> usize {
+pub(super) fn metadata_weight(metadata: &Metadata) -> usize {
     Write::DEPENDENCY_WEIGHT * metadata.deps.clock.len()
 }
 
@@ -104,6 +95,9 @@ pub enum KvsOperation {
         /// The key to read.
         key: Key,
     },
+    /// Reads the [answer](crate::core::request::Answer) to a query, in place of the key's value.
+    /// Only a node at level 4 may send it.
+    Query(Key, Arc<KeyQuery>),
     /// Puts, patches or deletes a key.
     Write(ClientWrite),
     /// A malformed request, which changes nothing. The node still routes it like a valid request,
@@ -125,7 +119,9 @@ impl KvsOperation {
     /// Returns the key, or `None` if the client sent an invalid one.
     pub fn key(&self) -> Option<&Key> {
         match self {
-            Self::Get { key } | Self::Write(ClientWrite { key, .. }) => Some(key),
+            Self::Get { key } | Self::Query(key, _) | Self::Write(ClientWrite { key, .. }) => {
+                Some(key)
+            }
             Self::Invalid { key, .. } => key.as_ref(),
         }
     }
@@ -134,14 +130,14 @@ impl KvsOperation {
     pub fn as_write(&self) -> Option<&ClientWrite> {
         match self {
             Self::Write(write) => Some(write),
-            Self::Get { .. } | Self::Invalid { .. } => None,
+            Self::Get { .. } | Self::Query(..) | Self::Invalid { .. } => None,
         }
     }
 
     /// True if the client asked for a PUT, PATCH or DELETE.
     pub fn is_write(&self) -> bool {
         match self {
-            Self::Get { .. } => false,
+            Self::Get { .. } | Self::Query(..) => false,
             Self::Write(_) => true,
             Self::Invalid { method, .. } => *method != KvsMethod::Get,
         }

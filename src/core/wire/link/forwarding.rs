@@ -1,11 +1,11 @@
 //! The frames that carry small forwarded requests and their responses (protocol §9).
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::core::sharding::map::MapId;
-use crate::core::wire::forward::{ForwardResponse, KvsRequest};
+use crate::core::wire::forward::{ForwardResponse, ForwardedOperation};
 
-/// The maximum [weight](KvsRequest::weight) of a request in a frame, and of a read's response.
+/// The maximum [weight](ForwardedOperation::weight) of a request in a frame, and of a read's response.
 pub const FORWARD_MAX_BYTES: usize = 16 << 10;
 
 /// The maximum number of requests that may await their responses, in each direction.
@@ -14,27 +14,78 @@ pub const FORWARD_WINDOW: usize = 1_024;
 /// The number of a request. Each end of a connection numbers its own requests.
 pub type RequestId = u64;
 
-/// A request for one key that the link's other end executes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// A request that the link's other end executes.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkRequest {
     /// The shard map that the sender used to choose the receiver.
     pub map: MapId,
-    /// The client's request. It [never waits](KvsRequest::never_waits).
-    pub request: KvsRequest,
+    /// It [never waits](ForwardedOperation::never_waits). Before protocol 11, it concerns one key.
+    pub operation: ForwardedOperation,
 }
 
 impl LinkRequest {
     /// True if the request may travel as a frame. Any other needs a call of its own.
     pub fn fits_in_frame(&self) -> bool {
-        self.request.never_waits() && self.request.weight() <= FORWARD_MAX_BYTES
+        self.operation.never_waits()
+            && self
+                .operation
+                .weight()
+                .is_some_and(|it| it <= FORWARD_MAX_BYTES)
     }
 }
 
 /// A request or a response. Responses may come in any order.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ForwardFrame {
     /// A request, which gets exactly one response unless the connection ends.
     Request(RequestId, Box<LinkRequest>),
     /// The response to a request. `None` tells the sender to repeat a read as a call.
     Response(RequestId, Option<Box<ForwardResponse>>),
+}
+
+/// The encoding of a [`ForwardFrame`]. Protocol 11 adds the last variant.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "ForwardFrame")]
+enum FrameShape<K, R, O> {
+    Request(RequestId, KeyRequestShape<K>),
+    Response(RequestId, R),
+    Operation(RequestId, MapId, O),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "LinkRequest")]
+struct KeyRequestShape<K> {
+    map: MapId,
+    request: K,
+}
+
+impl Serialize for ForwardFrame {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let shape = match self {
+            Self::Request(id, it) => match &it.operation {
+                ForwardedOperation::Kvs(request) => FrameShape::Request(
+                    *id,
+                    KeyRequestShape {
+                        map: it.map,
+                        request,
+                    },
+                ),
+                operation => FrameShape::Operation(*id, it.map, operation),
+            },
+            Self::Response(id, response) => FrameShape::Response(*id, response),
+        };
+        shape.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ForwardFrame {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let request =
+            |id, map, operation| Self::Request(id, Box::new(LinkRequest { map, operation }));
+        Ok(match FrameShape::deserialize(deserializer)? {
+            FrameShape::Request(id, it) => request(id, it.map, ForwardedOperation::Kvs(it.request)),
+            FrameShape::Operation(id, map, operation) => request(id, map, operation),
+            FrameShape::Response(id, response) => Self::Response(id, response),
+        })
+    }
 }

@@ -210,6 +210,7 @@ impl PatchClients {
                 answer.views.extend(self.history.view(key, json, token));
             }
             KeyOutcome::Rejected(error) => self.record_rejection(id, error),
+            KeyOutcome::Edited(_) => unreachable!("these clients send no edits"),
             KeyOutcome::Patched { is_created } => {
                 let after = json.and_then(|json| self.history.view(key, Some(json), token));
                 answer = self.acknowledge(sent, id, is_created, after, now_ms);
@@ -346,7 +347,7 @@ impl PatchClients {
             let token = match (entry, selection) {
                 (None, _) => Some(read_token(&key, None)),
                 (Some(entry), Selection::Keys { .. }) => Some(entry.read_token()),
-                (Some(_), Selection::Page(..)) => None,
+                (Some(_), Selection::Page(..) | Selection::Queries(_)) => None,
             };
             views.extend(self.history.view(&key, json, token));
         }

@@ -112,7 +112,11 @@ pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<Req
             let sent = request_for(&request.planned);
             let value = match &sent.change {
                 Change::Put(value) => Some(value.json()),
-                Change::Delete | Change::Patch(_) | Change::Touch | Change::Save(_) => None,
+                Change::Delete
+                | Change::Patch(_)
+                | Change::Touch
+                | Change::Save(_)
+                | Change::Edit(_) => None,
             };
             sent.key == write.key
                 && value == write.value.as_deref()

@@ -166,6 +166,7 @@ impl Exchange {
             let context = self.context(router, &mut sent).await;
             match &selection {
                 Selection::Keys { keys, .. } => router.snapshot(keys, &context).await,
+                queries @ Selection::Queries(_) => router.answers(queries, &context).await,
                 Selection::Page(query, order) => router.list(query, *order, &context).await,
             }
         };

@@ -112,6 +112,7 @@ impl ClientConnection {
             let context = context_for(planned, router, &sent.metadata).await;
             let served = match &sent.selection {
                 Selection::Keys { keys, .. } => router.snapshot(keys, &context).await,
+                queries @ Selection::Queries(_) => router.answers(queries, &context).await,
                 Selection::Page(query, order) => router.list(query, *order, &context).await,
             };
             (served, context.waiver.unwrap_or_default())

@@ -121,6 +121,7 @@ impl StringExchange {
             };
             match &selection {
                 Selection::Keys { keys, .. } => router.snapshot(keys, &context).await,
+                queries @ Selection::Queries(_) => router.answers(queries, &context).await,
                 Selection::Page(query, order) => router.list(query, *order, &context).await,
             }
         };

@@ -1,0 +1,143 @@
+//! An owner's answer to a [`KeyQuery`](super::KeyQuery).
+//!
+//! Answers travel as a raw string in the place of their key's value. Responses, snapshots and
+//! budgets thus treat them like any value, and a million parts take one allocation.
+//!
+//! That string has one answer for each query. An answer is the length of its parts (four bytes,
+//! little-endian), the parts, and the [`AnswerHead`]. Parts and head are in postcard format.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::query::RedisType;
+use crate::core::write::Value;
+
+const LENGTH_BYTES: usize = 4;
+
+/// The facts that every answer has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnswerHead {
+    /// The type of the key. A query for another type has no meaningful parts.
+    pub kind: RedisType,
+    /// The number of the collection's parts; zero for a string.
+    pub len: usize,
+    /// The key's deadline in Unix milliseconds.
+    pub deadline_ms: Option<u64>,
+    /// The time left until that deadline.
+    pub ttl_ms: Option<u64>,
+    /// The result of a query for a number, if there is one.
+    pub number: Option<usize>,
+    /// Tells whether parts were left out.
+    pub extent: Extent,
+}
+
+/// The reason why an answer has no further part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Extent {
+    /// There is none.
+    Complete,
+    /// The page has reached the limit of its query.
+    PageFull,
+    /// The answer has reached its largest size.
+    Cut,
+}
+
+/// A field or a member in an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnswerPart<'a> {
+    /// The stored label.
+    pub label: &'a str,
+    /// The JSON of a field's value or a score.
+    #[serde(serialize_with = "as_bytes")]
+    pub content: &'a [u8],
+}
+
+fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
+}
+
+/// The answer to one query about a key that exists.
+#[derive(Debug, Clone)]
+pub struct Answer {
+    /// The facts about the key.
+    pub head: AnswerHead,
+    buffer: Value,
+    parts: Range<usize>,
+}
+
+impl Answer {
+    /// Iterates over the answers in `buffer`. It ends early if they are damaged.
+    pub fn split(buffer: &Value) -> impl Iterator<Item = Self> {
+        let mut rest = buffer.as_ref();
+        std::iter::from_fn(move || {
+            let (length, body) = rest.split_first_chunk::<LENGTH_BYTES>()?;
+            let length = u32::from_le_bytes(*length) as usize;
+            let start = buffer.size() - body.len();
+            let head;
+            (head, rest) = postcard::take_from_bytes(body.get(length..)?).ok()?;
+            Some(Self {
+                head,
+                buffer: buffer.clone(),
+                parts: start..start + length,
+            })
+        })
+    }
+
+    /// Iterates over the parts. `None` stands for a named one that the key lacks.
+    pub fn parts(&self) -> impl Iterator<Item = Option<AnswerPart<'_>>> {
+        let mut rest = &self.buffer.as_ref()[self.parts.clone()];
+        std::iter::from_fn(move || {
+            let part;
+            (part, rest) = postcard::take_from_bytes(rest).ok()?;
+            Some(part)
+        })
+    }
+
+    /// Returns the bytes of the parts.
+    pub fn size(&self) -> usize {
+        self.parts.len()
+    }
+}
+
+/// Encodes the answers for one key.
+#[derive(Debug)]
+pub(crate) struct AnswerWriter {
+    bytes: Vec<u8>,
+    /// The position of the current answer's first part.
+    start: usize,
+}
+
+impl AnswerWriter {
+    pub(crate) fn new() -> Self {
+        Self {
+            bytes: Vec::with_capacity(128),
+            start: 0,
+        }
+    }
+
+    pub(crate) fn begin(&mut self) {
+        self.bytes.extend([0; LENGTH_BYTES]);
+        self.start = self.bytes.len();
+    }
+
+    pub(crate) fn push(&mut self, part: Option<AnswerPart>) {
+        self.put(&part);
+    }
+
+    pub(crate) fn end(&mut self, head: AnswerHead) {
+        let length = u32::try_from(self.bytes.len() - self.start).unwrap_or(u32::MAX);
+        self.bytes[self.start - LENGTH_BYTES..self.start].copy_from_slice(&length.to_le_bytes());
+        self.put(&head);
+    }
+
+    pub(crate) fn finish(mut self) -> Value {
+        // A large value keeps a buffer that it nearly fills, and needs one byte for its trailer.
+        self.bytes.shrink_to((self.bytes.len() + 1).max(1 << 20));
+        Value::of_buffer(self.bytes)
+    }
+
+    fn put(&mut self, item: &impl Serialize) {
+        postcard::to_io(item, &mut self.bytes).expect("writing to a vector does not fail");
+    }
+}

@@ -1,0 +1,151 @@
+//! The questions about a key of the Redis port that its owner answers (ADR 47).
+//!
+//! A *collection* is a hash, a set or a sorted set, and a *part* is one of its fields or members.
+//! Parts are named by their stored labels.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::write::score::Score;
+
+/// The types of Redis that the port has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RedisType {
+    /// Any value that is no collection.
+    String,
+    /// Any object that is no box and no sorted set.
+    Hash,
+    /// An array.
+    Set,
+    /// An object that has scores, and no other field.
+    SortedSet,
+}
+
+impl RedisType {
+    /// Returns the reply of TYPE.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::String => "string",
+            Self::Hash => "hash",
+            Self::Set => "set",
+            Self::SortedSet => "zset",
+        }
+    }
+}
+
+/// A question about one key. Every answer has the key's type, length and deadline.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyQuery {
+    /// Nothing more.
+    Outline,
+    /// The memory of the key, as the answer's number.
+    Memory,
+    /// The stored bytes of a string, as the content of the only part.
+    String,
+    /// One part or gap for each label. The parts have no labels.
+    Named {
+        /// They may repeat.
+        labels: Vec<Arc<str>>,
+        /// False leaves the contents empty.
+        has_contents: bool,
+    },
+    /// Parts in the order of their labels.
+    Page {
+        /// `None` starts at the first part.
+        after: Option<Arc<str>>,
+        /// The most parts. A small collection comes whole all the same, as in Redis.
+        limit: usize,
+        /// False leaves the contents empty.
+        has_contents: bool,
+    },
+    /// Random members of a set.
+    Sample {
+        /// Decides the choice.
+        seed: u64,
+        /// The most members.
+        count: usize,
+        /// True if a member may be chosen again.
+        may_repeat: bool,
+    },
+    /// The rank of a member of a sorted set, as the answer's number.
+    Rank(Arc<str>),
+    /// The number of members in a range, as the answer's number.
+    Count(MemberRange),
+    /// The members in a range.
+    Range {
+        /// Its ranks count from the lowest score, even if the answer is reversed.
+        range: MemberRange,
+        /// True if the highest score comes first.
+        is_reversed: bool,
+        /// The number of members to skip.
+        offset: usize,
+        /// The most members.
+        limit: usize,
+    },
+}
+
+impl KeyQuery {
+    /// Estimates the size of the query on the wire, in bytes.
+    pub fn weight(&self) -> usize {
+        const FIXED_BYTES: usize = 32;
+        FIXED_BYTES
+            + match self {
+                Self::Outline | Self::Memory | Self::String | Self::Sample { .. } => 0,
+                Self::Named { labels, .. } => labels.iter().map(|it| it.len() + 2).sum(),
+                Self::Page { after, .. } => after.as_deref().map_or(0, str::len),
+                Self::Rank(label) => label.len(),
+                Self::Count(range) | Self::Range { range, .. } => range.weight(),
+            }
+    }
+}
+
+/// Consecutive members of a sorted set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberRange {
+    /// The first and the last rank. -1 is that of the highest score.
+    Ranks(i64, i64),
+    /// The members between two scores.
+    Scores(Edge<Score>, Edge<Score>),
+    /// The members between two labels, given that all have the same score.
+    Labels(Edge<Arc<str>>, Edge<Arc<str>>),
+}
+
+impl MemberRange {
+    pub(super) fn weight(&self) -> usize {
+        let bytes = |edge: &Edge<Arc<str>>| match edge {
+            Edge::Before(label) | Edge::After(label) => label.len(),
+            Edge::Start | Edge::End => 0,
+        };
+        match self {
+            Self::Labels(start, end) => bytes(start) + bytes(end),
+            Self::Ranks(..) | Self::Scores(..) => 0,
+        }
+    }
+
+    /// Returns the rest of the range after its first `count` members were removed.
+    pub fn after_removal(self, count: u32) -> Option<Self> {
+        let Self::Ranks(first, last) = self else {
+            return Some(self);
+        };
+        let count = i64::from(count);
+        let rest = Self::Ranks(
+            if first < 0 { first + count } else { first },
+            if last < 0 { last } else { last - count },
+        );
+        (!(-count..0).contains(&first) && !(0..count).contains(&last)).then_some(rest)
+    }
+}
+
+/// A position between two members of a sorted set.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Edge<T> {
+    /// Before all members.
+    Start,
+    /// Before those with this score or label.
+    Before(T),
+    /// After those with this score or label.
+    After(T),
+    /// After all members.
+    End,
+}

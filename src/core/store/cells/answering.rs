@@ -1,0 +1,229 @@
+//! Writes the answer to one query, within a budget.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::collection::Collection;
+use super::ranking::Ranking;
+use crate::core::request::{
+    AnswerHead, AnswerPart, AnswerWriter, Extent, KeyQuery, PARTS_PER_STEP, RedisType,
+};
+use crate::core::write::Value;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
+
+/// A scan returns a collection with up to so many parts at once, as Redis does by default.
+const UNPAGED_PARTS_MAX: usize = 512;
+
+/// The bytes of a part's encoding, apart from its label and its content.
+const FRAMING_BYTES: usize = 4;
+
+/// A sample tries so many random places for each member, before it lists all members.
+const DRAWS_PER_MEMBER: usize = 64;
+
+/// The parts that answers may still examine, and the bytes that they may still have.
+#[derive(Debug)]
+pub(in crate::core::store) struct AnswerBudget {
+    parts: usize,
+    bytes: usize,
+    /// The parts that they have examined.
+    pub(in crate::core::store) spent: usize,
+}
+
+impl AnswerBudget {
+    /// Returns the budget of one step of the store.
+    pub(in crate::core::store) fn of_step() -> Self {
+        Self {
+            parts: 2 * PARTS_PER_STEP,
+            bytes: 1 << 20,
+            spent: 0,
+        }
+    }
+
+    /// Returns the budget of the largest answer that a peer takes.
+    pub(super) fn of_response() -> Self {
+        Self {
+            parts: usize::MAX,
+            bytes: WHOLE_BYTES_MAX,
+            spent: 0,
+        }
+    }
+
+    fn examine(&mut self, parts: usize) -> Result<(), Extent> {
+        self.parts = self.parts.checked_sub(parts).ok_or(Extent::Cut)?;
+        self.spent += parts;
+        Ok(())
+    }
+
+    /// The last part may exceed the budget, so that no part is too large for an answer.
+    fn write(&mut self, bytes: usize) -> Result<(), Extent> {
+        let left = self.bytes.checked_sub(FRAMING_BYTES).ok_or(Extent::Cut)?;
+        self.bytes = left.saturating_sub(bytes);
+        Ok(())
+    }
+}
+
+/// One answer in progress. An `Err` of its methods ends it early.
+#[derive(Debug)]
+pub(super) struct Answering<'a, 'w> {
+    pub(super) collection: Collection<'a>,
+    pub(super) string: Option<&'a Value>,
+    pub(super) head: AnswerHead,
+    pub(super) writer: &'w mut AnswerWriter,
+    pub(super) budget: &'w mut AnswerBudget,
+}
+
+impl<'a> Answering<'a, '_> {
+    pub(super) fn run(mut self, query: &'a KeyQuery) -> Extent {
+        self.writer.begin();
+        self.head.extent = self.fill(query).err().unwrap_or(Extent::Complete);
+        self.writer.end(self.head);
+        self.head.extent
+    }
+
+    fn fill(&mut self, query: &'a KeyQuery) -> Result<(), Extent> {
+        let collection = self.collection;
+        match query {
+            KeyQuery::Outline | KeyQuery::Memory => {}
+            KeyQuery::String => self.push("", self.string.map_or(&[], Value::as_ref))?,
+            KeyQuery::Named {
+                labels,
+                has_contents,
+            } => {
+                self.budget.examine(labels.len())?;
+                for label in labels {
+                    match collection.find(label) {
+                        Some(part) => self.push("", if *has_contents { part.json } else { &[] })?,
+                        None => self.writer.push(None),
+                    }
+                }
+            }
+            KeyQuery::Page {
+                after,
+                limit,
+                has_contents,
+            } => self.page(after.as_deref(), *limit, *has_contents)?,
+            KeyQuery::Sample {
+                seed,
+                count,
+                may_repeat,
+            } => self.sample(*seed, *count, *may_repeat)?,
+            KeyQuery::Rank(label) => {
+                let score = collection.find(label).and_then(|it| it.score());
+                self.head.number = score.map(|it| collection.ranking().rank(it, label.as_bytes()));
+            }
+            KeyQuery::Count(range) => {
+                self.head.number = Some(collection.ranking().ranks(range).len())
+            }
+            KeyQuery::Range {
+                range,
+                is_reversed,
+                offset,
+                limit,
+            } => {
+                let ranking = collection.ranking();
+                let all = ranking.ranks(range);
+                let skipped = all.len().min(*offset);
+                let count = (all.len() - skipped).min(*limit);
+                let first = if *is_reversed {
+                    all.end - skipped - count
+                } else {
+                    all.start + skipped
+                };
+                self.range(&ranking, first..first + count, *is_reversed)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, label: &str, content: &[u8]) -> Result<(), Extent> {
+        self.budget.write(label.len() + content.len())?;
+        self.writer.push(Some(AnswerPart { label, content }));
+        Ok(())
+    }
+
+    fn page(
+        &mut self,
+        after: Option<&'a str>,
+        mut limit: usize,
+        has_contents: bool,
+    ) -> Result<(), Extent> {
+        if self.head.len <= UNPAGED_PARTS_MAX {
+            limit = usize::MAX;
+        }
+        for part in self.collection.after(after) {
+            self.budget.examine(1)?;
+            if let Some(part) = part {
+                limit = limit.checked_sub(1).ok_or(Extent::PageFull)?;
+                self.push(&part.label, if has_contents { part.json } else { &[] })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn range(
+        &mut self,
+        ranking: &Ranking,
+        ranks: Range<usize>,
+        is_reversed: bool,
+    ) -> Result<(), Extent> {
+        self.budget.examine(ranks.len())?;
+        let mut members: Vec<_> = ranking.members(ranks).collect();
+        if is_reversed {
+            members.reverse();
+        }
+        members
+            .iter()
+            .try_for_each(|it| self.push(it.text.label_text(), it.text.json()))
+    }
+
+    fn sample(&mut self, seed: u64, count: usize, may_repeat: bool) -> Result<(), Extent> {
+        let len = self.head.len;
+        if self.head.kind != RedisType::Set || len == 0 {
+            return Ok(());
+        }
+        let count = if may_repeat { count } else { count.min(len) };
+        self.budget.examine(count)?;
+        if let Some(members) = self.draw(seed, count, may_repeat) {
+            return members.iter().try_for_each(|it| self.push(it, &[]));
+        }
+        let mut members = Vec::new();
+        for part in self.collection.after(None) {
+            self.budget.examine(1)?;
+            members.extend(part.map(|it| it.label));
+        }
+        for random in random_numbers(seed).take(count) {
+            let index = random.checked_rem(members.len()).ok_or(Extent::Complete)?;
+            self.push(&members[index], &[])?;
+            if !may_repeat {
+                members.swap_remove(index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds few members of a large set at random places. Returns `None` if too few places have one.
+    fn draw(&self, seed: u64, count: usize, may_repeat: bool) -> Option<Vec<Cow<'a, str>>> {
+        if count > self.head.len / 4 {
+            return None;
+        }
+        let mut seen = BTreeSet::new();
+        let members: Vec<_> = random_numbers(seed)
+            .take(count * DRAWS_PER_MEMBER)
+            .filter_map(|it| self.collection.member_at(it))
+            .filter(|it| may_repeat || seen.insert(it.clone()))
+            .take(count)
+            .collect();
+        (members.len() == count).then_some(members)
+    }
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "any bits of a hash are random"
+)]
+fn random_numbers(seed: u64) -> impl Iterator<Item = usize> {
+    (0..u64::MAX).map(move |it| xxh3_64_with_seed(&it.to_le_bytes(), seed) as usize)
+}

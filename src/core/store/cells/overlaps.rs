@@ -1,0 +1,54 @@
+//! Counts the fields that have a value in several lives, so that HLEN visits no cell.
+
+use super::groups::GroupKey;
+use super::lives::Lives;
+
+/// The holder of one copy of a field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Holder {
+    Version,
+    Group(GroupKey),
+}
+
+/// For each combination of two or more holders, the number of fields that exactly those have.
+/// Holders are in the order of their cells' names.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Overlaps(Vec<(Vec<Holder>, usize)>);
+
+impl Overlaps {
+    pub(super) fn add(&mut self, holders: Vec<Holder>) {
+        match self.0.iter_mut().find(|(it, _)| *it == holders) {
+            Some((_, fields)) => *fields += 1,
+            None if holders.len() > 1 => self.0.push((holders, 1)),
+            None => {}
+        }
+    }
+
+    pub(super) fn subtract(&mut self, holders: &[Holder]) {
+        if let Some((_, fields)) = self.0.iter_mut().find(|(it, _)| it == holders) {
+            *fields -= 1;
+            self.0.retain(|(_, fields)| *fields > 0);
+        }
+    }
+
+    /// Follows [`Groups::retime`](super::groups::Groups::retime).
+    pub(super) fn retime(&mut self, lives: &Lives) {
+        for holder in self.0.iter_mut().flat_map(|(holders, _)| holders) {
+            if let Holder::Group(key) = holder {
+                key.deadline = key.deadline_under(lives);
+            }
+        }
+    }
+
+    pub(super) fn involve_version(&self) -> bool {
+        self.0.iter().any(|(it, _)| it.contains(&Holder::Version))
+    }
+
+    /// Returns the number of live copies beyond the first of each field.
+    pub(super) fn surplus(&self, is_live: impl Fn(Holder) -> bool) -> usize {
+        let surplus = |(holders, fields): &(Vec<Holder>, usize)| {
+            fields * holders.iter().filter(|it| is_live(**it)).skip(1).count()
+        };
+        self.0.iter().map(surplus).sum()
+    }
+}

@@ -1,0 +1,137 @@
+//! Finds single fields and members in the text of a version, as RENAME or an import writes it.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde_json::value::RawValue;
+
+use crate::core::write::cell::ValueType;
+use crate::core::write::score::Score;
+use crate::core::write::{Value, boxes};
+
+/// A field or member, wherever it is stored.
+#[derive(Debug, Clone)]
+pub(in crate::core::store) struct PartRef<'a> {
+    pub(in crate::core::store) label: Cow<'a, str>,
+    /// Empty for a member of a set.
+    pub(in crate::core::store) json: &'a [u8],
+}
+
+impl PartRef<'_> {
+    pub(super) fn score(&self) -> Option<Score> {
+        Score::of_field(self.label.as_bytes(), self.json)
+    }
+}
+
+#[derive(Debug)]
+struct Span {
+    label: Range<u32>,
+    content: Range<u32>,
+}
+
+impl Span {
+    fn part_in<'a>(&self, text: &'a [u8]) -> PartRef<'a> {
+        let token = |range: &Range<u32>| &text[range.start as usize..range.end as usize];
+        PartRef {
+            label: boxes::text(str::from_utf8(token(&self.label)).unwrap_or_default()),
+            json: token(&self.content),
+        }
+    }
+}
+
+/// The places of the parts in an object or an array. It does not keep the text in memory.
+#[derive(Debug)]
+pub(in crate::core::store) struct PartSpans {
+    /// In the order of the labels. Of a repeated one, only the last is listed.
+    spans: Box<[Span]>,
+    has_scores: bool,
+}
+
+impl PartSpans {
+    pub(in crate::core::store) fn of(value: &Value) -> Self {
+        let text = value.json();
+        let mut tokens = tokens(text);
+        let mut parts = Vec::new();
+        while let Some(label) = tokens.next() {
+            let content = text.starts_with('{').then(|| tokens.next()).flatten();
+            let span = Span {
+                label,
+                content: content.unwrap_or_default(),
+            };
+            parts.push((span.part_in(text.as_bytes()), span));
+        }
+        parts.reverse();
+        parts.sort_by(|one, other| one.0.label.cmp(&other.0.label));
+        parts.dedup_by(|earlier, later| earlier.0.label == later.0.label);
+        Self {
+            has_scores: parts.iter().any(|(part, _)| part.score().is_some()),
+            spans: parts.into_iter().map(|(_, span)| span).collect(),
+        }
+    }
+
+    pub(in crate::core::store) fn weight(&self) -> usize {
+        size_of_val(&*self.spans)
+    }
+}
+
+/// Iterates over the names and values at the top level of `text`.
+fn tokens(text: &str) -> impl Iterator<Item = Range<u32>> {
+    let mut rest = text;
+    std::iter::from_fn(move || {
+        // One bracket, comma or colon precedes each token.
+        let start = rest.trim_ascii_start().strip_prefix(['{', '[', ',', ':'])?;
+        let mut stream = serde_json::Deserializer::from_str(start).into_iter::<&RawValue>();
+        let length = stream.next()?.ok()?.get().len();
+        rest = &start[stream.byte_offset()..];
+        let end = text.len() - rest.len();
+        Some(u32::try_from(end - length).ok()?..u32::try_from(end).ok()?)
+    })
+}
+
+/// An object or an array, with the places of its parts.
+#[derive(Debug, Clone)]
+pub(super) struct VersionParts {
+    pub(super) value: Value,
+    pub(super) places: Arc<PartSpans>,
+}
+
+impl VersionParts {
+    pub(super) fn value_type(&self) -> ValueType {
+        match self.value.as_ref() {
+            [b'{', ..] => ValueType::Object,
+            _ => ValueType::Set,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.places.spans.len()
+    }
+
+    pub(super) fn has_scores(&self) -> bool {
+        self.places.has_scores
+    }
+
+    pub(super) fn nth(&self, index: usize) -> Option<PartRef<'_>> {
+        Some(self.places.spans.get(index)?.part_in(self.value.as_ref()))
+    }
+
+    pub(super) fn get(&self, label: &str) -> Option<PartRef<'_>> {
+        self.nth(self.count_upto(label).checked_sub(1)?)
+            .filter(|it| it.label == label)
+    }
+
+    pub(super) fn after<'a>(
+        &'a self,
+        label: Option<&str>,
+    ) -> impl Iterator<Item = PartRef<'a>> + use<'a> {
+        (label.map_or(0, |it| self.count_upto(it))..self.len()).filter_map(|it| self.nth(it))
+    }
+
+    fn count_upto(&self, label: &str) -> usize {
+        let text = self.value.as_ref();
+        self.places
+            .spans
+            .partition_point(|it| *it.part_in(text).label <= *label)
+    }
+}

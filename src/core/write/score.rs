@@ -1,0 +1,77 @@
+//! The stored form of sorted sets (ADR 47).
+//!
+//! A sorted set is an object with one field for each member: `{"$z:ann":"1.5"}`. It thus merges by
+//! member, like any object. Later releases must read this form.
+
+use std::cmp::Ordering;
+
+use serde::{Deserialize, Serialize};
+
+use super::value::Value;
+
+/// The start of each member's label. The port escapes the `$` of a hash's field.
+pub const SCORE_MARKER: &str = "$z:";
+
+/// A longer text is no score.
+pub(crate) const SCORE_BYTES_MAX: usize = 64;
+
+/// A double other than NaN. The two zeros are equal.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "f64")]
+pub struct Score(f64);
+
+impl Score {
+    /// Returns the score of a field, if that is a member of a sorted set.
+    pub fn of_field(label: &[u8], json: &[u8]) -> Option<Self> {
+        match json {
+            [b'"', text @ .., b'"'] if has_marker(label) && json.len() <= SCORE_BYTES_MAX => {
+                str::from_utf8(text)
+                    .ok()?
+                    .parse::<f64>()
+                    .ok()?
+                    .try_into()
+                    .ok()
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the value of the member's field, with the fewest digits that identify the score.
+    pub fn to_value(self) -> Value {
+        let text = format!("{:?}", self.0);
+        Value::from_trusted(&["\"", text.strip_suffix(".0").unwrap_or(&text), "\""].concat())
+    }
+
+    /// Returns the number.
+    pub fn get(self) -> f64 {
+        self.0
+    }
+}
+
+pub(crate) fn has_marker(label: &[u8]) -> bool {
+    label.starts_with(SCORE_MARKER.as_bytes())
+}
+
+impl TryFrom<f64> for Score {
+    type Error = &'static str;
+
+    fn try_from(number: f64) -> Result<Self, Self::Error> {
+        (!number.is_nan())
+            .then_some(Self(number))
+            .ok_or("NaN is no score")
+    }
+}
+
+impl Eq for Score {}
+
+impl Ord for Score {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.partial_cmp(&other.0).unwrap_or(Ordering::Equal)
+    }
+}
+
+impl PartialOrd for Score {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}

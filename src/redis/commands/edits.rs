@@ -1,0 +1,227 @@
+//! The commands that change a hash, a set or a sorted set. Each is one edit, for which the key's
+//! owner chooses the write (ADR 47). A command beyond the limits of a patch is made in pieces.
+
+use std::ops::Range;
+
+use super::level_3;
+use super::sorted_sets::{self, RangeBy};
+use crate::core::id::Key;
+use crate::core::request::{
+    ClientWrite, Edit, KeyOutcome, PARTS_PER_STEP, RedisType, ScoreOptions,
+};
+use crate::core::write::Write;
+use crate::core::write::cell::FIXED_BYTES;
+use crate::core::write::patch::PARTS_MAX;
+use crate::redis::call::{Call, Context, WriteProgress};
+use crate::redis::error::{CommandError, CommandResult};
+use crate::redis::input::FREE_WEIGHT;
+use crate::redis::{doubles, stored};
+
+/// No name or value grows by more than this factor when it is stored.
+const EXPANSION_MAX: usize = 8;
+
+/// A command that names the parts which it changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::redis) enum EditCommand {
+    Hset,
+    Hmset,
+    Sadd,
+    Zadd,
+    Remove(RedisType),
+}
+
+/// The arguments of an [`EditCommand`], divided into parts.
+#[derive(Debug, Clone, Copy)]
+struct NamedParts<'a> {
+    command: EditCommand,
+    call: Call<'a>,
+    options: ScoreOptions,
+    /// The index of the first part's first argument.
+    first: usize,
+    /// The number of arguments for each part.
+    width: usize,
+    /// The most bytes of one edit.
+    limit: usize,
+}
+
+impl<'a> NamedParts<'a> {
+    fn of(command: EditCommand, call: Call<'a>, limit: usize) -> CommandResult<Self> {
+        let mut parts = Self {
+            command,
+            call,
+            options: ScoreOptions::default(),
+            first: 2,
+            width: 2,
+            limit,
+        };
+        match command {
+            EditCommand::Hset | EditCommand::Hmset if call.request.count().is_multiple_of(2) => {}
+            EditCommand::Hset | EditCommand::Hmset => return Err(CommandError::arity(call.name)),
+            EditCommand::Zadd => (parts.options, parts.first) = sorted_sets::score_options(call)?,
+            EditCommand::Sadd | EditCommand::Remove(_) => parts.width = 1,
+        }
+        Ok(parts)
+    }
+
+    fn len(self) -> usize {
+        (self.call.request.count() - self.first) / self.width
+    }
+
+    fn argument(self, part: usize, offset: usize) -> &'a [u8] {
+        self.call.argument(self.first + part * self.width + offset)
+    }
+
+    /// Returns the edit of all parts, unless that exceeds the limits of a patch.
+    fn whole(self) -> CommandResult<Option<Edit>> {
+        if self.len() > PARTS_MAX || self.call.request.size() > self.limit {
+            return Ok(None);
+        }
+        Ok(Some(self.edit(0..self.len())?).filter(|it| self.fits(it)))
+    }
+
+    fn fits(self, edit: &Edit) -> bool {
+        edit.bytes() <= self.limit + edit.part_count() * FIXED_BYTES
+    }
+
+    fn pieces(self) -> impl Iterator<Item = Range<usize>> {
+        let size = move |part| {
+            (0..self.width)
+                .map(|it| self.argument(part, it).len())
+                .sum()
+        };
+        pieces(self.len(), size, self.limit / EXPANSION_MAX)
+    }
+
+    fn edit(self, parts: Range<usize>) -> CommandResult<Edit> {
+        let label = |kind, part| stored::label(kind, self.argument(part, 0));
+        Ok(match self.command {
+            EditCommand::Hset | EditCommand::Hmset => {
+                let field = |it| {
+                    Ok((
+                        label(RedisType::Hash, it),
+                        stored::encode_field(self.argument(it, 1), self.limit)?,
+                    ))
+                };
+                Edit::SetFields(parts.map(field).collect::<CommandResult<_>>()?)
+            }
+            EditCommand::Sadd => {
+                Edit::AddMembers(parts.map(|it| label(RedisType::Set, it)).collect())
+            }
+            EditCommand::Zadd => {
+                let member = |it| {
+                    Some((
+                        stored::label(RedisType::SortedSet, self.argument(it, 1)),
+                        doubles::parse(self.argument(it, 0))?,
+                    ))
+                };
+                let scores: Option<_> = parts.map(member).collect();
+                Edit::SetScores(
+                    scores.ok_or(CommandError::invalid("value is not a valid float"))?,
+                    self.options,
+                )
+            }
+            EditCommand::Remove(kind) => {
+                Edit::Remove(kind, parts.map(|it| label(kind, it)).collect())
+            }
+        })
+    }
+
+    /// Checks all pieces before it writes one, so that a bad argument changes nothing.
+    async fn write_in_pieces(self, context: &mut Context<'_>) -> CommandResult<u64> {
+        for piece in self.pieces() {
+            let edit = self.edit(piece)?;
+            if !self.fits(&edit) {
+                return Err(CommandError::too_large(self.limit));
+            }
+            context.pace.spend(edit.bytes()).await;
+        }
+        context.pin_time().await?;
+        let mut progress = WriteProgress::default();
+        for piece in self.pieces() {
+            let outcome = write(context, self.call.key(), self.edit(piece)?).await;
+            progress.record(outcome.map_err(|it| progress.explain(it))?);
+        }
+        Ok(progress.count)
+    }
+}
+
+impl EditCommand {
+    /// Returns the command's write at level 4, unless it needs several or has a bad argument.
+    pub(in crate::redis) fn to_write(self, call: Call, limit: usize) -> Option<ClientWrite> {
+        let edit = NamedParts::of(self, call, limit).ok()?.whole().ok()??;
+        Some(ClientWrite::edit(call.key().clone(), edit))
+    }
+
+    pub(in crate::redis) async fn run(
+        self,
+        context: &mut Context<'_>,
+        call: Call<'_>,
+    ) -> CommandResult {
+        let parts = NamedParts::of(self, call, context.port.limits.body_max_bytes)?;
+        let count = if let Some(edit) = parts.whole()? {
+            // The cells take memory on their way to the store.
+            let room = context.port.bodies.reservation();
+            let weight = (parts.len() * Write::CELL_WEIGHT).saturating_sub(FREE_WEIGHT);
+            room.resize(weight.min(room.limit() / 2))
+                .map_err(|_| CommandError::NoRoom)?;
+            write(context, call.key(), edit).await?.count().into()
+        } else {
+            Box::pin(parts.write_in_pieces(context)).await?
+        };
+        match self {
+            Self::Hmset => context.out.ok(),
+            _ => context.out.integer(count),
+        }
+        Ok(())
+    }
+}
+
+/// ZREMRANGEBYRANK, BYSCORE and BYLEX.
+pub(in crate::redis) async fn remove_range(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    by: RangeBy,
+) -> CommandResult {
+    let mut rest = Some(by.parse(call, false)?);
+    let mut progress = WriteProgress::default();
+    while let Some(range) = rest {
+        let outcome = write(context, call.key(), Edit::RemoveRange(range.clone())).await;
+        let outcome = outcome.map_err(|it| progress.explain(it))?;
+        progress.record(outcome);
+        rest = range
+            .after_removal(outcome.count())
+            .filter(|_| outcome.count() as usize == PARTS_PER_STEP);
+    }
+    context.out.integer(progress.count);
+    Ok(())
+}
+
+async fn write(context: &mut Context<'_>, key: &Key, edit: Edit) -> CommandResult<KeyOutcome> {
+    if !context.store.has_strings().await? {
+        return Box::pin(level_3::edit(context, key, edit)).await;
+    }
+    Ok(context
+        .try_write(ClientWrite::edit(key.clone(), edit))
+        .await?
+        .outcome)
+}
+
+/// Divides `count` parts into pieces that fit into a step. Each has at most `bytes_max` bytes, or
+/// else one part.
+pub(super) fn pieces(
+    count: usize,
+    size: impl Fn(usize) -> usize,
+    bytes_max: usize,
+) -> impl Iterator<Item = Range<usize>> {
+    let mut end = 0;
+    std::iter::from_fn(move || {
+        let start = end;
+        let mut bytes = 0;
+        let fitting = (start..count).take(PARTS_PER_STEP).take_while(|it| {
+            bytes += size(*it);
+            bytes <= bytes_max
+        });
+        end += fitting.count().max(1);
+        (start < count).then_some(start..end)
+    })
+}
