@@ -1,7 +1,9 @@
 //! Pins the bytes of peer protocol 11.
 //!
 //! The protocol appends variants to forwarded requests, and lets their metadata carry a time.
-//! At level 4 it also has saves, raw strings, and further names of cells.
+//! At level 4 it also has saves, raw strings, further names of cells, queries and edits.
+
+mod collections;
 
 use std::sync::Arc;
 

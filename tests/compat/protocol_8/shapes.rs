@@ -27,6 +27,7 @@ const APPENDED: &[&str] = &[
     "CellName::FieldOf",
     "CellName::InitialOf",
     "Change::Save",
+    "KeyOrder::BySlot",
     "Change::Edit",
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
