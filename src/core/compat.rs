@@ -72,7 +72,7 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
         }
     } else if matches!(operation, ForwardedOperation::ShrinkCache(..)) {
         CACHE_VERSION
-    } else if has_query(operation) || writes().any(ClientWrite::needs_strings) {
+    } else if is_read_of_level_4(operation) || writes().any(ClientWrite::needs_strings) {
         STRINGS_VERSION
     } else if writes().any(|write| write.options.needs_lives()) {
         LIVES_VERSION
@@ -84,11 +84,14 @@ pub fn is_outdated(owner: Address, operation: &ForwardedOperation, topology: &To
     topology.version_for(owner).is_some_and(|it| it < needed)
 }
 
-fn has_query(operation: &ForwardedOperation) -> bool {
+fn is_read_of_level_4(operation: &ForwardedOperation) -> bool {
     match operation {
         ForwardedOperation::Kvs(request) => matches!(request.operation, KvsOperation::Query(..)),
         ForwardedOperation::ReadPart(request) => {
-            matches!(request.query.selection, Selection::Queries(_))
+            matches!(
+                request.query.selection,
+                Selection::Queries(_) | Selection::Page(_, KeyOrder::BySlot)
+            )
         }
         _ => false,
     }

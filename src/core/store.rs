@@ -525,6 +525,7 @@ mod tests {
     mod cell_histories;
     mod cells;
     mod changes;
+    mod collections;
     mod conflicts;
     mod eviction;
     mod fragments;

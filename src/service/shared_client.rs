@@ -297,14 +297,15 @@ impl SharedClient {
         .await
     }
 
-    /// Like [`Router::list`], in ascending order.
+    /// Like [`Router::list`].
     pub(crate) async fn list(
         &self,
         query: &ListQuery,
+        order: KeyOrder,
         caller: &Caller,
     ) -> Result<Snapshot, ServiceError> {
         self.read(caller, async |context| {
-            self.router.list(query, KeyOrder::Ascending, context).await
+            self.router.list(query, order, context).await
         })
         .await
     }

@@ -1,6 +1,7 @@
 //! Tests of `Store` alone, with a fake disk. A probe, which only records messages, replaces
 //! `Causality`.
 
+mod collections;
 mod eviction;
 mod garbage;
 mod jobs;

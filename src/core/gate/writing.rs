@@ -1,8 +1,8 @@
 //! Takes admitted writes to their write IDs, and passes the writes of peers on to the store.
 //!
-//! A plain PUT gets its ID at once. Every other write depends on its key's state, so the store
-//! checks it first (ADR 8). The check is repeated if the key has changed meanwhile, and that of a
-//! patch also if the node has become another writer or has reached another level.
+//! A plain PUT gets its ID at once, and so does a DEL of the Redis port. Every other write depends
+//! on its key's state, so the store checks it first (ADR 8). The check is repeated if the key has
+//! changed meanwhile, and that of a patch also if the node has another writer or level by then.
 //!
 //! Invariant: at the moment when the store applies a checked write, a new check would lead to the
 //! same write, apart from what other replicas' patches have added. This holds because all writes
@@ -23,7 +23,9 @@ use crate::core::id::writer::{Member, WriteId};
 use crate::core::metadata::Metadata;
 use crate::core::replica::RequestScope;
 use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyResult};
-use crate::core::store::{KeyPrefixes, RepairPage, WritePlan, is_cache_entry, put_weight_max};
+use crate::core::store::{
+    KeyPrefixes, RepairPage, WritePlan, is_cache_entry, is_redis_key, put_weight_max,
+};
 use crate::core::wire::Level;
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Content, PushedWrite, Write};
@@ -102,6 +104,10 @@ impl<C: ReplyChannel> Writing<C> {
     }
 
     fn needs_check(&self, write: &ClientWrite, node: &NodeState<'_>) -> bool {
+        // A flush sends many such DELETEs, and the store can tell their outcomes as it applies them.
+        if write.is_forced_delete() && is_redis_key(&write.key) {
+            return !node.replica.has_tombstone_room();
+        }
         write.needs_check()
             // Without room, only a check can tell whether a PUT fits in place of the key's value.
             || self.room.is_exhausted(&write.key)

@@ -151,6 +151,11 @@ impl ClientWrite {
         self.if_unchanged.is_some() || !matches!(self.change, Change::Put(_))
     }
 
+    /// True for a DELETE that is written whatever the state of its key.
+    pub fn is_forced_delete(&self) -> bool {
+        self.options.force && self.if_unchanged.is_none() && self.change == Change::Delete
+    }
+
     /// True if the write may run without the dependencies that `Prefer: available` waives. A
     /// condition would be compared with an outdated version.
     pub fn may_waive(&self) -> bool {

@@ -21,7 +21,7 @@ use crate::core::write::{Value, Version, Write};
 pub struct WritePlan {
     /// The life, the deadline and the total that a patch continues.
     pub patch: PatchPlan,
-    /// The outcome of a patch or a forced DELETE. The check decides it, as it decides whether the
+    /// The outcome of a patch or a DELETE. The check decides it, as it decides whether the
     /// `ttl` applies: another replica's patch may arrive before the write.
     pub outcome: Option<KeyOutcome>,
     /// The most bytes that a patch or a DELETE adds to the store. Zero if it only removes what
@@ -101,7 +101,10 @@ pub(super) fn check_write(
             })
         }
         Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
-        Change::Delete if exists() => Ok(WritePlan::default()),
+        Change::Delete if exists() => Ok(WritePlan {
+            outcome: Some(KeyOutcome::Deleted),
+            ..WritePlan::default()
+        }),
         Change::Delete => Err(failure(KeyOutcome::Absent, Detail::Outline)),
         Change::Patch(_) | Change::Touch => {
             let cells = contents.cells_or_none(key);
@@ -226,8 +229,7 @@ pub(super) fn apply_local(
         (true, true) => KeyOutcome::Replaced,
         (true, false) => KeyOutcome::Created,
         (false, true) => KeyOutcome::Deleted,
-        // The value expired between the delete's check and its write.
-        (false, false) => KeyOutcome::Absent,
+        (false, false) => KeyOutcome::DeletedAbsent,
     };
     KeyResult {
         outcome: decided.unwrap_or(outcome),

@@ -9,8 +9,9 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
 use super::sorted_keys::{KeySource, SortedKeys};
+use super::table::Row;
 use crate::core::id::Key;
-use crate::core::sharding::placement::slot_of;
+use crate::core::sharding::placement::{key_hash, slot_of, slot_of_hash};
 
 /// The parameters of a request for a page of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,13 +33,16 @@ pub const PAGE_KEY_BYTES_MAX: usize = 256 << 10;
 /// from blocking other actors on the same thread for long.
 pub const EXAMINED_KEYS_MAX: usize = 4_000;
 
-/// The direction of a list, by the keys' bytes.
+/// The order of a list. Keys are compared by their bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyOrder {
     /// From the least key to the greatest.
     Ascending,
     /// From the greatest key to the least.
     Descending,
+    /// Ascending within each slot. Such a list examines all keys of the store, whatever its prefix,
+    /// but in the order of their memory. Only a node at level 4 may ask for it.
+    BySlot,
 }
 
 impl KeyOrder {
@@ -47,6 +51,9 @@ impl KeyOrder {
         match self {
             Self::Ascending => one.cmp(other),
             Self::Descending => other.cmp(one),
+            Self::BySlot => {
+                (slot_of_hash(key_hash(one)), one).cmp(&(slot_of_hash(key_hash(other)), other))
+            }
         }
     }
 }
@@ -138,7 +145,29 @@ impl<'a> Listing<'a> {
         keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
-    /// Returns the keys of a list.
+    /// Iterates over all keys beyond `after`, [by slot](KeyOrder::BySlot).
+    fn by_slot(self, after: &'a str) -> impl Iterator<Item = &'a Key> {
+        let after = Key::new(after);
+        let first = after.as_ref().map_or(0, slot_of);
+        let keys = self.source.slots[usize::from(first)..]
+            .iter()
+            .flat_map(move |data| {
+                let with_cells = data.cells.iter().map(|(key, _)| key);
+                let mut keys: Vec<_> = data
+                    .versions
+                    .rows()
+                    .map(Row::key)
+                    .chain(with_cells)
+                    .collect();
+                keys.sort_unstable();
+                keys.dedup();
+                self.source.meter.count_scan(8 * keys.len());
+                keys
+            });
+        keys.skip_while(move |key| Some(*key) <= after.as_ref() && slot_of(key) == first)
+    }
+
+    /// Returns the keys that a list examines.
     pub(super) fn select(
         self,
         ListQuery { prefix, after, .. }: &'a ListQuery,
@@ -147,6 +176,7 @@ impl<'a> Listing<'a> {
         match order {
             KeyOrder::Ascending => Box::new(self.after(prefix, after)),
             KeyOrder::Descending => Box::new(self.before(prefix, after)),
+            KeyOrder::BySlot => Box::new(self.by_slot(after)),
         }
     }
 }

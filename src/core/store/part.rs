@@ -282,7 +282,7 @@ impl PartReader<'_> {
             // adds no dependency. That saves the lookup.
             let is_plain =
                 data.newest <= stable_upto && data.versions.is_permanent() && data.cells.is_empty();
-            if !self.range.contains(slot) {
+            if !self.range.contains(slot) || !key.as_bytes().starts_with(query.prefix.as_bytes()) {
             } else if is_plain && !query.values {
                 page.observed.timestamp = page.observed.timestamp.max(data.newest);
                 page.entries.push(PartEntry::existing(key.clone(), None));

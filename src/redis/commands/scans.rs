@@ -6,7 +6,7 @@ use super::answers;
 use crate::core::batch::BATCH_MAX;
 use crate::core::id::Key;
 use crate::core::request::{Answer, KeyQuery, RedisType};
-use crate::core::store::{ListQuery, PartEntry};
+use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, PartEntry};
 use crate::core::write::boxes::integer;
 use crate::redis::call::{Call, Context, WriteProgress, deletion};
 use crate::redis::cursors::{self, Position};
@@ -124,7 +124,10 @@ pub(in crate::redis) async fn scan(context: &mut Context<'_>, call: Call<'_>) ->
     if cursor != 0 && !turn_page(&mut query, position) {
         cursor = cursors::restarted(cursor).ok_or(CommandError::EndlessScan)?;
     }
-    let mut page = context.store.list(&query, &context.caller).await?;
+    let mut page = context
+        .store
+        .list(&query, KeyOrder::Ascending, &context.caller)
+        .await?;
     if let Some(name) = options.type_name {
         retain_type(context, &mut page.entries, name).await?;
     }
@@ -235,7 +238,10 @@ pub(in crate::redis) async fn keys(context: &mut Context<'_>, call: Call<'_>) ->
     let start = context.out.mark();
     let mut count = 0;
     loop {
-        let page = context.store.list(&query, &context.caller).await?;
+        let page = context
+            .store
+            .list(&query, KeyOrder::Ascending, &context.caller)
+            .await?;
         count += write_names(context, &page.entries, &pattern).await?;
         if !turn_page(&mut query, page.after) {
             context.out.enclose(start, Aggregate::Array, count);
@@ -287,10 +293,16 @@ async fn flush(
     let queries = databases
         .iter()
         .map(|it| first_page(context, it.prefix(b""), Usage::Update));
+    let queries = queries.collect::<CommandResult<Vec<_>>>()?;
+    let mut sizes = DatabaseSizes::default();
+    if context.store.has_strings().await? {
+        sizes = context.store.databases(&context.caller).await?;
+    }
     let mut progress = WriteProgress::default();
-    for mut query in queries.collect::<CommandResult<Vec<_>>>()? {
+    for (database, mut query) in databases.into_iter().zip(queries) {
+        let order = order_of_deletion(database, &sizes);
         loop {
-            let page = context.store.list(&query, &context.caller).await;
+            let page = context.store.list(&query, order, &context.caller).await;
             let page = page.map_err(|error| progress.explain(error.into()))?;
             let deletions = page.entries.iter().map(|entry| deletion(&entry.key));
             context.write_all(deletions, &mut progress).await?;
@@ -301,4 +313,16 @@ async fn flush(
     }
     context.out.ok();
     Ok(())
+}
+
+/// Deleting slot by slot spares every replica most cache misses. That pays for a visit of all keys
+/// if the database has a large share of them.
+fn order_of_deletion(database: Database, sizes: &DatabaseSizes) -> KeyOrder {
+    const KEYS_MIN: u64 = 5_000;
+    let all: u64 = sizes.0.iter().map(|it| it.keys).sum();
+    if sizes.0[database.number()].keys >= KEYS_MIN.max(all / 16) {
+        KeyOrder::BySlot
+    } else {
+        KeyOrder::Ascending
+    }
 }

@@ -21,7 +21,7 @@ use super::fixtures::{
 };
 use super::harness::{CONFIG, Harness, Setup, ToBroadcaster, ToStore};
 use crate::support::{answered, in_virtual_time, pass};
-use causet::core::request::KeyOutcome;
+use causet::core::request::{KeyOutcome, KeyQuery};
 
 fn conditional_put() -> Operation {
     Operation::Write(ClientWrite {
@@ -346,5 +346,24 @@ fn a_node_without_memory_refuses_only_values() {
         node.send(MemoryMeasured(MemoryUse::under(100).at(50)))
             .await;
         node.put(&[]).await;
+    });
+}
+
+#[test]
+fn a_query_and_a_del_of_the_redis_port_go_straight_to_the_store() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let key = key("redis/0/k");
+        let _answer = node
+            .submit(Operation::Query(key.clone(), KeyQuery::Memory.into()), &[])
+            .await;
+        let read = only(take!(node.store, ToStore::ReadKey));
+        assert_eq!(read.query.as_deref(), Some(&KeyQuery::Memory));
+
+        let mut write = ClientWrite::delete(key);
+        write.options.force = true;
+        let _outcome = node.submit(Operation::Write(write), &[]).await;
+        let applied = only(take!(node.store, ToStore::ApplyLocalWrite));
+        assert_eq!(applied.write.version.content, Content::Tombstone);
     });
 }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use super::sequence::Sequence;
 use super::stored::StoredCell;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 use crate::core::write::life::LifeTag;
@@ -47,7 +49,11 @@ impl Templates {
                     CellContent::Member
                 },
                 tag: own.tag.clone(),
-                ..**own
+                id: WriteId {
+                    timestamp: Timestamp::ZERO,
+                    ..own.id
+                },
+                deadline: own.deadline,
             };
             self.0.insert(index, (Arc::new(template), 0));
         }

@@ -147,3 +147,29 @@ fn single_keys_need_no_index_and_their_values_have_a_limit() {
     assert_eq!(keys(&within(10).unwrap()), ["k1", "k2"]);
     assert_eq!(within(9), None);
 }
+
+#[test]
+fn the_pages_of_a_list_by_slot_have_each_key_of_the_prefix_once() {
+    let mut store = store_with((1..=5_000).map(|it| put(it, 1, it)));
+    build_index(&mut store);
+    let mut listed = Vec::new();
+    let mut after = Some(String::new());
+    while let Some(start) = after {
+        let reader = PartReader {
+            selection: &Selection::Page(query("k1", &start, 7), KeyOrder::BySlot),
+            range: write_id(1, 1).writer.range,
+            now: Timestamp::ZERO,
+            stable: &Watermark::default(),
+        };
+        let page = reader.read(&store).unwrap();
+        listed.extend(page.entries.into_iter().map(|it| it.key));
+        after = page.end.map(|it| it.as_str().to_owned());
+    }
+    assert!(listed.is_sorted_by(|one, other| {
+        KeyOrder::BySlot
+            .compare(one.as_bytes(), other.as_bytes())
+            .is_lt()
+    }));
+    listed.sort();
+    assert!(store.keys_after("k1", "").eq(&listed));
+}
