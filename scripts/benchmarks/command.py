@@ -3,6 +3,7 @@
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis; one run
+  collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis; one run
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
   large       CPU time for a PUT of 100 KB, and the traffic of a page between zones
@@ -40,6 +41,7 @@ from local_cluster import REPOSITORY, TARGET, binary, run
 
 from . import (
     batches,
+    collection_costs,
     costs,
     eviction,
     footprint,
@@ -66,6 +68,7 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "redis-port": redis_port.measure,
     "strings": strings.measure,
+    "collections": collection_costs.measure,
     "batches": batches.measure,
     "patches": patches.measure,
     "large": large_values.measure,
@@ -87,6 +90,12 @@ def parse_arguments() -> argparse.Namespace:
     what.add_argument("--only", nargs="+", choices=SECTIONS, metavar="SECTION", help="measure only these sections")
     what.add_argument("--render", action="store_true", help="measure nothing, and write the page from the saved results")
     what.add_argument("--against", metavar="PROGRAM", help="only compare the CPU time of three replicas with another build's")
+    what.add_argument(
+        "--collections",
+        nargs="*",
+        metavar="ROW",
+        help=f"only print these rows of `collections`, such as '*-50000' (default: {' '.join(collection_costs.ROWS)})",
+    )
     parser.add_argument("--instructions", action="store_true", help="with --against, count instructions; needs valgrind")
     parser.add_argument(
         "--strings",
@@ -106,7 +115,9 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--instructions needs --against")
     if options.strings is not None and (options.only or options.render or options.instructions or options.output):
         parser.error("--strings cannot be combined with --only, --render, --instructions or --output")
-    if options.quick and not (options.output or options.against or options.strings is not None):
+    if options.collections is not None and (options.strings is not None or options.output):
+        parser.error("--collections cannot be combined with --strings or --output")
+    if options.quick and not (options.output or options.against or options.strings is not None or options.collections is not None):
         parser.error("--quick needs --output, because its figures are too rough for the page")
     return options
 
@@ -152,6 +163,10 @@ def benchmark() -> None:
     options = parse_arguments()
     if options.strings is not None:
         print(page.section_text(measure_strings(options), "strings"))
+        return
+    if options.collections is not None:
+        rows = collection_costs.select(options.collections)
+        print(page.section_text(collection_costs.measure(planner(options)("collections"), rows), "collections"))
         return
     if options.against:
         compare, other = instructions.against if options.instructions else costs.against, binary(options.against).resolve()

@@ -15,7 +15,7 @@ from .markdown import (
     replace_block,
     table,
 )
-from .results import SECTIONS, Results, Section
+from .results import SECTIONS, Results, Run, Section
 
 PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
 
@@ -32,9 +32,8 @@ def maxima_table(section: Section) -> str:
     return table(["", *units], ([name, *(cell(max(row[it]), units[it]) for it in units)] for name, row in run.items()))
 
 
-def transposed_table(section: Section) -> str:
+def transposed_table(run: Run, units: dict[str, str]) -> str:
     """A row for each quantity: every subject's figure, and then the ratios to the first, with their range over the rounds."""
-    run = figures.pooled(section)
     first, *others = run
 
     def ratio(subject: str, column: str) -> str:
@@ -45,7 +44,16 @@ def transposed_table(section: Section) -> str:
         absolute = (f"{number(statistics.median(it[column]))} {unit}".strip() for it in run.values())
         return [column, *absolute, *(ratio(it, column) for it in others)]
 
-    return table(["", first, *others, *["ratio"] * len(others)], (row(*it) for it in section["units"].items()))
+    ratio_titles = ["ratio"] if len(others) == 1 else [f"ratio of {it}" for it in others]
+    return table(["", first, *others, *ratio_titles], (row(*it) for it in units.items()))
+
+
+def transposed_tables(run: Run, units: dict[str, str]) -> list[str]:
+    """A table for each group of quantities that have the same subjects."""
+    groups: dict[tuple[str, ...], dict[str, str]] = {}
+    for column, unit in units.items():
+        groups.setdefault(tuple(it for it in run if column in run[it]), {})[column] = unit
+    return [transposed_table({it: run[it] for it in subjects}, group) for subjects, group in groups.items()]
 
 
 def section_text(section: Section, section_name: str = "") -> str:
@@ -54,8 +62,8 @@ def section_text(section: Section, section_name: str = "") -> str:
     run, units = figures.pooled(section), section["units"]
     if not run:
         return paragraph(" ".join(notes))
-    if section_name == "strings":
-        return blocks(transposed_table(section), paragraph(" ".join(notes)))
+    if section_name in ("strings", "collections"):
+        return blocks(*transposed_tables(run, units), paragraph(" ".join(notes)))
     if len(section["runs"]) == 1:
         return blocks(maxima_table(section), paragraph(" ".join(notes)))
     unit, *others = run

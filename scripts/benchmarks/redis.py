@@ -90,10 +90,10 @@ def server(address: str, directory: str, flags: str, wrapper: Sequence[str] = ()
 
 
 @contextlib.contextmanager
-def redis_cluster(flags: str, wrapper: Sequence[str] = ()) -> Iterator[Servers]:
-    """Yields the primary and its replicas, once both replicas receive its writes. `wrapper` precedes each command line."""
+def redis_cluster(flags: str, wrapper: Sequence[str] = (), size: int = 3) -> Iterator[Servers]:
+    """Yields the primary and its replicas, once these receive its writes. `wrapper` precedes each command line."""
     with contextlib.ExitStack() as stack:
-        primary, *replicas = addresses = free_addresses(3)
+        primary, *replicas = addresses = free_addresses(size)
 
         def start(address: str, role: str = "") -> int:
             directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-"))

@@ -31,14 +31,14 @@ Start = Callable[[Cluster], contextlib.AbstractContextManager[Servers]]
 
 @contextlib.contextmanager
 def with_port(cluster: Cluster, start: Start = subjects.running_cluster) -> Iterator[Servers]:
-    """Starts a cluster. The addresses are the first node's: its Redis port, and then its HTTP port."""
+    """Starts a cluster. The addresses are the first node's Redis port, and then all HTTP ports."""
     port = free_port([int(address.rpartition(":")[2]) for address in cluster.addresses])
     cluster.replicas[0].environment["CAUSET_REDIS_PORT"] = str(port)
     for replica in cluster.replicas:
         replica.environment["CAUSET_LISTEN"] = "127.0.0.1"
     with start(cluster) as servers:
         await_highest_level(cluster)
-        yield replace(servers, addresses=[f"127.0.0.1:{port}", cluster.addresses[0]])
+        yield replace(servers, addresses=[f"127.0.0.1:{port}", *cluster.addresses])
 
 
 def await_highest_level(cluster: Cluster) -> None:

@@ -51,28 +51,28 @@ class Shape:
         return f"SETEX {self.prefix}{suffix} {TTL_SECONDS}" if self.has_ttl else f"SET {self.prefix}{suffix}"
 
 
-def await_replicas(servers: Servers) -> None:
-    """Returns once both replicas have all writes. WAIT needs a write on its own connection."""
+def await_replicas(servers: Servers, replicas: int = 2) -> None:
+    """Returns once the replicas have all writes. WAIT needs a write on its own connection."""
     with connect(servers.addresses[0]) as connection, connection.makefile("rb") as replies:
-        connection.sendall(b"INCR barrier\r\nWAIT 2 50000\r\n")
+        connection.sendall(b"INCR barrier\r\nWAIT %d 50000\r\n" % replicas)
         response = [replies.readline(), replies.readline()][1]
-    expected = b":2\r\n"
+    expected = b":%d\r\n" % replicas
     # causet 0.4.0 has no WAIT, but its HTTP writes can wait for replicas.
     if response.startswith(b"-UNSUPPORTED"):
         put = request(servers.addresses[1], "PUT", "/kvs/barrier", {"value": 1})
         with connect(servers.addresses[1]) as connection:
-            response, _ = exchange(connection, put.replace(b"\r\n", b"\r\nPrefer: replicas=3, wait=30\r\n", 1))
-        expected = b'"replicas":3'
+            response, _ = exchange(connection, put.replace(b"\r\n", b"\r\nPrefer: replicas=%d, wait=30\r\n" % (replicas + 1), 1))
+        expected = b'"replicas":%d' % (replicas + 1)
     if expected not in response:
         raise Violation(f"the replicas of {servers.addresses[0]} have not caught up: {response!r}")
 
 
-def store(servers: Servers, shape: Shape, numbers: range, revision: int = 0) -> None:
+def store(servers: Servers, shape: Shape, numbers: range, revision: int = 0, replicas: int = 2) -> None:
     """Writes each of these keys once. The next revision gives each key other bytes."""
     for burst in chunks(numbers, BURST_BYTES // shape.size):
         commands = ([*shape.set_command(f"{it:012}").encode().split(), shape.values[(it + revision) % SAMPLES]] for it in burst)
         redis.pipe_encoded(servers.addresses[0], b"".join(map(redis.encode, commands)))
-    await_replicas(servers)
+    await_replicas(servers, replicas)
 
 
 @dataclass(frozen=True)

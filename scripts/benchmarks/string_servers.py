@@ -1,10 +1,13 @@
-"""Starts three servers of causet or Redis in each of the ways that the section `strings` needs."""
+"""Starts causet or Redis in each of the ways that the sections `strings` and `collections` need.
+
+A subject has three servers, or a pair for each shard.
+"""
 
 # mypy: allow-untyped-calls
 
 import contextlib
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -13,6 +16,7 @@ from pathlib import Path
 from local_cluster import Cluster
 
 from . import containers, instructions, redis
+from .plan import Plan
 from .processes import Servers
 from .redis_port import with_port
 from .string_load import EVICTABLE
@@ -21,6 +25,9 @@ from .string_load import EVICTABLE
 class RedisServers:
     def plain(self) -> AbstractContextManager[Servers]:
         return redis.redis_cluster(redis.IN_MEMORY)
+
+    def in_pairs(self) -> AbstractContextManager[Servers]:
+        return redis.redis_cluster(redis.IN_MEMORY, size=2)
 
     def in_zones(self) -> AbstractContextManager[Servers]:
         """Redis treats all replicas alike."""
@@ -46,6 +53,9 @@ class CausetServers:
     def plain(self) -> AbstractContextManager[Servers]:
         return with_port(with_cache(Cluster(self.program)))
 
+    def in_pairs(self, shards: int | None = None) -> AbstractContextManager[Servers]:
+        return with_port(Cluster(self.program, size=2 * (shards or 1), shards=shards))
+
     def in_zones(self) -> AbstractContextManager[Servers]:
         cluster = with_cache(Cluster(self.program))
         for index, replica in enumerate(cluster.replicas):
@@ -67,7 +77,12 @@ class CausetServers:
             yield servers, Path(cluster.directory.name)
 
 
-Launcher = RedisServers | CausetServers
+Subjects = Mapping[str, RedisServers | CausetServers]
+
+
+def beside_redis(plan: Plan) -> Subjects:
+    peer: Subjects = {"Redis": RedisServers()} if plan.has_redis() else {}
+    return {**peer, "causet": CausetServers(plan.causet)}
 
 
 def with_cache(cluster: Cluster) -> Cluster:

@@ -4,34 +4,24 @@ A row has a name for `--strings`, such as `cpu-get-page`, and a title for its ta
 """
 
 import contextlib
-import fnmatch
-import shutil
 import statistics
 import time
-from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import ClassVar
 
-from local_cluster import Violation
-
 from . import instructions, redis, samples
 from .footprint import SETTLE_SECONDS
 from .large_values import received_bytes
-from .plan import Plan, turns
+from .plan import Plan
 from .processes import Servers, resident_bytes
-from .results import Run, Section, record
+from .results import Section
+from .rows import ROUNDS, Figures, cpu_rounds, has_programs, matching, section_of
 from .string_load import Commands, HttpRequests, Shape, scaled, store
-from .string_servers import CausetServers, Launcher, RedisServers
+from .string_servers import CausetServers, Subjects, beside_redis
 from .subjects import BUILDS
-
-ROUNDS = 3
-
-Subjects = Mapping[str, Launcher]
-# A subject, the title of a row, and the figure of one round.
-Figures = Iterator[tuple[str, str, float]]
 
 
 @dataclass(frozen=True)
@@ -170,12 +160,7 @@ def measure_traffic(plan: Plan, subjects: Subjects, row: Traffic) -> Figures:
 def measure_cpu(plan: Plan, subjects: Subjects, row: Cpu) -> Figures:
     with contextlib.ExitStack() as stack:
         started = [(name, stack.enter_context(it.in_zones() if row.has_zones else it.plain())) for name, it in subjects.items()]
-        for _, servers in started:
-            row.load.prepare(servers, plan.scale)
-        for name, servers in turns(started, ROUNDS):
-            before = servers.cpu_seconds()
-            requests = row.load.run(servers, plan.scale)
-            yield name, row.title, 1e6 * (servers.cpu_seconds() - before) / requests
+        yield from cpu_rounds(plan, started, row.title, row.load)
 
 
 def measure_instructions(plan: Plan, subjects: Subjects, rows: list[Instructions]) -> Figures:
@@ -213,36 +198,24 @@ def measure_rows(plan: Plan, subjects: Subjects, rows: list[Row]) -> Figures:
 
 
 def is_measurable(plan: Plan, row: Row) -> bool:
-    """True if the row's tools are installed. Otherwise records that it is left out."""
     tools: dict[type[Row], list[str]] = {Capacity: ["docker"], Traffic: ["ss"], Instructions: ["valgrind"]}
-    for program in ["redis-cli", "redis-benchmark", *tools.get(type(row), [])]:
-        if not shutil.which(program):
-            plan.setup["missing"][f"“{row.title}”"] = f"`{program}` not found on the PATH"
-            return False
-    return True
+    return has_programs(plan, row.title, *tools.get(type(row), []))
 
 
 def compare(plan: Plan, subjects: Subjects, candidates: list[Row]) -> Section:
     rows = [it for it in candidates if is_measurable(plan, it)]
-    run: Run = {}
-    for name, title, figure in measure_rows(plan, subjects, rows):
-        plan.report(f"{title}: {name} {figure:,.1f}")
-        record(run, name, title, figure)
-    return Section(setup=plan.setup, units={it.title: it.unit for it in rows}, runs=[run])
+    return section_of(plan, {it.title: it.unit for it in rows}, measure_rows(plan, subjects, rows))
 
 
 def select(patterns: list[str], is_beside_redis: bool) -> list[Row]:
     """The rows whose names match a pattern such as `cpu-*`. Without patterns, the usual ones."""
     usual = BESIDE_REDIS if is_beside_redis else BESIDE_A_BUILD
     known = BESIDE_REDIS | {name: it for name, it in BESIDE_A_BUILD.items() if not (is_beside_redis and name.startswith("http"))}
-    if unknown := [it for it in patterns if not fnmatch.filter(known, it)]:
-        raise Violation(f"no row matches {' or '.join(unknown)}; the rows are {' '.join(known)}")
-    return [row for name, row in known.items() if any(fnmatch.fnmatch(name, it) for it in patterns or usual)]
+    return matching(known, patterns or [*usual])
 
 
 def measure(plan: Plan, rows: list[Row] | None = None) -> Section:
-    peer: Subjects = {"Redis": RedisServers()} if plan.has_redis() else {}
-    return compare(plan, {**peer, "causet": CausetServers(plan.causet)}, rows or [*BESIDE_REDIS.values()])
+    return compare(plan, beside_redis(plan), rows or [*BESIDE_REDIS.values()])
 
 
 def against(plan: Plan, other: Path, rows: list[Row]) -> Section:

@@ -98,6 +98,12 @@ class PageTest(unittest.TestCase):
         text = page.render({"strings": section}, PAGE, README)[page.PAGE]
         self.assertIn("| memory | 400 bytes | 200 bytes | × 0.50 |\n| CPU | 15.0 µs | 40.0 µs | × 2.50 (2.00 to 3.00) |", text)
 
+    def test_rows_with_other_subjects_get_a_table_with_its_own_unit(self) -> None:
+        run: Run = {"Redis": {"HGET": [10]}, "causet": {"HGET": [20]}, "unsharded": {"SET": [30]}, "sharded": {"SET": [45]}}
+        text = page.section_text(Section(setup=setup({}), units={"HGET": "µs", "SET": "µs"}, runs=[run]), "collections")
+        self.assertIn("| HGET | 10.0 µs | 20.0 µs | × 2.00 |\n\n|  | unsharded | sharded | ratio |", text)
+        self.assertIn("| SET | 30.0 µs | 45.0 µs | × 1.50 |", text)
+
     def test_rows_are_selected_by_pattern_and_redis_has_none_for_http(self) -> None:
         self.assertEqual(strings.select([], is_beside_redis=False), [*strings.BESIDE_A_BUILD.values()])
         self.assertEqual(len(strings.select(["http-*", "set"], is_beside_redis=False)), 3)
