@@ -139,7 +139,7 @@ impl TwoSites {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reply {
     Null(u8),
-    /// A status, an error, an integer or a string.
+    /// A status, an error, a number or a string.
     Scalar(u8, Vec<u8>),
     /// A map has two items for each pair.
     Aggregate(u8, Vec<Reply>),
@@ -293,6 +293,25 @@ impl Client {
         requests.iter().map(|_| self.receive().unwrap()).collect()
     }
 
+    /// Like [`Client::expect`], for the commands of one pipeline. An error is given by its code.
+    #[track_caller]
+    pub(crate) fn expect_all(&mut self, steps: &[(impl AsRef<str>, &str)]) {
+        let replies = self.pipeline(steps.iter().map(|(command, _)| command));
+        for ((command, expected), reply) in steps.iter().zip(&replies) {
+            let text = reply
+                .code()
+                .map_or_else(|| reply.to_string(), |code| format!("-{code}"));
+            assert_eq!(text, *expected, "{:.200} in {replies:?}", command.as_ref());
+        }
+    }
+
+    /// Asserts that the key's deadline was set to `seconds`, a multiple of 1,000.
+    #[track_caller]
+    pub(crate) fn expect_ttl(&mut self, key: &str, seconds: i64) {
+        let left = self.call(&format!("TTL {key}")).number().unwrap();
+        assert!((seconds - 999..=seconds).contains(&left), "{key}: {left}");
+    }
+
     /// Runs a pipeline in which no command may fail.
     #[track_caller]
     pub(crate) fn run_all(&mut self, commands: impl IntoIterator<Item = impl AsRef<str>>) {
@@ -315,7 +334,7 @@ impl Client {
         };
         let length = || str::from_utf8(text).unwrap().parse::<usize>().unwrap();
         Ok(match (kind, text) {
-            (b'+' | b'-' | b':', _) => Reply::Scalar(kind, text.to_vec()),
+            (b'+' | b'-' | b':' | b',', _) => Reply::Scalar(kind, text.to_vec()),
             (b'_', b"") | (b'$' | b'*', b"-1") => Reply::Null(kind),
             (b'$' | b'=', _) => {
                 let mut bytes = vec![0; length() + 2];

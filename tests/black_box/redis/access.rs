@@ -10,7 +10,11 @@ const FOR_KEYS: &[(&str, &str)] = &[
         "GET k; MGET own k; STRLEN k; EXISTS own k; TOUCH own k; TYPE k; TTL k; PTTL k; SCAN 0; \
          SCAN 0 MATCH ow*; SCAN 0 MATCH own* MATCH *; KEYS *; KEYS [o]wn*; DBSIZE; HGET k f; HMGET k f; \
          HGETALL k; HKEYS k; HVALS k; HEXISTS k f; HLEN k; HSCAN k 0; SMEMBERS k; SISMEMBER k m; \
-         SMISMEMBER k m; SCARD k; SSCAN k 0",
+         SMISMEMBER k m; SCARD k; SSCAN k 0; SUNION own k; SINTER own k; SDIFF own k; SRANDMEMBER k; \
+         HSTRLEN k f; GETRANGE k 0 1; SUBSTR k 0 1; EXPIRETIME k; PEXPIRETIME k; MEMORY USAGE k; \
+         ZSCORE k m; ZMSCORE k m; ZCARD k; ZCOUNT k 0 1; ZLEXCOUNT k - +; ZRANK k m; ZREVRANK k m; \
+         ZRANGE k 0 1; ZREVRANGE k 0 1; ZRANGEBYSCORE k 0 1; ZREVRANGEBYSCORE k 1 0; \
+         ZRANGEBYLEX k - +; ZREVRANGEBYLEX k + -; ZSCAN k 0",
     ),
     (
         "w",
@@ -21,7 +25,8 @@ const FOR_KEYS: &[(&str, &str)] = &[
         "rw",
         "SET k v GET; GETEX k EX 900; GETSET k v; GETDEL k; INCR k; DECR k; INCRBY k 0; DECRBY k 0; \
          RENAME k own; RENAME own k; EXPIRE k 900 GT; PERSIST k; HSET k f v; HDEL k f; SADD k m; \
-         SREM k m; FLUSHDB; FLUSHALL",
+         SREM k m; ZADD k 1 m; ZREM k m; ZREMRANGEBYSCORE k 0 1; ZREMRANGEBYRANK k 0 1; \
+         ZREMRANGEBYLEX k - +; FLUSHDB; FLUSHALL",
     ),
 ];
 

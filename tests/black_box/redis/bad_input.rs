@@ -76,9 +76,7 @@ fn a_command_beyond_a_limit_is_refused_and_its_connection_goes_on() {
     client.expect(&format!("SADD set {}", "a".repeat(90_000)), "1");
     client.expect(&format!("SET large {}", "a".repeat(90_000)), "OK");
     for command in [
-        format!("DEL k {}", "x".repeat(1_017)),
         format!("DEL{}", " k".repeat(100_000)),
-        format!("SADD set{}", " m".repeat(10_001)),
         format!("KEYS {}", "?".repeat(5_000)),
         format!("MGET{}", " large".repeat(10)),
     ] {

@@ -1,6 +1,6 @@
 //! Each node is one causal client, across shards, connections and outages.
 
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -9,57 +9,138 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::name_in;
+use crate::support::proxy::Proxy;
 use crate::support::redis::{self, Client, DATABASES, Reply, TwoSites};
+use crate::support::waiting::SetOnDrop;
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, requests, slots, timeouts, until};
 
-/// Runs random commands on a pool of connections. Each depends on the one before.
-fn record(node: &Replica, seed: u64, history: &Mutex<History>) {
+/// The checker takes these strings, and one part of each of these collections, for its keys.
+const STRINGS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7"];
+const MIXED: [&str; 10] = ["k0", "k1", "k2", "k3", "h0", "h1", "h2", "z0", "z1", "z2"];
+
+/// Returns a command for `key`, whose first letter gives its type. A write's value contains `id`.
+fn draw(rng: &mut ChaCha8Rng, key: &str, id: u64, is_write: bool) -> (String, Action) {
+    let put = |value| Action::Put { value };
+    match (&key[..1], is_write) {
+        ("h", true) => (format!("HSET {key} f {id}"), put(id.to_string())),
+        ("z", true) => (format!("ZADD {key} {id} m"), put(id.to_string())),
+        (_, true) if rng.random_ratio(1, 5) => (format!("DEL {key}"), Action::Delete),
+        (_, true) => (format!("SET {key} v{id}"), put(format!("v{id}"))),
+        ("h", false) => (format!("HGET {key} f"), Action::Get),
+        ("z", false) => (format!("ZSCORE {key} m"), Action::Get),
+        (_, false) => (format!("GET {key}"), Action::Get),
+    }
+}
+
+/// Runs pipelines of `depth` random commands on a pool of connections. Each command depends on the
+/// one before.
+fn record(node: &Replica, seed: u64, keys: &[&str], depth: usize) -> Vec<Operation> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut pool = [Client::of(node), Client::of(node)];
     let first = seed * 1_000;
-    for id in first..first + 300 {
-        let key = format!("k{}", rng.random_range(0..8));
-        let (command, action) = match rng.random_range(0..12) {
-            0..4 => (
-                format!("SET {key} v{id}"),
-                Action::Put {
-                    value: format!("v{id}"),
+    let mut operations = Vec::new();
+    let mut is_write = false;
+    for start in (first..first + 300).step_by(depth) {
+        let mut commands = Vec::new();
+        let mut requests = Vec::new();
+        for id in (start..).take(depth) {
+            // Reads and writes come in runs, which the port can combine.
+            if id == start || rng.random_ratio(1, 3) {
+                is_write = rng.random_ratio(5, 12);
+            }
+            let key = keys[rng.random_range(0..keys.len())];
+            let (command, action) = draw(&mut rng, key, id, is_write);
+            commands.push(command);
+            requests.push((id, key, action));
+        }
+        let replies = pool[rng.random_range(0..2)].pipeline(&commands);
+        for ((id, key, action), reply) in requests.into_iter().zip(replies) {
+            let outcome = match (&action, &reply) {
+                _ if reply.code().is_some() => panic!("{commands:?}: {reply:?}"),
+                (Action::Get, Reply::Null(_)) => Outcome::Absent(Absence::Unnamed),
+                (Action::Get, _) => Outcome::Found {
+                    value: reply.to_string(),
                 },
-            ),
-            4 => (format!("DEL {key}"), Action::Delete),
-            _ => (format!("GET {key}"), Action::Get),
-        };
-        let reply = pool[rng.random_range(0..2)].call(&command);
-        let outcome = match (&action, &reply) {
-            _ if reply.code().is_some() => panic!("{command}: {reply:?}"),
-            (Action::Get, Reply::Null(_)) => Outcome::Absent(Absence::Unnamed),
-            (Action::Get, _) => Outcome::Found {
-                value: reply.to_string(),
-            },
-            _ => Outcome::Acknowledged { identity: None },
-        };
-        let parent = (id > first).then(|| id - 1);
-        let operation = Operation::new(id, &key, action, outcome).after(parent.as_slice());
-        history.lock().unwrap().operations.push(operation);
+                _ => Outcome::Acknowledged { identity: None },
+            };
+            let parent = (id > first).then(|| id - 1);
+            operations.push(Operation::new(id, key, action, outcome).after(parent.as_slice()));
+        }
     }
+    operations
+}
+
+/// Starts two shards whose links have varying delays. In a cut, the port would skip missing causes.
+fn distant_shards() -> (Cluster, Proxy) {
+    slots::HEAVY.take_slot();
+    let settings = [("shard-count", "2"), ("inline-connections", "1")];
+    let (cluster, proxy) = Cluster::behind_proxy((0..4).map(|_| redis::node(&settings)));
+    cluster.await_level(4);
+    proxy.delay(Duration::from_millis(4));
+    (cluster, proxy)
+}
+
+fn check_histories(keys: &[&str], depth: usize) {
+    let (cluster, _proxy) = distant_shards();
+    let mut history = History::default();
+    thread::scope(|scope| {
+        let clients: Vec<_> = (cluster.iter().cycle().zip(0..8))
+            .map(|(node, seed)| scope.spawn(move || record(node, seed, keys, depth)))
+            .collect();
+        for client in clients {
+            history.operations.extend(client.join().unwrap());
+        }
+    });
+    let report = checker::check(&history);
+    assert!(report.violations.is_empty(), "{:#?}", report.violations);
+    assert!(report.counts.puts > 500);
 }
 
 #[test]
 fn histories_across_shards_pass_the_causal_checker() {
-    slots::HEAVY.take_slot();
-    let settings = [("shard-count", "2"), ("inline-connections", "1")];
-    let (cluster, proxy) = Cluster::behind_proxy((0..4).map(|_| redis::node(&settings)));
-    proxy.delay(Duration::from_millis(4));
-    let history = Mutex::default();
+    check_histories(&STRINGS, 1);
+}
+
+#[test]
+fn pipelined_histories_across_shards_pass_the_causal_checker() {
+    check_histories(&MIXED, 12);
+}
+
+#[test]
+fn no_reader_sees_a_write_of_a_pipeline_without_the_earlier_ones() {
+    let (cluster, _proxy) = distant_shards();
+    let shards = ["s1", "s1", "s0", "s1", "s0", "s0", "s1", "s1", "s1", "s0"];
+    let forms = [
+        ("SET @ #", "GET @"),
+        ("HSET @ f #", "HGET @ f"),
+        ("ZADD @ # m", "ZSCORE @ m"),
+    ];
+    let mut writes = Vec::new();
+    let mut reads = Vec::new();
+    for (index, shard) in shards.iter().enumerate() {
+        let key = name_in(&cluster[0], shard, &format!("k{index}-"));
+        let (write, read) = forms[index % forms.len()];
+        writes.push(write.replace('@', &key));
+        reads.insert(0, read.replace('@', &key));
+    }
+    let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
-        for (node, seed) in cluster.iter().cycle().zip(0..8) {
-            let history = &history;
-            scope.spawn(move || record(node, seed, history));
+        let _guard = SetOnDrop(&is_over);
+        for node in cluster.iter() {
+            scope.spawn(|| {
+                let mut reader = Client::of(node).select(2);
+                while !is_over.load(Ordering::SeqCst) {
+                    let replies = reader.pipeline(&reads);
+                    assert!(replies.iter().all(|it| it.code().is_none()), "{replies:?}");
+                    assert!(replies.is_sorted_by_key(Reply::number), "{replies:?}");
+                }
+            });
+        }
+        let mut writer = Client::of(&cluster[0]).select(2);
+        for round in 0..40 {
+            writer.run_all(writes.iter().map(|it| it.replace('#', &round.to_string())));
         }
     });
-    let report = checker::check(&history.into_inner().unwrap());
-    assert!(report.violations.is_empty(), "{:#?}", report.violations);
-    assert!(report.counts.puts > 500);
 }
 
 #[test]

@@ -60,7 +60,9 @@ fn a_scan_that_alternates_between_nodes_ends_with_its_connection() {
 #[test]
 fn a_refusal_that_would_shift_the_later_replies_ends_the_connection() {
     let node = redis::node(&[]).start();
-    for command in ["ZSCAN k 0", "CLIENT REPLY OFF", "CLIENT REPLY SKIP"] {
+    Client::of(&node).expect("ZADD k 1 m", "1");
+    let scan = format!("ZSCAN k 0 MATCH {}", "?".repeat(5_000));
+    for command in [scan.as_str(), "CLIENT REPLY OFF", "CLIENT REPLY SKIP"] {
         let mut client = Client::of(&node);
         client.expect(command, "-UNSUPPORTED");
         assert!(client.try_call(&["PING"]).is_err(), "{command}");

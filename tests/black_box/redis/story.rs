@@ -88,8 +88,7 @@ impl Story {
     #[track_caller]
     pub(super) fn expect_ttl(&mut self, key: &str, seconds: i64) -> &mut Self {
         for client in &mut self.clients {
-            let left = client.call(&format!("TTL {key}")).number().unwrap();
-            assert!((seconds - 999..=seconds).contains(&left), "{key}: {left}");
+            client.expect_ttl(key, seconds);
         }
         self
     }

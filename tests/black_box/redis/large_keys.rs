@@ -1,0 +1,260 @@
+//! Collections that exceed one page, one patch or one request.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::name_in;
+use crate::support::files::{path_in, temp_dir};
+use crate::support::redis::{self, Client, Reply, incompressible};
+use crate::support::{TIMEOUT, slots};
+
+/// The commands for one type. In `part` and `scanned`, `#` stands for the number of a part.
+struct Collection {
+    add: &'static str,
+    remove: &'static str,
+    count: &'static str,
+    scan: &'static str,
+    part: &'static str,
+    scanned: &'static str,
+}
+
+const HASH: Collection = Collection {
+    add: "HSET",
+    remove: "HDEL",
+    count: "HLEN",
+    scan: "HSCAN",
+    part: "p# v#",
+    scanned: "p# v#",
+};
+
+const COLLECTIONS: [Collection; 3] = [
+    HASH,
+    Collection {
+        add: "SADD",
+        remove: "SREM",
+        count: "SCARD",
+        scan: "SSCAN",
+        part: "p#",
+        scanned: "p#",
+    },
+    Collection {
+        add: "ZADD",
+        remove: "ZREM",
+        count: "ZCARD",
+        scan: "ZSCAN",
+        part: "# p#",
+        scanned: "p# #",
+    },
+];
+
+fn numbered(template: &str, numbers: Range<usize>) -> Vec<String> {
+    numbers
+        .map(|it| template.replace('#', &it.to_string()))
+        .collect()
+}
+
+impl Collection {
+    fn addition(&self, key: &str, numbers: Range<usize>) -> String {
+        format!(
+            "{} {key} {}",
+            self.add,
+            numbered(self.part, numbers).join(" ")
+        )
+    }
+
+    fn removal(&self, key: &str, numbers: Range<usize>) -> String {
+        format!(
+            "{} {key} {}",
+            self.remove,
+            numbered("p#", numbers).join(" ")
+        )
+    }
+
+    /// Returns the parts of a whole scan. Calls `between` with each page but the last.
+    fn scan_all(
+        &self,
+        client: &mut Client,
+        key: &str,
+        count: usize,
+        mut between: impl FnMut(&mut Client, &[String]),
+    ) -> BTreeSet<String> {
+        let mut found = BTreeSet::new();
+        let mut cursor = "0".to_owned();
+        loop {
+            let reply = client.call(&format!("{} {key} {cursor} COUNT {count}", self.scan));
+            let words: Vec<_> = reply.items()[1]
+                .items()
+                .iter()
+                .map(Reply::to_string)
+                .collect();
+            let parts = words.chunks(self.scanned.split(' ').count());
+            let page: Vec<_> = parts.map(|it| it.join(" ")).collect();
+            found.extend(page.iter().cloned());
+            cursor = reply.items()[0].to_string();
+            if cursor == "0" {
+                return found;
+            }
+            between(client, &page);
+        }
+    }
+
+    fn parts(&self, numbers: Range<usize>) -> BTreeSet<String> {
+        numbered(self.scanned, numbers).into_iter().collect()
+    }
+
+    #[track_caller]
+    fn expect_parts(&self, client: &mut Client, key: &str, numbers: Range<usize>) {
+        client.expect(&format!("{} {key}", self.count), &numbers.len().to_string());
+        let found = self.scan_all(client, key, 1_000, |_, _| {});
+        assert_eq!(
+            found.symmetric_difference(&self.parts(numbers)).next(),
+            None,
+            "{key}"
+        );
+    }
+}
+
+#[test]
+fn a_scan_returns_every_part_that_stays_while_others_come_and_go() {
+    let cluster = redis::sharded(&[]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    for shard in ["s0", "s1"] {
+        for kind in COLLECTIONS {
+            let key = name_in(&cluster[0], shard, kind.add);
+            client.expect(&kind.addition(&key, 0..1_500), "1500");
+            let mut changed = 0;
+            let found = kind.scan_all(&mut client, &key, 100, |client, _| {
+                client.expect(&kind.removal(&key, changed..changed + 20), "20");
+                client.expect(&kind.addition(&key, 1_500 + changed..1_520 + changed), "20");
+                changed += 20;
+            });
+            assert!(changed >= 100, "{key} has too few pages");
+            assert_eq!(kind.parts(changed..1_500).difference(&found).next(), None);
+            assert!(found.is_subset(&kind.parts(0..1_500 + changed)));
+        }
+    }
+}
+
+/// Symfony invalidates a cache tag in this way.
+#[test]
+fn a_scan_that_removes_each_page_misses_no_part() {
+    let node = redis::node(&[]).start();
+    let mut client = Client::of(&node);
+    for kind in COLLECTIONS {
+        client.run_all(["DEL k", &kind.addition("k", 0..1_000)]);
+        let found = kind.scan_all(&mut client, "k", 100, |client, page| {
+            let names = page.iter().map(|it| it.split(' ').next().unwrap());
+            client.run_all(names.map(|it| format!("{} k {it}", kind.remove)));
+        });
+        assert_eq!(found, kind.parts(0..1_000));
+    }
+}
+
+#[test]
+fn a_scan_returns_a_small_key_at_once() {
+    let node = redis::node(&[]).start();
+    let mut client = Client::of(&node);
+    for kind in COLLECTIONS {
+        client.run_all(["DEL k", &kind.addition("k", 0..512)]);
+        let found = kind.scan_all(&mut client, "k", 1, |_, _| panic!("a second page"));
+        assert_eq!(found, kind.parts(0..512));
+    }
+}
+
+#[test]
+fn one_command_changes_more_parts_than_a_patch_holds() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::sharded(&[]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    for kind in COLLECTIONS {
+        let key = name_in(&cluster[0], "s1", kind.add);
+        client.run_all([kind.addition(&key, 0..100), format!("EXPIRE {key} 1000")]);
+        let repeated = kind.part.replace('#', "200");
+        client.expect(
+            &format!("{} {repeated}", kind.addition(&key, 0..10_500)),
+            "10400",
+        );
+        client.expect(&format!("{} p200", kind.removal(&key, 50..11_000)), "10450");
+        kind.expect_parts(&mut client, &key, 0..50);
+        client.expect_ttl(&key, 1_000);
+    }
+    let addition = format!("ZADD z {}", numbered("# p#", 0..10_500).join(" "));
+    client.expect(&format!("{addition} nan last"), "-ERR");
+    client.expect(&addition, "10500");
+    client.expect("ZREMRANGEBYSCORE z (0 (10499", "10498");
+    client.expect("ZRANGE z 0 -1", "[p0 p10499]");
+}
+
+#[test]
+fn rename_moves_a_key_beyond_one_request_with_its_ttl_and_leaves_nothing_of_the_target() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::sharded(&[("body-max-bytes", "20000")]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    for kind in COLLECTIONS {
+        let [near, far] = ["s0", "s1"].map(|it| name_in(&cluster[0], it, kind.add));
+        client.run_all((0..6).map(|it| kind.addition(&near, 500 * it..500 * (it + 1))));
+        client.run_all([
+            kind.addition(&far, 5_000..5_010),
+            format!("EXPIRE {far} 5000"),
+            format!("EXPIRE {near} 2000"),
+            format!("RENAME {near} {far}"),
+        ]);
+        client.expect(&format!("EXISTS {near}"), "0");
+        kind.expect_parts(&mut client, &far, 0..3_000);
+        client.expect_ttl(&far, 2_000);
+
+        client.run_all([
+            format!("PERSIST {far}"),
+            format!("SETEX {near} 1000 text"),
+            format!("RENAME {far} {near}"),
+        ]);
+        kind.expect_parts(&mut client, &near, 0..3_000);
+        client.expect(&format!("TTL {near}"), "-1");
+    }
+}
+
+#[test]
+fn a_hash_beyond_8_mib_is_replicated_read_whole_exported_and_imported() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::sharded(&[]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    let key = name_in(&cluster[0], "s1", "k");
+    let value = incompressible(10_000);
+    client.run_all((0..1_000).map(|it| format!("HSET {key} p{it} {value}")));
+    client.expect(&format!("EXPIRE {key} 1000"), "1");
+    cluster.await_convergence(TIMEOUT);
+
+    let dir = temp_dir();
+    let file = path_in(&dir, "export.jsonl");
+    cluster[0]
+        .cli(&["export", "--output", &file])
+        .expect_code(0);
+    let restored = redis::node(&[]).start();
+    restored.cli(&["import", &file]).expect_code(0);
+    for node in [&cluster[0], &restored] {
+        let mut client = Client::of(node).select(2);
+        let values = client.call(&format!("HVALS {key}"));
+        assert_eq!(values.items().len(), 1_000);
+        assert!(
+            values
+                .items()
+                .iter()
+                .all(|it| it.bytes() == value.as_bytes())
+        );
+        client.expect_ttl(&key, 1_000);
+        client.expect(&format!("DEL {key}"), "1");
+        client.expect(&format!("HLEN {key}"), "0");
+    }
+}
+
+#[test]
+fn a_large_object_from_http_is_changed_and_scanned_by_field() {
+    let node = redis::node(&[]).start();
+    let fields = numbered(r##""p#":"v#""##, 0..2_000).join(",");
+    node.create("redis%2F0%2Fk", &format!("{{{fields}}}"));
+    let mut client = Client::of(&node);
+    HASH.expect_parts(&mut client, "k", 0..2_000);
+    client.expect(&HASH.addition("k", 1_900..2_100), "100");
+    client.expect(&HASH.removal("k", 0..300), "300");
+    HASH.expect_parts(&mut client, "k", 300..2_100);
+}
