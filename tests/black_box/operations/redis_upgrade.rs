@@ -1,11 +1,13 @@
 //! Under the load of Redis sessions, a sharded cluster goes from an earlier release to this build,
-//! back, forward and to level 4. `scripts/upgrade-check` runs these tests.
+//! back, forward and to level 4. Halfway, it serves all commands of that release.
+//! `scripts/upgrade-check` runs these tests.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::{env, io, thread};
 
 use super::rolling_upgrade::replace_program;
+use crate::redis::differential;
 use crate::support::directories::format_of;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::process::causet_at;
@@ -151,18 +153,24 @@ fn contents(view: usize) -> Vec<u8> {
     }
 }
 
+/// Returns the program of the earlier release, if that has a Redis port.
+fn earlier_release() -> Option<OsString> {
+    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
+    let help = run(causet_at(&earlier, &["replica", "--help"])).stdout;
+    if !help.contains("--redis-port") {
+        println!("skipped: the earlier release has no Redis port");
+        return None;
+    }
+    Some(earlier)
+}
+
 fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
     slots::HEAVY.take_slot();
     // The restarts must fail no command with the timeouts that operators have.
     timeouts::use_defaults();
-    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
-    if !run(causet_at(&earlier, &["replica", "--help"]))
-        .stdout
-        .contains("--redis-port")
-    {
-        println!("skipped: the earlier release has no Redis port");
+    let Some(earlier) = earlier_release() else {
         return;
-    }
+    };
     let current = causet(&[]).get_program().to_owned();
     let dir = temp_dir();
     let directory = |node: usize| path_in(&dir, &node.to_string());
@@ -231,4 +239,30 @@ fn no_user_is_logged_out_in_memory() {
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn no_user_is_logged_out_on_disk() {
     upgrade_downgrade_upgrade_and_raise(true);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners() {
+    slots::HEAVY.take_slot();
+    let Some(earlier) = earlier_release() else {
+        return;
+    };
+    let node = |_| {
+        redis::node(differential::SETTINGS)
+            .settings(&[("shard-count", "2")])
+            .program(&earlier)
+    };
+    let mut cluster = Cluster::spawn((0..NODES).map(node).collect());
+    cluster.await_connected();
+    cluster.await_watermarks();
+    let names = differential::commands_of(&cluster[1]);
+    for owner in [0, 2] {
+        replace_program(&mut cluster[owner], causet(&[]).get_program());
+    }
+    cluster.await_connected();
+    // Each of the two forwards half of its commands to the other release.
+    for node in [0, 1] {
+        differential::compare_at(&cluster[node], 2, &names);
+    }
 }

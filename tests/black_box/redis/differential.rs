@@ -6,16 +6,30 @@
 //! ```
 
 mod commands;
+mod templates;
 
 use std::collections::BTreeSet;
 
-use self::commands::{Command, Generator};
+use self::commands::{Command, Generator, name};
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::waiting::now;
-use crate::support::{Process, TIMEOUT, eventually, ports, slots, tools};
+use crate::support::{Process, Replica, TIMEOUT, eventually, ports, slots, tools};
+
+/// The commands that need level 4.
+const SORTED_SET_WRITES: [&str; 5] = [
+    "zadd",
+    "zrem",
+    "zremrangebylex",
+    "zremrangebyrank",
+    "zremrangebyscore",
+];
+
+/// The settings of the nodes under comparison.
+pub(crate) const SETTINGS: &[(&str, &str)] = &[("redis-local", "redis/"), ("evict", "redis/1/")];
 
 struct Pair {
+    _server: Process,
     causet: Client,
     redis: Client,
     /// The commands since the last FLUSHALL, for a failure's message.
@@ -28,6 +42,63 @@ struct Pair {
 }
 
 impl Pair {
+    /// Returns `None` if Redis is not installed.
+    fn start(node: &Replica) -> Option<Self> {
+        let (server, redis) = start_redis()?;
+        Some(Self {
+            _server: server,
+            causet: Client::of(node),
+            redis,
+            history: Vec::new(),
+            covered: BTreeSet::new(),
+            replies: 0,
+            slack_ms: 0,
+        })
+    }
+
+    /// Each round ends with empty databases.
+    fn compare_rounds(&mut self, generator: &mut Generator) {
+        while self.replies < number_from("CAUSET_REDIS_REPLIES", 10_000) {
+            for command in generator.begin_round() {
+                // These are slow and set no TTL, so they must not add to the slack.
+                let [own, reference] =
+                    [&mut self.causet, &mut self.redis].map(|it| it.try_call(&command).unwrap());
+                self.record(&command);
+                self.judge(&command, &own, &reference);
+            }
+            for _ in 0..40 {
+                self.compare(&generator.pipeline());
+            }
+            for template in [
+                "SCAN 0 MATCH $pattern COUNT 1|3|100",
+                "SCAN 0 TYPE string|hash|SET|zset|list",
+                "HSCAN $h 0 MATCH *|*|p1*|*7 COUNT 30|700",
+                "SSCAN $m 0 MATCH *|*|p1*|*7 COUNT 30|700",
+                "ZSCAN $z 0 MATCH *|*|p1*|*7 COUNT 30|700",
+            ] {
+                let command = generator.fill(template);
+                if generator.allows(&command) {
+                    self.compare_scan(&command);
+                }
+            }
+            let end = [
+                "FLUSHDB",
+                "DBSIZE",
+                "SELECT 0|1",
+                "KEYS *",
+                "FLUSHALL ASYNC|SYNC",
+            ];
+            self.compare(&end.map(|it| generator.fill(it)));
+            // No deadline is left that an earlier delay could have shifted.
+            self.slack_ms = 0;
+        }
+    }
+
+    fn record(&mut self, command: &Command) {
+        let text = command.join(&b' ').escape_ascii().to_string();
+        self.history.push(format!("{text:.200}"));
+    }
+
     fn compare(&mut self, pipeline: &[Command]) {
         let started = now();
         let bytes: Vec<u8> = pipeline.iter().flat_map(|it| encode(it)).collect();
@@ -43,8 +114,7 @@ impl Pair {
             .max(started.elapsed().as_millis().try_into().unwrap());
         let mut queued = Vec::new();
         for (command, (own, reference)) in pipeline.iter().zip(own.iter().zip(&reference)) {
-            self.history
-                .push(command.join(&b' ').escape_ascii().to_string());
+            self.record(command);
             match (name(command).as_str(), reference) {
                 (_, Reply::Scalar(b'+', text)) if text == b"QUEUED" => {
                     assert_eq!(own, reference, "{:?}", self.history.last());
@@ -65,8 +135,8 @@ impl Pair {
     fn judge(&mut self, command: &Command, own: &Reply, reference: &Reply) {
         let name = name(command);
         let is_alike = match (name.as_str(), own.number().zip(reference.number())) {
-            ("ttl" | "pttl", Some((own @ 0.., reference @ 0..))) => {
-                let unit_ms = if name == "ttl" { 1_000 } else { 1 };
+            ("ttl" | "pttl" | "expiretime" | "pexpiretime", Some((own @ 0.., reference @ 0..))) => {
+                let unit_ms = if name.starts_with('p') { 1 } else { 1_000 };
                 own.abs_diff(reference) <= 1 + (100 + 4 * self.slack_ms) / unit_ms
             }
             _ => normalized(command, own) == normalized(command, reference),
@@ -90,40 +160,52 @@ impl Pair {
 
     /// Compares whole scans, because the pages are each server's own choice.
     fn compare_scan(&mut self, command: &Command) {
+        let name = name(command);
+        let cursor = if name == "scan" { 1 } else { 2 };
         let [own, reference] = [&mut self.causet, &mut self.redis].map(|client| {
             let mut command = command.clone();
-            let mut keys = BTreeSet::new();
+            let mut found = BTreeSet::new();
             loop {
-                let page = client.try_call(&command).unwrap();
-                keys.extend(page.items()[1].items().iter().cloned());
-                command[1] = page.items()[0].bytes().to_vec();
-                if command[1] == b"0" {
-                    return Reply::Aggregate(b'*', keys.into_iter().collect());
+                let reply = client.try_call(&command).unwrap();
+                let Reply::Aggregate(kind, page) = &reply else {
+                    return reply;
+                };
+                found.extend(page[1].items().chunks(scan_width(&name)).map(<[_]>::to_vec));
+                command[cursor] = page[0].bytes().to_vec();
+                if command[cursor] == b"0" {
+                    let all = Reply::Aggregate(b'*', found.into_iter().flatten().collect());
+                    return Reply::Aggregate(*kind, vec![page[0].clone(), all]);
                 }
             }
         });
-        self.history
-            .push(command.join(&b' ').escape_ascii().to_string());
+        self.record(command);
         self.judge(command, &own, &reference);
     }
 }
 
-fn name(command: &Command) -> String {
-    String::from_utf8_lossy(&command[0]).to_lowercase()
+/// Returns the number of items that a scan gives for each key or part.
+fn scan_width(name: &str) -> usize {
+    if matches!(name, "hscan" | "zscan") {
+        2
+    } else {
+        1
+    }
 }
 
 /// Removes the order that Redis leaves open, and the contents in which a server describes itself.
 fn normalized(command: &Command, reply: &Reply) -> Reply {
     match (name(command).as_str(), reply) {
         (_, Reply::Scalar(b'-', _)) => reply.clone(),
-        ("keys" | "hkeys" | "hvals" | "smembers", _) => sorted(reply, 1),
+        ("keys" | "hkeys" | "hvals" | "smembers" | "sunion" | "sinter" | "sdiff", _) => {
+            sorted(reply, 1)
+        }
+        // This count exceeds every set. `collections.rs` checks the members that others draw.
+        ("srandmember", _) if command.last().unwrap() == b"100000" => sorted(reply, 1),
+        ("srandmember" | "memory", _) => types(reply),
         ("hgetall", _) => sorted(reply, 2),
-        (name @ ("hscan" | "sscan"), Reply::Aggregate(kind, page)) => Reply::Aggregate(
+        (name @ ("hscan" | "sscan" | "zscan"), Reply::Aggregate(kind, page)) => Reply::Aggregate(
             *kind,
-            vec![
-                page[0].clone(),
-                sorted(&page[1], if name == "hscan" { 2 } else { 1 }),
-            ],
+            vec![page[0].clone(), sorted(&page[1], scan_width(name))],
         ),
         ("hello" | "time" | "info" | "command", _) | ("client", Reply::Scalar(b':', _)) => {
             types(reply)
@@ -176,62 +258,58 @@ pub(super) fn number_from(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-fn compare_in(protocol: u64, level: u64) {
-    slots::HEAVY.take_slot();
-    let Some((_server, redis)) = start_redis() else {
+/// Returns the names of the commands of Redis that `node` serves.
+pub(crate) fn commands_of(node: &Replica) -> BTreeSet<String> {
+    let list = Client::of(node).call("COMMAND LIST");
+    let names = list.items().iter().map(Reply::to_string);
+    names.filter(|it| !it.starts_with("causet.")).collect()
+}
+
+/// Compares the commands with these `names` at a node with [`SETTINGS`]. Each must succeed once.
+pub(crate) fn compare_at(node: &Replica, protocol: u64, names: &BTreeSet<String>) {
+    let Some(mut pair) = Pair::start(node) else {
         return;
     };
-    let dir = temp_dir();
-    let settings = [("redis-local", "redis/"), ("evict", "redis/1/")];
-    let cluster = match level {
-        3 => redis::sharded_at_level_3(&dir, &settings),
-        _ => redis::sharded(&settings),
-    };
-    let mut generator = Generator::new(10 * number_from("CAUSET_REDIS_SEED", 0) + protocol);
-    let mut pair = Pair {
-        causet: Client::of(&cluster[0]),
-        redis,
-        history: Vec::new(),
-        covered: BTreeSet::new(),
-        replies: 0,
-        slack_ms: 0,
-    };
+    let seed = 10 * number_from("CAUSET_REDIS_SEED", 0) + protocol;
+    let mut generator = Generator::new(seed, names.clone());
     pair.compare(&[generator.fill(&format!("HELLO {protocol}"))]);
-    while pair.replies < number_from("CAUSET_REDIS_REPLIES", 6_000) {
-        for _ in 0..40 {
-            pair.compare(&generator.pipeline());
-        }
-        pair.compare_scan(&generator.fill("SCAN 0 MATCH $pattern COUNT 1|3|100"));
-        pair.compare_scan(&generator.fill("SCAN 0 TYPE string|hash|SET|list"));
-        pair.compare(
-            &[
-                "FLUSHDB",
-                "DBSIZE",
-                "SELECT 0|1",
-                "KEYS *",
-                "FLUSHALL ASYNC|SYNC",
-            ]
-            .map(|it| generator.fill(it)),
-        );
-    }
+    pair.compare_rounds(&mut generator);
 
-    let mut names = BTreeSet::new();
     for own in pair.causet.call("COMMAND").items().iter().map(Reply::items) {
         if !own[0].bytes().starts_with(b"causet.") {
             let reference = pair.redis.call(&format!("COMMAND INFO {}", own[0]));
             let reference = reference.items()[0].items();
             assert_eq!((&own[..2], &own[3..6]), (&reference[..2], &reference[3..6]));
-            names.insert(own[0].to_string());
         }
     }
     let reset = "SELECT 1; SET k v; CLIENT SETNAME n; MULTI; RESET; GET k; CLIENT GETNAME; QUIT";
-    for command in reset.split("; ") {
+    let end = if names.contains("reset") {
+        reset
+    } else {
+        "QUIT"
+    };
+    for command in end.split("; ") {
         pair.compare(&[generator.fill(command)]);
     }
     assert!(pair.causet.gets_closed());
-    assert_eq!(pair.covered, names);
-    assert!(cluster.iter().all(|node| node.level() == level));
+    assert_eq!(pair.covered, *names);
     println!("{} replies match in RESP {protocol}", pair.replies);
+}
+
+fn compare_in(protocol: u64, level: u64) {
+    slots::HEAVY.take_slot();
+    let dir = temp_dir();
+    let cluster = match level {
+        3 => redis::sharded_at_level_3(&dir, SETTINGS),
+        _ => redis::sharded(SETTINGS),
+    };
+    let mut names = commands_of(&cluster[0]);
+    if level == 3 {
+        names.retain(|it| !SORTED_SET_WRITES.contains(&it.as_str()));
+        Client::of(&cluster[0]).expect("ZADD k 1 a", "-UNSUPPORTED");
+    }
+    compare_at(&cluster[0], protocol, &names);
+    assert!(cluster.iter().all(|node| node.level() == level));
 }
 
 #[test]

@@ -1,42 +1,21 @@
 //! Draws commands from templates, with few keys so that they meet, and with some mistakes.
 
+use std::collections::BTreeSet;
+
 use causet::time::{SystemClock, WallClock};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
+use super::templates::{FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SORTED_SETS, OTHERS, READS, WRITES};
+
 pub(super) type Command = Vec<Vec<u8>>;
-
-/// `A|B` is a choice, and `$NAME` a drawn argument. `$s`, `$h` and `$m` are keys that mostly hold
-/// strings, hashes and sets.
-const FOR_KEYS: &str = "\
-GET $s; GET $s; MGET $s $key $s; STRLEN $s; GETEX $s; GETEX $s PERSIST; GETEX $s EX $seconds
-GETEX $s PXAT $atms; GETEX $s PX $ms PERSIST; GETDEL $s; GETSET $s $value; SETNX $s $value
-SET $s $value; set $s $value ex $seconds; SET $s $value PX $ms; SET $s $value EXAT $at
-SET $s $value PXAT $atms NX|XX|GET|KEEPTTL; SET $s $value NX|XX|GET|KEEPTTL nx|xx|get|keepttl
-SET $s $value KEEPTTL; SET $s $number NX EX $seconds; SET $s $value EX $seconds EX|PX $seconds
-SETEX $s $seconds $value; PSETEX $s $ms $value; MSET $s $value $s $value $s $number
-INCR|DECR $s; INCR $s; INCRBY|DECRBY $s $number; SET $s $number
-DEL|UNLINK $key; DEL|UNLINK $key $key $key; EXISTS|TOUCH $key; EXISTS|TOUCH $key $key $key; TYPE $key
-RENAME $s $s; RENAME $h $h; RENAME $m $m; PERSIST $key; TTL $key; PTTL $key; TTL|PTTL $key
-EXPIRE $key $seconds; PEXPIRE $key $ms; EXPIREAT $key $at; PEXPIREAT $key $atms NX|XX|GT|LT
-EXPIRE $key $seconds NX|xx|GT|lt; PEXPIRE $key $ms NX|XX|GT|LT XX|GT|LT|what
-KEYS $pattern; DBSIZE
-HSET $h $name $value; HSET $h $name $value $name $value; HMSET $h $name $value $name $value
-HGET $h $name; HMGET $h $name $name $name; HGETALL $h; HKEYS|HVALS $h; HLEN $h; HEXISTS $h $name
-HDEL $h $name; HDEL $h $name $name $name $name $name; HSCAN $h 0 COUNT 1000|1000|0|x MATCH $pattern
-SADD $m $name; SADD $m $name $name $name; SREM $m $name; SREM $m $name $name $name $name $name
-SMEMBERS $m; SCARD $m; SISMEMBER $m $name; SMISMEMBER $m $name $name; SSCAN $m 0|0|x COUNT 1000 MATCH $pattern";
-
-const OTHERS: &str = "\
-PING; PING $value; PING a b; ECHO $value; TIME; INFO; COMMAND COUNT; CONFIG GET databases|data*|nothing
-SELECT 0|0|1|16|-1|x; UNWATCH; CLIENT ID|GETNAME; CLIENT SETNAME $name; AUTH default any; AUTH a b c
-HELLO; HELLO 4|x; FLUSHDB now; SCAN x; SCAN 0 COUNT 0|x; SCAN 0 MATCH
-CLUSTER INFO|NODES; READONLY; READWRITE; ASKING; WAIT x 0; WAIT 1 x|-1";
 
 const STRING_KEYS: &[&[u8]] = &[b"a", b"ab/c", b"\xc3\xa9", b"\xc3", b"s\r\n\0"];
 const HASH_KEYS: &[&[u8]] = &[b"h:1", b"h\xff", b"h\xee\xbf\xbf"];
 const SET_KEYS: &[&[u8]] = &[b"m*", b"", b"[m]"];
+const SORTED_SET_KEYS: &[&[u8]] = &[b"z", b"$z:", b"z\xfe"];
+const EQUAL_SCORE_KEYS: &[&[u8]] = &[b"l1", b"l2", b"l3"];
 const NAMES: &[&[u8]] = &[
     b"a",
     b"",
@@ -45,6 +24,10 @@ const NAMES: &[&[u8]] = &[
     b"\xee\xbf\xbf",
     b"\"\\\n",
     b"base64",
+    b"$z:a",
+    // The stored forms of these two, and of the names above, have another order than their bytes.
+    b"\x80",
+    b"\xf0\x9f\x98\x80",
 ];
 const VALUES: &[&[u8]] = &[
     b"",
@@ -83,22 +66,80 @@ const PATTERNS: &[&[u8]] = &[
     b"*\\",
 ];
 const ODD_TIMES: &str = "0|-1|x|9223372036854775807";
+const SCORES: &str = "0|1|1|-1|0.1|2.50|+3|.5|5.|1E3|1e-5|1e21|-1.5e300|5e-324|1798761600.123456|\
+                      9007199254740993|inf|+inf|-inf|Infinity";
+const ODD_SCORES: &str = "nan||x|1x|1e|1e400|1e-400| 1|1 |(1|0x10";
+const RANKS: &str = "0|0|0|1|2|5|17|1100|-1|-1|-1|-2|-4|-18|-1100";
+
+/// The number of parts with which the collections begin, in successive rounds. Small and large
+/// collections are stored and read in different ways.
+const SIZES: [usize; 7] = [0, 0, 15, 0, 40, 0, 1_300];
+
+/// Beyond this size, the pages of the two servers' scans may differ.
+const ONE_PAGE_MAX: usize = 100;
+
+/// The templates of successive rounds. A round with few of them builds longer histories of a key.
+const THEMES: [&[&str]; 4] = [
+    &[FOR_KEYS, FOR_HASHES_AND_SETS],
+    &[FOR_SORTED_SETS],
+    &[FOR_KEYS, FOR_HASHES_AND_SETS, FOR_SORTED_SETS],
+    &[FOR_KEYS, FOR_HASHES_AND_SETS, FOR_HASHES_AND_SETS],
+];
 
 /// Deadlines are far enough apart that GT and LT do not depend on the time of a command.
 const DEADLINE_GAP_S: u64 = 3_600;
 const DEADLINES: u64 = 100_003;
 
+pub(super) fn name(command: &Command) -> String {
+    String::from_utf8_lossy(&command[0]).to_lowercase()
+}
+
 pub(super) struct Generator {
+    /// The commands that may be drawn.
+    names: BTreeSet<String>,
+    round: usize,
     rng: ChaCha8Rng,
     latest_deadline: u64,
 }
 
 impl Generator {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, names: BTreeSet<String>) -> Self {
         Self {
+            names,
+            round: 0,
             rng: ChaCha8Rng::seed_from_u64(seed),
             latest_deadline: 0,
         }
+    }
+
+    /// Returns the commands that fill the next round's collections.
+    pub(super) fn begin_round(&mut self) -> Vec<Command> {
+        self.round += 1;
+        let mut commands = Vec::new();
+        for (verb, keys, part) in [
+            ("HSET", HASH_KEYS, "# $value"),
+            ("SADD", SET_KEYS, "#"),
+            ("ZADD", SORTED_SET_KEYS, "$quarter #"),
+            ("ZADD", EQUAL_SCORE_KEYS, "0 #"),
+        ] {
+            for (index, key) in keys.iter().enumerate() {
+                let mut command = vec![verb.into(), key.to_vec()];
+                for number in (3 * index..).take(self.size()) {
+                    command.extend(self.fill(&part.replace('#', &format!("p{number}"))));
+                }
+                commands.push(command);
+            }
+        }
+        commands.retain(|it| self.size() > 0 && self.allows(it));
+        commands
+    }
+
+    fn size(&self) -> usize {
+        SIZES[self.round % SIZES.len()]
+    }
+
+    pub(super) fn allows(&self, command: &Command) -> bool {
+        self.names.contains(&name(command))
     }
 
     pub(super) fn pipeline(&mut self) -> Vec<Command> {
@@ -112,6 +153,11 @@ impl Generator {
             }
             8..11 => commands.extend((0..5).map(|_| self.fill("GET $s"))),
             11 => commands.push(self.fill("EXEC|DISCARD")),
+            12..15 => commands.extend((0..8).map(|_| self.draw(&[READS]))),
+            15..18 => {
+                commands.extend((0..8).map(|_| self.draw(&[WRITES])));
+                commands.extend((0..4).map(|_| self.draw(&[READS])));
+            }
             _ => {}
         }
         commands
@@ -119,17 +165,26 @@ impl Generator {
 
     fn command(&mut self) -> Command {
         let is_for_keys = self.rng.random_bool(0.92);
-        let templates = if is_for_keys { FOR_KEYS } else { OTHERS }
-            .split([';', '\n'])
-            .collect::<Vec<_>>();
-        let template = templates.choose(&mut self.rng).unwrap();
-        let mut command = self.fill(template.trim());
+        let theme = THEMES[self.round % THEMES.len()];
+        let mut command = self.draw(if is_for_keys { theme } else { &[OTHERS] });
         match self.rng.random_range(0..60) {
             0 if is_for_keys && command.len() > 1 => drop(command.pop()),
             1 if is_for_keys => command.push(b"extra".to_vec()),
             _ => {}
         }
         command
+    }
+
+    fn draw(&mut self, lists: &[&str]) -> Command {
+        let templates: Vec<_> = lists.iter().flat_map(|it| it.split([';', '\n'])).collect();
+        loop {
+            let template = templates.choose(&mut self.rng).unwrap();
+            let command = self.fill(template.trim());
+            let has_pages = self.size() > ONE_PAGE_MAX && name(&command).ends_with("scan");
+            if self.allows(&command) && !has_pages {
+                return command;
+            }
+        }
     }
 
     pub(super) fn fill(&mut self, template: &str) -> Command {
@@ -145,8 +200,34 @@ impl Generator {
             "$s" if !is_odd => STRING_KEYS.to_vec(),
             "$h" if !is_odd => HASH_KEYS.to_vec(),
             "$m" if !is_odd => SET_KEYS.to_vec(),
-            "$s" | "$h" | "$m" | "$key" => [STRING_KEYS, HASH_KEYS, SET_KEYS].concat(),
+            "$z" if !is_odd => SORTED_SET_KEYS.to_vec(),
+            "$s" | "$h" | "$m" | "$z" | "$key" => {
+                [STRING_KEYS, HASH_KEYS, SET_KEYS, SORTED_SET_KEYS].concat()
+            }
+            "$l" => EQUAL_SCORE_KEYS.to_vec(),
+            "$name" if self.size() > 0 && self.rng.random() => {
+                return format!("p{}", self.rng.random_range(0..self.size())).into();
+            }
             "$name" => NAMES.to_vec(),
+            "$quarter" => {
+                return (f64::from(self.rng.random_range(-40..200)) / 4.0)
+                    .to_string()
+                    .into();
+            }
+            "$score" if is_odd => return self.argument(ODD_SCORES),
+            // Redis drops this sign in a small sorted set, and keeps it in a large one.
+            "$score" if self.size() == 0 && self.rng.random_bool(0.05) => vec![&b"-0"[..]],
+            "$score" if self.rng.random() => return self.argument("$quarter"),
+            "$score" => return self.argument(SCORES),
+            "$min" if self.rng.random_bool(0.3) => vec![&b"-inf"[..]],
+            "$max" if self.rng.random_bool(0.3) => vec![&b"+inf"[..]],
+            "$min" | "$max" => return self.fill("||( $score").concat(),
+            "$lex" if is_odd => return self.argument("|a|-a|++"),
+            "$lex" if self.rng.random_bool(0.3) => return self.argument("-|+"),
+            "$lex" => return self.fill("[|( $name").concat(),
+            "$rank" | "$limit" if is_odd => return self.argument(NUMBERS),
+            "$rank" => return self.argument(RANKS),
+            "$limit" => return self.argument("0|0|1|1|2|20|1100|-1"),
             "$value" => VALUES.to_vec(),
             "$pattern" => PATTERNS.to_vec(),
             "$number" => return self.argument(NUMBERS),

@@ -1,0 +1,62 @@
+//! The forms of the commands, separated by `;` or a line break.
+//!
+//! `A|B` is a choice, and `$NAME` a drawn argument. `$s`, `$h`, `$m` and `$z` are keys that mostly
+//! hold strings, hashes, sets and sorted sets. `$l` is a sorted set with equal scores, because Redis
+//! defines ranges of names only for those.
+
+pub(super) const FOR_KEYS: &str = "\
+GET $s; GET $s; MGET $s $key $s; STRLEN $s; GETEX $s; GETEX $s PERSIST; GETEX $s EX $seconds
+GETEX $s PXAT $atms; GETEX $s PX $ms PERSIST; GETDEL $s; GETSET $s $value; SETNX $s $value
+SET $s $value; set $s $value ex $seconds; SET $s $value PX $ms; SET $s $value EXAT $at
+SET $s $value PXAT $atms NX|XX|GET|KEEPTTL; SET $s $value NX|XX|GET|KEEPTTL nx|xx|get|keepttl
+SET $s $value KEEPTTL; SET $s $number NX EX $seconds; SET $s $value EX $seconds EX|PX $seconds
+SETEX $s $seconds $value; PSETEX $s $ms $value; MSET $s $value $s $value $s $number
+INCR|DECR $s; INCR $s; INCRBY|DECRBY $s $number; SET $s $number
+DEL|UNLINK $key; DEL|UNLINK $key $key $key; EXISTS|TOUCH $key; EXISTS|TOUCH $key $key $key; TYPE $key
+RENAME $s $s; RENAME $h $h; RENAME $m $m; PERSIST $key; TTL $key; PTTL $key; TTL|PTTL $key
+EXPIRE $key $seconds; PEXPIRE $key $ms; EXPIREAT $key $at; PEXPIREAT $key $atms NX|XX|GT|LT
+EXPIRE $key $seconds NX|xx|GT|lt; PEXPIRE $key $ms NX|XX|GT|LT XX|GT|LT|what
+KEYS $pattern; DBSIZE; RENAME $key $key; EXPIRETIME|PEXPIRETIME $key; MEMORY USAGE $key
+MEMORY usage $key SAMPLES|samples|what 0|5|-1|x; GETRANGE|SUBSTR $s $rank $rank; GETRANGE $s $rank $rank";
+
+pub(super) const FOR_HASHES_AND_SETS: &str = "\
+HSTRLEN $h $name; SRANDMEMBER $m; SRANDMEMBER $m 0|1|3|-1|-9|x|1.0|100000|-9223372036854775808
+SUNION|SINTER|SDIFF $m; SUNION|SINTER|SDIFF $m $m; SUNION|SINTER|SDIFF $m $m $m
+HSET $h $name $value; HSET $h $name $value $name $value; HMSET $h $name $value $name $value
+HGET $h $name; HMGET $h $name $name $name; HGETALL $h; HKEYS|HVALS $h; HLEN $h; HEXISTS $h $name
+HDEL $h $name; HDEL $h $name $name $name $name $name; HSCAN $h 0 COUNT 1000|1000|0|x MATCH $pattern
+SADD $m $name; SADD $m $name $name $name; SREM $m $name; SREM $m $name $name $name $name $name
+SMEMBERS $m; SCARD $m; SISMEMBER $m $name; SMISMEMBER $m $name $name; SSCAN $m 0|0|x COUNT 1000 MATCH $pattern";
+
+pub(super) const FOR_SORTED_SETS: &str = "\
+ZADD $z $score $name; ZADD $z $score $name $score $name $score $name; ZADD $z NX|XX|GT|LT|CH $score $name
+ZADD $z nx|xx|gt|lt CH $score $name $score $name $score $name; RENAME $z $z
+ZADD $z NX|XX|GT|LT NX|XX|GT|LT|ch $score $name $score $name; ZREM $z $name; ZREM $z $name $name $name
+ZSCORE $z $name; ZMSCORE $z $name $name $name; ZCARD $z; ZCOUNT $z $min $max; ZRANK $z $name; ZREVRANK $z $name
+ZRANGE $z 0 -1 WITHSCORES; ZRANGE|ZREVRANGE $z $rank $rank; ZRANGE $z $rank $rank REV withscores
+ZRANGE|ZREVRANGE $z $rank $rank WITHSCORES|REV|BYSCORE; ZRANGE|ZREVRANGE $z $rank $rank LIMIT $limit $limit
+ZRANGE $z $min $max BYSCORE; ZRANGE $z $min $max byscore WITHSCORES|WITHSCORES|BYLEX LIMIT $limit $limit
+ZRANGE $z $max $min LIMIT $limit $limit REV BYSCORE; ZRANGEBYSCORE $z $min $max; ZREVRANGEBYSCORE $z $max $min
+ZRANGEBYSCORE $z $min $max LIMIT $limit $limit WITHSCORES|WITHSCORES|REV
+ZREVRANGEBYSCORE $z $max $min WITHSCORES LIMIT $limit $limit
+ZREMRANGEBYSCORE $z $min $min; ZREMRANGEBYRANK $z $rank $rank; ZSCAN $z 0|0|x COUNT 1000|1000|0 MATCH $pattern
+ZADD $l 0 $name 0 $name 0 $name 0 $name; ZLEXCOUNT|ZRANGEBYLEX|ZREVRANGEBYLEX $l $lex $lex
+ZRANGEBYLEX|ZREVRANGEBYLEX $l $lex $lex LIMIT $limit $limit; ZRANGE $l $lex $lex BYLEX
+ZRANGE $l $lex $lex BYLEX REV|REV|WITHSCORES LIMIT $limit $limit; ZREMRANGEBYLEX $l $lex $lex
+ZLEXCOUNT|ZLEXCOUNT|ZREMRANGEBYLEX $z - +; ZRANGEBYLEX $z - +; ZREVRANGEBYLEX $z + -";
+
+pub(super) const OTHERS: &str = "\
+PING; PING $value; PING a b; ECHO $value; TIME; INFO; COMMAND COUNT; CONFIG GET databases|data*|nothing
+SELECT 0|0|1|16|-1|x; UNWATCH; CLIENT ID|GETNAME; CLIENT SETNAME $name; AUTH default any; AUTH a b c
+HELLO; HELLO 4|x; FLUSHDB now; SCAN x; SCAN 0 COUNT 0|x; SCAN 0 MATCH
+CLUSTER INFO|NODES; READONLY; READWRITE; ASKING; WAIT x 0; WAIT 1 x|-1";
+
+/// A pipeline of these can share one read.
+pub(super) const READS: &str = "\
+GET $s; HGET $h $name; HMGET $h $name $name; HEXISTS $h $name; HLEN $h; SISMEMBER $m $name; SCARD $m
+ZSCORE|ZRANK $z $name; ZCARD $z; ZRANGE $z $rank $rank; TTL|EXISTS|TYPE $key";
+
+/// A pipeline of these can travel to another shard as one run.
+pub(super) const WRITES: &str = "\
+SET $s $value; SETEX $s $seconds $value; HSET|HMSET $h $name $value; SADD $m $name $name
+ZADD $z $score $name; EXPIRE $key $seconds; DEL $key";
