@@ -69,6 +69,9 @@ fn run_in_a_cut(cases: &mut [Case]) {
             .each_mut()
             .map(|it| run(it, case.database, number, &[]));
         assert_eq!(east, west, "{case}");
+        for client in &mut clients {
+            east.check_parts(client, &format!("k{number}"));
+        }
         case.result = east;
     }
 }
@@ -82,7 +85,7 @@ fn each_merge_is_an_interleaving_on_redis_or_belongs_to_a_class_of_the_guide() {
     let mut oracle = Oracle(redis);
     let mut cases = cases::generate(
         number_from("CAUSET_REDIS_SEED", 0),
-        number_from("CAUSET_REDIS_CASES", 900),
+        number_from("CAUSET_REDIS_CASES", 1_300),
     );
     run_in_a_cut(&mut cases);
     let mut counts = BTreeMap::<_, usize>::new();

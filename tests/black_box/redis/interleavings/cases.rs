@@ -42,7 +42,20 @@ const STRINGS: Family = Family {
     ],
 };
 
-const FAMILIES: [Family; 7] = [
+const SORTED_SETS: Family = Family {
+    database: LASTING,
+    starts: &["", "ZADD k 1 a", "ZADD k 1 a 500 b; EXPIRE k 9000"],
+    commands: &[
+        "ZADD k $n a",
+        "ZADD k 1 a",
+        "ZADD k $n $v",
+        "ZREM k a",
+        "EXPIRE k $t",
+        "DEL k",
+    ],
+};
+
+const FAMILIES: [Family; 10] = [
     STRINGS,
     Family {
         commands: &["SETEX k $t $v", "SETEX k $t old", "EXPIRE k $t", "DEL k"],
@@ -93,12 +106,38 @@ const FAMILIES: [Family; 7] = [
             "DEL k",
         ],
     },
+    SORTED_SETS,
+    Family {
+        commands: &[
+            "ZADD k $n a",
+            "ZADD k NX $n a",
+            "ZADD k XX $n a",
+            "ZADD k GT $t a",
+            "ZADD k $n $v",
+            "ZREMRANGEBYSCORE k 0 100",
+            "ZREMRANGEBYRANK k 0 0",
+        ],
+        ..SORTED_SETS
+    },
+    // `collections.rs` has a sorted set that meets a hash.
+    Family {
+        database: LASTING,
+        starts: &["", "", "SETEX k 9000 old", "ZADD k 1 a"],
+        commands: &[
+            "SETEX k $t $v",
+            "SET k $v",
+            "ZADD k $n $v",
+            "ZADD k $n $v",
+            "SADD k $v",
+            "DEL k",
+        ],
+    },
 ];
 
 /// The state of a key, as Redis commands report it to a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct KeyState {
-    /// The type and the sorted contents, or `None` if the key is absent.
+    /// The type and the contents by name or rank, or `None` if the key is absent.
     pub(super) value: Option<(String, String)>,
     /// The TTL, rounded up to the thousands in which it was set.
     pub(super) ttl: Option<u64>,
@@ -111,7 +150,14 @@ impl KeyState {
         key: &str,
         commands: impl Iterator<Item = &'a str>,
     ) -> Self {
-        let reads = ["TYPE k", "TTL k", "GET k", "HGETALL k", "SMEMBERS k"];
+        let reads = [
+            "TYPE k",
+            "TTL k",
+            "GET k",
+            "HGETALL k",
+            "SMEMBERS k",
+            "ZRANGE k 0 -1 WITHSCORES",
+        ];
         let replies = client.pipeline(
             commands
                 .chain(reads)
@@ -127,7 +173,7 @@ impl KeyState {
                 "{error}"
             );
         }
-        let [kind, ttl, string, hash, set] = replies.last_chunk().unwrap();
+        let [kind, ttl, string, hash, set, sorted_set] = replies.last_chunk().unwrap();
         let sorted = |reply: &Reply, width| {
             let words: Vec<_> = reply.items().iter().map(Reply::to_string).collect();
             let mut parts: Vec<_> = words.chunks(width).collect();
@@ -138,6 +184,7 @@ impl KeyState {
             b"none" => None,
             b"hash" => Some(sorted(hash, 2)),
             b"set" => Some(sorted(set, 1)),
+            b"zset" => Some(sorted_set.to_string().replace(['[', ']'], "")),
             _ => Some(string.to_string()),
         };
         Self {
@@ -146,6 +193,48 @@ impl KeyState {
                 .ok()
                 .map(|it| it.next_multiple_of(1_000)),
         }
+    }
+
+    /// Asserts that the commands for counts, ranks and single parts agree with the whole value.
+    pub(super) fn check_parts(&self, client: &mut Client, key: &str) {
+        let kind = self.value.as_ref().map_or("none", |(kind, _)| kind);
+        let words: Vec<_> = self.contents().unwrap_or_default().split(' ').collect();
+        let mut reads = vec![(format!("EXISTS {key}"), u8::from(self.exists()).to_string())];
+        for (own_kind, width, count, look_up, missing) in [
+            ("hash", 2, "HLEN", "HGET", "nil"),
+            ("set", 1, "SCARD", "SISMEMBER", "0"),
+            ("zset", 2, "ZCARD", "ZSCORE", "nil"),
+        ] {
+            if self.exists() && kind != own_kind {
+                reads.push((format!("{count} {key}"), "-WRONGTYPE".to_owned()));
+                continue;
+            }
+            let parts: Vec<_> = words.chunks(width).filter(|_| self.exists()).collect();
+            reads.push((format!("{count} {key}"), parts.len().to_string()));
+            // Steps remove `a` and `f`.
+            for name in parts.iter().map(|it| it[0]).chain(["a", "f"]) {
+                let rank = parts.iter().position(|it| it[0] == name);
+                let value = rank.map_or(missing, |it| parts[it].get(1).unwrap_or(&"1"));
+                reads.push((format!("{look_up} {key} {name}"), value.to_owned()));
+                if kind == "zset" {
+                    let rank = rank.map_or("nil".to_owned(), |it| it.to_string());
+                    reads.push((format!("ZRANK {key} {name}"), rank));
+                }
+            }
+        }
+        let steps: Vec<_> = reads
+            .iter()
+            .map(|(read, reply)| (read, reply.as_str()))
+            .collect();
+        client.expect_all(&steps);
+    }
+
+    /// Returns the members of a sorted set.
+    pub(super) fn ranked_members(&self) -> impl Iterator<Item = &str> {
+        self.contents()
+            .unwrap_or_default()
+            .split_whitespace()
+            .step_by(2)
     }
 
     pub(super) fn exists(&self) -> bool {

@@ -20,26 +20,29 @@ pub(super) enum Class {
     CacheMiss,
     /// A KEEPTTL becomes the TTL that its site has seen, unless it saves a session of both sites.
     KeptTtl,
-    /// A hash or set gets a further part during the cut, so that no removal ends it.
+    /// A collection gets a further part during the cut, so that no removal ends it.
     LastPart,
     /// If a site has created a hash, each site's HDEL removes only that site's writes of the field.
     OtherCopy,
-    /// The TTL may be that of a site whose INCR or SADD has followed the other site's DEL.
+    /// A ZADD with a condition, or the removal of a range, becomes the change that its site has seen.
+    OwnSelection,
+    /// The TTL may be that of a site whose INCR, SADD or ZADD has followed the other site's DEL.
     OutlastsDelete,
     /// The TTL may be that of a site which has SET a counter, despite the other site's EXPIRE.
     ResetCounter,
-    /// The TTL may be the longer one of the two sites, if one has created a counter, hash or set.
+    /// The TTL may be the longer one of the two sites, if one has created a counter or collection.
     TwoDeadlines,
 }
 
 impl Class {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::NoEffect,
         Self::EqualBytes,
         Self::CacheMiss,
         Self::KeptTtl,
         Self::LastPart,
         Self::OtherCopy,
+        Self::OwnSelection,
         Self::OutlastsDelete,
         Self::ResetCounter,
         Self::TwoDeadlines,
@@ -54,7 +57,8 @@ impl Class {
             Self::KeptTtl => "KEEPTTL",
             Self::LastPart => "Removing the last",
             Self::OtherCopy => "HDEL",
-            Self::OutlastsDelete => "INCR and SADD",
+            Self::OwnSelection => "Conditions and ranges",
+            Self::OutlastsDelete => "INCR, SADD and ZADD",
             Self::ResetCounter => "A counter's SET",
             Self::TwoDeadlines => "Two lives",
         }
@@ -85,8 +89,27 @@ impl Step {
     }
 
     fn creates_parts(&self) -> bool {
-        let has_parts = matches!(self.word(0), "INCRBY" | "HSET" | "SADD") || self.word(3) == "NX";
+        let has_parts =
+            matches!(self.word(0), "INCRBY" | "HSET" | "SADD" | "ZADD") || self.word(3) == "NX";
         has_parts && !self.before.exists()
+    }
+
+    fn selects_members(&self) -> bool {
+        self.word(0).starts_with("ZREMRANGE")
+            || self.word(0) == "ZADD" && matches!(self.word(2), "NX" | "XX" | "GT")
+    }
+
+    /// Returns the plain ZADD or ZREM of the members that the step has selected, if any.
+    fn plain_change(&self) -> Option<String> {
+        if self.is_void() {
+            None
+        } else if self.word(0) == "ZADD" {
+            Some(format!("ZADD k {} {}", self.word(3), self.word(4)))
+        } else {
+            let is_removed = |name: &&str| self.after.ranked_members().all(|it| it != *name);
+            let removed: Vec<_> = self.before.ranked_members().filter(is_removed).collect();
+            Some(format!("ZREM k {}", removed.join(" ")))
+        }
     }
 
     fn resets_counter(&self) -> bool {
@@ -120,6 +143,8 @@ impl Case {
                 step.command
                     .replace(" KEEPTTL", &option.unwrap_or_default()),
             )
+        } else if has(Class::OwnSelection) && step.selects_members() {
+            step.plain_change()
         } else if has(Class::OtherCopy) && self.removes_own_copy(index) {
             Some(step.command.replace(" f", &format!(" f{}", step.site)))
         } else {
@@ -138,6 +163,9 @@ impl Case {
         self.steps.iter().find_map(|step| match step.word(0) {
             "HDEL" => Some(("HSET k further 1", "HDEL k further")),
             "SREM" => Some(("SADD k further", "SREM k further")),
+            "ZREM" | "ZREMRANGEBYSCORE" | "ZREMRANGEBYRANK" => {
+                Some(("ZADD k inf further", "ZREM k further"))
+            }
             _ => None,
         })
     }
@@ -149,7 +177,7 @@ impl Case {
         sites.any(|site| match class {
             Class::OutlastsDelete => (self.steps.iter())
                 .skip_while(|it| it.site == site || it.word(0) != "DEL")
-                .any(|it| it.site == site && matches!(it.word(0), "INCRBY" | "SADD")),
+                .any(|it| it.site == site && matches!(it.word(0), "INCRBY" | "SADD" | "ZADD")),
             Class::ResetCounter => {
                 self.steps
                     .iter()
