@@ -1,17 +1,14 @@
-//! The stored format of Redis keys and values, and its fixture.
+//! The stored format of Redis keys and values, and its fixtures.
+
+use std::fs;
 
 use serde_json::Value;
 
 use crate::support::redis::{self, Client};
 use crate::support::{Metadata, Replica};
 
-const FIXTURE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/fixtures/redis-1/export.jsonl"
-);
-
-/// The inline commands that have made the fixture.
-const COMMANDS: &str = include_str!("../../fixtures/redis-1/commands.txt");
+/// A fixture has an export, and the inline commands that have made it.
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
 
 const READS: &[(&str, &str)] = &[
     ("MGET number padded text", r"*[$-5, $007, $hi \xe2\x82\xac]"),
@@ -28,14 +25,34 @@ const READS: &[(&str, &str)] = &[
     ("GET text", "$other"),
 ];
 
+const SORTED_SET_READS: &[(&str, &str)] = &[
+    (
+        "ZRANGE scores 0 -1 WITHSCORES",
+        "*[$least, $-inf, $negative, $-1, $tenth, $0.10000000000000001, $time, $1798761600.5, $large, $1e+21, $greatest, $inf]",
+    ),
+    (
+        "ZRANGE names 0 -1",
+        r"*[$, $$z:a, $a, $\x80, $\xe2\x82\xac, $\xff]",
+    ),
+    ("ZRANGE window 0 -1 WITHSCORES", "*[$kept, $2, $moved, $4]"),
+    ("PERSIST window", ":1"),
+    ("TYPE window", "+zset"),
+    ("ZADD window 3 new 1 moved", ":1"),
+    ("ZRANK window new", ":2"),
+    ("ZREM window kept moved new", ":3"),
+    ("EXISTS window", ":0"),
+    ("HGETALL hash", "*[$$z:a, $1]"),
+];
+
 fn inline(client: &mut Client, line: &str) -> String {
     client.send(format!("{line}\n")).unwrap();
     format!("{:?}", client.receive().unwrap())
 }
 
-fn imported() -> Replica {
+fn imported(fixture: &str) -> Replica {
     let node = redis::node(&[]).start();
-    node.cli(&["import", FIXTURE]).expect_code(0);
+    node.cli(&["import", &format!("{FIXTURES}/{fixture}/export.jsonl")])
+        .expect_code(0);
     node
 }
 
@@ -48,7 +65,7 @@ fn contents(node: &Replica) -> (Value, Vec<String>) {
         .iter()
         .map(Value::to_string);
     let unnamed = |text: String| {
-        if text.starts_with("{\"$") {
+        if text.starts_with("{\"$") && !text.starts_with("{\"$z:") {
             format!("box{}", &text[11..])
         } else {
             text
@@ -57,24 +74,34 @@ fn contents(node: &Replica) -> (Value, Vec<String>) {
     (page["keys"].clone(), values.map(unnamed).collect())
 }
 
-#[test]
-fn the_fixture_reads_as_it_was_written_and_this_build_writes_the_same() {
-    let old = imported();
+fn check_fixture(fixture: &str, reads: &[(&str, &str)]) {
+    let commands = fs::read_to_string(format!("{FIXTURES}/{fixture}/commands.txt")).unwrap();
+    let old = imported(fixture);
     let new = redis::node(&[]).start();
     let mut writer = Client::of(&new);
-    for line in COMMANDS.lines() {
+    for line in commands.lines() {
         assert!(!inline(&mut writer, line).starts_with('-'), "{line}");
     }
     assert_eq!(contents(&new), contents(&old));
     let mut reader = Client::of(&old);
-    for (line, reply) in READS {
+    for (line, reply) in reads {
         assert_eq!(inline(&mut reader, line), *reply);
     }
 }
 
 #[test]
+fn the_fixture_reads_as_it_was_written_and_this_build_writes_the_same() {
+    check_fixture("redis-1", READS);
+}
+
+#[test]
+fn the_sorted_sets_read_as_they_were_written_and_this_build_writes_the_same() {
+    check_fixture("redis-1-sorted-sets", SORTED_SET_READS);
+}
+
+#[test]
 fn a_restored_hash_or_set_ends_with_its_last_part() {
-    let node = imported();
+    let node = imported("redis-1");
     let mut client = Client::of(&node);
     assert_eq!(inline(&mut client, r#"HDEL hash f $12345678 "\xfe""#), ":3");
     assert_eq!(inline(&mut client, r#"SREM set a "\xff" $b"#), ":3");
