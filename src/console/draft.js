@@ -6,6 +6,7 @@
 
 import { access, fetchRoute, noteFailure } from "./access.js";
 import { ABSENT, KeyChanged, RawJson } from "./causet.js";
+import { inScoreOrder, scoredMembers } from "./collections.js";
 import { focus, redraw } from "./dom.js";
 import { patchesBetween } from "./patches.js";
 
@@ -28,6 +29,8 @@ const TOUCH_LEVEL = 3;
 const TIMEOUT_MS = 10_000;
 const NEEDS_TOUCH = "Below level 3, a new TTL would erase patches from other replicas. Run " +
   "“causet level 3”, or replace the value";
+const NEEDS_SCORES = 'A sorted set has only fields such as "$z:member": "1.5", and at least one. ' +
+  "To store another type, delete the key first.";
 
 export const UNADDRESSABLE = "Browsers cannot address the keys “.” and “..”, because they treat " +
   "them as steps in a path. Use the causet command or a client outside the browser.";
@@ -80,13 +83,18 @@ export function secondsLeft(state) {
 }
 
 export class Draft {
-  /** @type {"loading" | "failed" | "ready"} */
+  /** @type {"loading" | "failed" | "too-large" | "ready"} */
   phase = "ready";
   /**
    * The state that the changes are based on; null for a new key.
    * @type {Stored | null}
    */
   base = null;
+  /**
+   * The members of `base` in score order; null unless it is a sorted set.
+   * @type {import("./collections.js").Scored[] | null}
+   */
+  ranking = null;
   text = "";
   ttlText = "";
   /** Until the user edits the TTL, a save keeps the key's deadline. */
@@ -130,6 +138,8 @@ export class Draft {
     this.replacesWhole = false;
     this.isNew &&= base === null;
     this.text = base?.text ?? "";
+    const members = scoredMembers(this.key, this.text);
+    this.ranking = members && inScoreOrder(members);
     this.ttlText = left === null ? "" : String(Math.ceil(left));
     redraw();
   }
@@ -141,8 +151,9 @@ export class Draft {
       this.adopt(await read(this.key));
       if (!this.base) this.message = { tone: "idle", text: "This key does not exist." };
     } catch (error) {
-      this.phase = "failed";
-      this.message = { tone: "bad", text: noteFailure(error).text };
+      const { status, text } = noteFailure(error);
+      this.phase = status === 413 && this.key.startsWith("redis/") ? "too-large" : "failed";
+      this.message = { tone: "bad", text };
     }
     redraw();
   }
@@ -166,6 +177,9 @@ export class Draft {
       const cause = /** @type {Error} */ (error).message;
       const advice = 'Text needs double quotes, as in "hello".';
       return { field: "value", text: `The value is not valid JSON: ${cause}. ${advice}` };
+    }
+    if (this.ranking && !scoredMembers(this.key, this.text.trim())) {
+      return { field: "value", text: NEEDS_SCORES };
     }
     const text = "The TTL must be a number of seconds above 0, or empty.";
     return Number.isNaN(this.#ttlToWrite()) ? { field: "ttl", text } : null;

@@ -1,5 +1,6 @@
 // The panel that creates, edits and deletes one key.
 
+import { describeCollection } from "./collections.js";
 import { focus, h, redraw } from "./dom.js";
 import { UNADDRESSABLE, isAddressable, secondsLeft } from "./draft.js";
 import { age, count } from "./format.js";
@@ -11,10 +12,13 @@ import { VERBATIM, button, literal, loading, notice, onEnter, typed } from "./wi
 /** A text field with a longer value stalls the page, so the user must ask for it. */
 const EDITABLE_CHARS_MAX = 128 * 1024;
 const EXCERPT_CHARS = 2000;
+const MEMBERS_SHOWN_MAX = 200;
+const MEMBER_CHARS = 200;
 const PATCH_HINTS = {
   counter: "A counter: saving adds the difference",
   set: "A set, which stays sorted: saving adds and removes members",
   object: "An object: saving changes the edited fields",
+  sorted: "A sorted set: saving changes the edited members",
 };
 
 /** @param {string} text @param {string} label */
@@ -47,6 +51,30 @@ function fieldAttributes(draft, field, set) {
   };
 }
 
+/** @param {import("./collections.js").Scored[]} ranking */
+function memberTable(ranking) {
+  const rows = ranking.slice(0, MEMBERS_SHOWN_MAX).map(({ member, score }) => h("tr", {},
+    h("td", {}, literal(member.slice(0, MEMBER_CHARS)), member.length > MEMBER_CHARS && "…"),
+    h("td", {}, score)));
+  return h("div.field", {}, "Sorted set",
+    h("div.excerpt", { id: "members", tabindex: 0, role: "group", "aria-label": "Members" },
+      h("table", {},
+        h("thead", {}, h("tr", {}, h("th", {}, "Member"), h("th", {}, "Score"))),
+        h("tbody", {}, rows))),
+    rows.length < ranking.length &&
+      h("p.hint", {}, `The lowest ${rows.length} of ${count(ranking.length)} scores.`));
+}
+
+/** @param {string} key @param {string | undefined} listed */
+function tooLarge(key, listed) {
+  const collection = listed && describeCollection(key, listed);
+  const subject = collection ? `${collection.type} of ${collection.size}` : "key";
+  return h("div.stack", { key: "too-large" }, notice("idle",
+    h("p", {}, `This ${subject} is too large to show or edit here.`),
+    h("p", {}, "Read it with HSCAN, SSCAN or ZSCAN on the Redis port, or with “causet export”. " +
+      "DEL or “causet delete” removes it.")));
+}
+
 /** @param {Draft} draft */
 function valueField(draft) {
   if (draft.text === draft.base?.text && draft.text.length > EDITABLE_CHARS_MAX &&
@@ -61,7 +89,7 @@ function valueField(draft) {
   }
   const attributes = fieldAttributes(draft, "value", (text) => (draft.text = text));
   const type = !draft.replacesWhole && draft.base?.type;
-  const hint = type ? PATCH_HINTS[type] : "JSON, saved as typed";
+  const hint = type ? PATCH_HINTS[draft.ranking ? "sorted" : type] : "JSON, saved as typed";
   return h("label.field", {}, h("span", {}, "Value ", h("span.hint", { id: "value-hint" }, hint)),
     h("textarea",
       { ...attributes, rows: 8, value: draft.text, placeholder: '{"hello": "world"}' }));
@@ -75,7 +103,8 @@ function replaceChoice(draft) {
   };
   // A new `key` replaces the element, which the user's click has changed.
   const attributes = { key: draft.base?.version, checked: draft.replacesWhole, onchange };
-  return draft.base?.type && h("label.choice", {},
+  // The replica indexes only those members of a sorted set that patches have written.
+  return draft.base?.type && !draft.ranking && h("label.choice", {},
     h("input", { ...attributes, type: "checkbox", id: "replace-whole" }),
     "Replace the value, and erase concurrent changes");
 }
@@ -146,6 +175,7 @@ function body(draft, listed) {
       notice("warn", UNADDRESSABLE), listed && excerpt(listed, "Value"));
   }
   if (phase === "loading") return loading("Reading the key…");
+  if (phase === "too-large") return tooLarge(key, listed);
   if (phase === "failed") {
     return h("div.stack", { key: "failed" }, said, button("Try again", () => draft.load()));
   }
@@ -155,6 +185,7 @@ function body(draft, listed) {
     isNew && h("label.field", {}, "Key",
       h("input", { ...fieldAttributes(draft, "key", (text) => (draft.key = text)), value: key })),
     boxed !== null && h("div.field", {}, "Redis string", excerpt(boxed, "The string as text")),
+    draft.ranking && memberTable(draft.ranking),
     valueField(draft),
     replaceChoice(draft),
     ttlField(draft),

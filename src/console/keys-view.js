@@ -1,6 +1,7 @@
 // The keys view: a prefix, a live page of keys, and the editor beside it.
 
 import { access, resetSession } from "./access.js";
+import { describeCollection } from "./collections.js";
 import { focus, h, redraw } from "./dom.js";
 import { Draft, isAddressable } from "./draft.js";
 import { editor } from "./editor.js";
@@ -120,8 +121,10 @@ function row({ key, text }, index) {
   const href = keysLink({ prefix: listing.prefix, key });
   const isOpen = opened === draftId(key, false);
   const boxed = text ? redisText(key, text, PREVIEW_CHARS) : null;
-  const preview = (boxed ?? text)?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
-  const type = boxed === null ? text && kindOf(text) : "Redis";
+  const collection = text ? describeCollection(key, text) : null;
+  const shown = collection?.size ?? boxed ?? text;
+  const preview = shown?.slice(0, PREVIEW_CHARS).replace(/[\t\r\n]\s*/g, " ").trim();
+  const type = collection?.type ?? (boxed === null ? text && kindOf(text) : "Redis");
   return h("li", { key },
     h("a", { id: `row-${index}`, href, "aria-current": isOpen && "true" },
       h("span.key", {}, literal(key)),

@@ -38,6 +38,7 @@ const FILES: &[(&str, &str)] = console_files![
     "clocks.js",
     "cluster-view.js",
     "cluster.css",
+    "collections.js",
     "controls.css",
     "dom.js",
     "draft.js",

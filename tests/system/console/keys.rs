@@ -37,6 +37,7 @@ fn keys_are_shown_live_and_edited_safely() {
     saving_keeps_the_text_and_the_deadline(&browser, replica);
     a_list_is_stored_as_typed_and_a_set_refuses_an_order(&browser, replica);
     a_redis_string_is_shown_as_text(&browser, replica);
+    a_sorted_set_is_shown_in_order_and_keeps_its_type(&browser, replica);
     a_large_value_is_not_loaded_into_the_page(&browser, replica);
     a_long_list_has_pages(&browser, replica);
     browser.expect_no_errors(&[]);
@@ -72,6 +73,26 @@ fn a_prefix_with_too_many_keys_for_a_watch_is_polled() {
     browser.fill("#prefix", "key50");
     browser.await_texts("#liveness", &["Live"]);
     browser.expect_no_errors(&[]);
+}
+
+#[test]
+fn a_collection_that_is_too_large_to_read_is_explained_and_not_editable() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    secured_mode::without_security();
+    let replica = Replica::start();
+    let key = "redis/0/large";
+    for number in 0..33 {
+        let fields = format!(r#""fields":{{"{number}":"{}"}}"#, "x".repeat(1 << 20));
+        replica.patch(&encode(key), &fields, &Metadata::none());
+    }
+    browser.open(&format!("{}/#/keys", replica.url()));
+    open_key(&browser, key, key);
+    browser.await_texts("#keys .preview", &["33 fields"]);
+    browser.await_text("#editor", "This hash of 33 fields is too large");
+    browser.await_texts("#save", &[]);
+    browser.expect_no_errors(&[("/kvs/redis", "status of 413")]);
 }
 
 fn encode(key: &str) -> String {
@@ -126,6 +147,26 @@ fn a_list_is_stored_as_typed_and_a_set_refuses_an_order(browser: &Browser, repli
     browser.await_text("#edit-message", "A set has no order");
     save(browser, r#"["en"]"#);
     await_stored(replica, "tags", Some(r#"["en"]"#));
+}
+
+fn a_sorted_set_is_shown_in_order_and_keeps_its_type(browser: &Browser, replica: &Replica) {
+    let key = "redis/0/ranks";
+    let fields = r#""fields":{"$z:a":"10","$z:b":"9","$z:c":"-inf"}"#;
+    replica
+        .patch(&encode(key), fields, &Metadata::none())
+        .expect_status(201);
+    open_key(browser, key, key);
+    browser.await_texts("#keys .preview", &["3 members"]);
+    browser.await_texts("#members td", &["c", "-inf", "b", "9", "a", "10"]);
+    for other in [r#"{"$z:a":1}"#, r#"{"$z:a":"1","b":"2"}"#, "{}", "1"] {
+        browser.fill("#edit-value", other);
+        browser.click("#save");
+        browser.await_text("#edit-message", "A sorted set has only");
+    }
+    let edited = r#"{"$z:a":"1e0","$z:b":"9"}"#;
+    save(browser, edited);
+    browser.await_texts("#members td", &["a", "1e0", "b", "9"]);
+    await_stored(replica, key, Some(edited));
 }
 
 fn a_redis_string_is_shown_as_text(browser: &Browser, replica: &Replica) {
