@@ -112,6 +112,8 @@ const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
 
 const NOT_GRANTED: &str = "Token does not grant this request";
 const CANNOT_FORWARD: &str = "Cannot forward request";
+const READ_IN_PARTS: &str = "read a large collection of the Redis port with HSCAN, SSCAN, ZSCAN or \
+                             causet export; split a batch of several keys";
 
 /// The JSON body of an error response.
 #[derive(Debug, Default, Serialize)]
@@ -421,6 +423,7 @@ impl ErrorBody {
                 self.ahead_ms = Some(ahead_ms);
             }
             ServiceError::Refused(ClientRefusal::ValuesTooLarge(limit)) => {
+                self.detail = Some(READ_IN_PARTS.to_owned());
                 self.limit_bytes = Some(limit as u64);
             }
             ServiceError::OutdatedOwners(nodes)

@@ -16,6 +16,9 @@ const PAGE_SIZE: usize = 100;
 ///
 /// A key that contains control characters, such as a line break, is printed as a JSON string. Use
 /// -0 or --json to pass exact keys to another program.
+///
+/// In place of a collection of the Redis port above 32 MiB, --values prints a "$summary" with its
+/// type and its number of parts. `causet export` writes the contents.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = LIST_AFTER_HELP)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]

@@ -3,6 +3,7 @@
 //! The whole body is checked before anything runs: its form, every key, and every grant.
 
 mod body;
+mod parts;
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -25,9 +26,21 @@ use crate::service::{ServiceError, examination};
 
 /// Reads the keys in the body as one snapshot.
 pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let (BatchRead { keys, wants_forms }, metadata) = BatchParser(request).keys()?;
+    let (read, metadata) = BatchParser(request).keys()?;
+    let BatchRead {
+        keys,
+        wants_forms,
+        labels,
+    } = read;
+    let has_values = labels.is_none();
     let context = request.context(metadata).await?;
-    let mut served = request.router().snapshot(&keys, &context).await?;
+    let mut served = match labels {
+        None => request.router().snapshot(&keys, &context).await?,
+        Some(labels) => {
+            let selection = parts::selection(request, &keys, labels).await?;
+            Box::pin(request.router().answers(&selection, &context)).await?
+        }
+    };
     let mut body = JsonParts::from(r#"{"results":"#.to_owned());
     let mut forms = None;
     if wants_forms {
@@ -40,10 +53,12 @@ pub(in crate::http) async fn get(request: &Request<'_>) -> Result<HttpResponse, 
             .await?,
         );
     }
-    conversion::to_json(served.response.values_mut()).await;
+    if has_values {
+        conversion::to_json(served.response.values_mut()).await;
+    }
     let snapshot = &served.response;
     push_array(&mut body, &keys, |body, key| {
-        push_read(body, key, snapshot);
+        push_read(body, key, snapshot, has_values);
         if let Some(form) = forms.as_ref().and_then(|it| it.get(key)) {
             push_form(&mut body.text, form);
         }
@@ -80,13 +95,18 @@ pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse
 }
 
 /// Leaves the object open.
-fn push_read(parts: &mut JsonParts, key: &Key, snapshot: &Snapshot) {
+fn push_read(parts: &mut JsonParts, key: &Key, snapshot: &Snapshot, has_values: bool) {
     parts.text.push_str(r#"{"key":"#);
     push_string(&mut parts.text, key.as_str());
     let entry = snapshot.get(key);
     if let Some(value) = entry.and_then(|it| it.value.as_ref()) {
-        parts.text.push_str(r#","result":"found","value":"#);
-        parts.push_value(value);
+        parts.text.push_str(r#","result":"found""#);
+        if has_values {
+            parts.text.push_str(r#","value":"#);
+            parts.push_value(value);
+        } else {
+            parts::push_collection(&mut parts.text, value);
+        }
     } else {
         parts.text.push_str(r#","result":"absent""#);
     }

@@ -4,7 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
-use futures::stream;
+use futures::{StreamExt, stream};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
@@ -163,10 +163,14 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     });
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
     let chunks = request.handle().running_exports().add(lines.chain(end));
-    let chunks = while_granted(request, chunks);
+    // For a fast reader, actix-web would otherwise build chunk after chunk without a pause.
+    let chunks = stream::iter(while_granted(request, chunks)).then(|chunk| async {
+        tokio::task::yield_now().await;
+        chunk
+    });
     Ok(HttpResponse::Ok()
         .content_type("application/jsonl")
-        .streaming(stream::iter(chunks)))
+        .streaming(chunks))
 }
 
 /// Passes `chunks` on while the request's token keeps its grant, because an export can last for

@@ -3,12 +3,14 @@
 //! Unlike the body of a single request, a batch may have no unknown member: a misspelt `ttl` or
 //! `if-unchanged` would change the effect of many writes.
 
+use std::sync::Arc;
+
 use serde_json::value::RawValue;
 
 use crate::core::batch::{BATCH_MAX, ORDERED_BATCH_MAX};
 use crate::core::id::Key;
 use crate::core::metadata::Metadata;
-use crate::core::request::{Change, ClientWrite};
+use crate::core::request::{Change, ClientWrite, PARTS_PER_STEP};
 use crate::core::wire::forward::InvalidRequest;
 use crate::core::write::Value;
 use crate::http::error::ApiError;
@@ -41,13 +43,16 @@ pub(super) struct BatchRead {
     pub(super) keys: Vec<Key>,
     /// True if each result must tell whether its value is patched.
     pub(super) wants_forms: bool,
+    /// The fields or members to look for. `None` if the values are read.
+    pub(super) labels: Option<Vec<Arc<str>>>,
 }
 
 pub(super) struct BatchParser<'a>(pub(super) &'a Request<'a>);
 
 impl BatchParser<'_> {
     pub(super) fn keys(&self) -> Result<(BatchRead, Metadata), ApiError> {
-        let ([keys, patched, _], metadata) = self.members(["keys", "patched", METADATA_MEMBER])?;
+        let ([keys, patched, parts, _], metadata) =
+            self.members(["keys", "patched", "parts", METADATA_MEMBER])?;
         let wants_forms =
             boolean("patched", patched).map_err(ApiError::MalformedBatch)? == Some(true);
         let parse = |(index, json)| {
@@ -57,7 +62,13 @@ impl BatchParser<'_> {
         let entries = entries("keys", keys, BATCH_MAX)?.into_iter();
         let keys: Vec<Key> = entries.enumerate().map(parse).collect::<Result<_, _>>()?;
         self.check_grants("keys", "read", keys.iter(), Grants::may_read)?;
-        Ok((BatchRead { keys, wants_forms }, metadata))
+        let labels = parts.map(labels).transpose()?;
+        let read = BatchRead {
+            keys,
+            wants_forms,
+            labels,
+        };
+        Ok((read, metadata))
     }
 
     /// The metadata includes that of the conditions.
@@ -214,6 +225,15 @@ fn entries<'a>(
     let array = array.ok_or_else(|| "the member is missing".to_owned());
     let items = array.and_then(|array| json::items(array, max));
     items.map_err(|defect| ApiError::MalformedBatch(format!("{name}: {defect}")))
+}
+
+fn labels(array: &RawValue) -> Result<Vec<Arc<str>>, ApiError> {
+    let parse = |(index, json)| {
+        let label = json::string(json).map(Arc::from);
+        label.ok_or_else(|| malformed_entry("parts", index, "expected a string of valid Unicode"))
+    };
+    let entries = entries("parts", Some(array), PARTS_PER_STEP)?;
+    entries.into_iter().enumerate().map(parse).collect()
 }
 
 fn malformed_entry(name: &str, index: usize, defect: &str) -> ApiError {

@@ -1,0 +1,43 @@
+//! A batch read with `parts`: tells which of them a collection has, without building its value.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::core::id::Key;
+use crate::core::request::{Answer, KeyQuery, RedisType};
+use crate::core::store::{Selection, is_redis_key};
+use crate::core::wire::Level;
+use crate::core::write::Value;
+use crate::http::error::ApiError;
+use crate::http::request::Request;
+
+/// Returns the selection that asks the only key for `labels`.
+pub(super) async fn selection(
+    request: &Request<'_>,
+    keys: &[Key],
+    labels: Vec<Arc<str>>,
+) -> Result<Selection, ApiError> {
+    let malformed = |defect| ApiError::MalformedBatch(format!("parts: {defect}"));
+    let key = match keys {
+        [key] if is_redis_key(key) => key.clone(),
+        _ => return Err(malformed("expected exactly one key, under redis/")),
+    };
+    if request.handle().level().await? < Level::Strings {
+        return Err(malformed("the cluster must have level 4"));
+    }
+    let query = KeyQuery::Named {
+        labels,
+        has_contents: false,
+    };
+    Ok(Selection::Queries([(key, vec![query])].into()))
+}
+
+/// Appends the member `collection`, unless the key is a string.
+pub(super) fn push_collection(body: &mut String, answers: &Value) {
+    if let Some(answer) = Answer::split(answers).find(|it| it.head.kind != RedisType::String) {
+        let has: Vec<bool> = answer.parts().map(|it| it.is_some()).collect();
+        let json = json!({ "type": answer.head.kind.name(), "parts": answer.head.len, "has": has });
+        body.extend([r#","collection":"#, &json.to_string()]);
+    }
+}
