@@ -4,6 +4,7 @@
 pub(crate) mod confirm;
 pub(crate) mod escape;
 pub(crate) mod progress;
+pub(crate) mod ticker;
 pub(crate) mod unused_prefixes;
 
 use std::io::{self, IsTerminal, Write};

@@ -22,6 +22,8 @@ pub(crate) struct ExportStream {
     /// Bytes that were received but not yet returned. The last line is always held back, because it
     /// may be the trailer.
     buffer: Vec<u8>,
+    /// The buffer has no line break before this offset, so a long line is searched only once.
+    searched: usize,
     /// The number of lines returned so far.
     lines: u64,
     /// True if the replica says that some keys lack a cause in their own shard.
@@ -62,6 +64,7 @@ impl AdminClient {
         let mut stream = ExportStream {
             connection,
             buffer: Vec::new(),
+            searched: 0,
             lines: 0,
             lacks_causes: false,
         };
@@ -73,8 +76,11 @@ impl AdminClient {
 impl ExportStream {
     /// Returns the next batch, or `None` at the end of a complete export. Fails if the stream ends
     /// without a trailer that matches the number of lines, or if the replica stalls during the
-    /// call.
-    pub(crate) async fn next_batch(&mut self) -> Result<Option<ExportBatch>, RequestError> {
+    /// call. Meanwhile, `progress` gets the size of the unfinished line in bytes.
+    pub(crate) async fn next_batch(
+        &mut self,
+        mut progress: impl FnMut(usize),
+    ) -> Result<Option<ExportBatch>, RequestError> {
         #[derive(Deserialize)]
         struct Trailer {
             end: u64,
@@ -83,6 +89,7 @@ impl ExportStream {
             if let Some(batch) = self.take_all_but_last_line() {
                 return Ok(Some(batch));
             }
+            progress(self.buffer.len());
             if !self.receive().await? {
                 break;
             }
@@ -128,8 +135,12 @@ impl ExportStream {
 
     fn take_all_but_last_line(&mut self) -> Option<ExportBatch> {
         let (_, before_last_byte) = self.buffer.split_last()?;
-        let line_break = before_last_byte.iter().rposition(|byte| *byte == b'\n')?;
-        let last_line = self.buffer.split_off(line_break + 1);
+        let start = std::mem::replace(&mut self.searched, before_last_byte.len());
+        let line_break = before_last_byte[start..]
+            .iter()
+            .rposition(|byte| *byte == b'\n')?;
+        let last_line = self.buffer.split_off(start + line_break + 1);
+        self.searched = 0;
         let bytes = std::mem::replace(&mut self.buffer, last_line);
         let lines = bytes.split_inclusive(|byte| *byte == b'\n').count() as u64;
         self.lines += lines;

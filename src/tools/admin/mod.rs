@@ -357,7 +357,7 @@ mod tests {
             let (_, mut stream) = AdminClient::new().export(&node).await.unwrap();
             let mut received = Vec::new();
             let end = loop {
-                match stream.next_batch().await {
+                match stream.next_batch(drop).await {
                     Ok(Some(batch)) => received.extend(batch.bytes),
                     end => break end,
                 }
@@ -401,9 +401,12 @@ mod tests {
         let start = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n1\n2\n\r\n";
         let node = freeze_after(start, || ()).await;
         let (_, mut stream) = AdminClient::new().export(&node).await.unwrap();
-        assert_eq!(stream.next_batch().await.unwrap().unwrap().bytes, b"1\n");
+        assert_eq!(
+            stream.next_batch(drop).await.unwrap().unwrap().bytes,
+            b"1\n"
+        );
         pause();
-        assert_stalled(stream.next_batch().await);
+        assert_stalled(stream.next_batch(drop).await);
     }
 
     #[actix_rt::test]

@@ -23,11 +23,16 @@ use self::patience::Patience;
 use self::source::Sources;
 use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
+use crate::prose::format_bytes;
 use crate::terminal::progress::KeyCounter;
+use crate::terminal::ticker::Ticker;
 use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::admin::{Credentials, Target};
 pub(crate) use crate::tools::export_format::ExportScope;
 use crate::tools::export_format::Origin;
+
+/// The export reports its progress within a line from this size on.
+const LONG_LINE_BYTES: usize = 1 << 20;
 
 /// The result of an export that has succeeded.
 #[derive(Debug)]
@@ -171,6 +176,17 @@ impl Exporter<'_> {
         }
     }
 
+    /// Returns a function that shows how much of a long line has arrived.
+    fn line_progress(&self) -> impl FnMut(usize) + use<> {
+        let is_shown = !self.output.is_shared_with_stderr();
+        let mut ticker = Ticker::start();
+        move |bytes| {
+            if is_shown && bytes >= LONG_LINE_BYTES {
+                ticker.tick(|| format!("{} of a large key received", format_bytes(bytes as u64)));
+            }
+        }
+    }
+
     async fn copy_shards(&mut self, sources: &Sources<'_>) -> Result<(), ExportError> {
         let count = sources.status.shard_count;
         for range in (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count)) {
@@ -181,7 +197,11 @@ impl Exporter<'_> {
             self.inconsistent
                 .extend(stream.lacks_causes.then_some(range.shard()));
             let interrupted = |cause| ExportError::Interrupted(source.clone(), cause);
-            while let Some(mut batch) = stream.next_batch().await.map_err(interrupted)? {
+            while let Some(mut batch) = stream
+                .next_batch(self.line_progress())
+                .await
+                .map_err(interrupted)?
+            {
                 let left_out = self.filter.apply(&mut batch.bytes);
                 if !batch.bytes.is_empty() {
                     self.output.write(batch.bytes).await?;

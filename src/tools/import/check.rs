@@ -11,9 +11,9 @@ use super::foreign;
 use super::input::{Input, scratch_error};
 use super::records::Record;
 use super::repeats::RepeatFinder;
-use super::ticker::Ticker;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
+use crate::terminal::ticker::Ticker;
 use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::export_format::{FORMAT, Marker, Origin};
 

@@ -1,8 +1,12 @@
 //! The second pass of `--dry-run`: predicts the outcome of each entry, and writes nothing.
 
+use std::rc::Rc;
+
 use hyper::Method;
 
-use super::entry::{ImportEntry, ImportRefusal};
+use super::capacity::{Capacity, WriteMethod};
+use super::collection::Collection;
+use super::entry::ImportEntry;
 use super::existence;
 use super::grants::WriteGrants;
 use super::kept::KeptKeys;
@@ -28,12 +32,19 @@ pub(super) async fn predict_all(
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
+    let is_absent = absence.is_some();
+    let capacity = if is_absent {
+        Capacity::assumed()
+    } else {
+        Capacity::unknown()
+    };
     let destination = Destination {
         client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials),
         node: target.node.clone(),
         only_missing: kept.is_some(),
+        merges: kept.is_some_and(|it| it.merges),
+        capacity: Rc::new(capacity),
     };
-    let is_absent = absence.is_some();
     let mut predictor = Predictor::new(target, &destination, absence);
     while !pending.is_done() {
         let mut writable = Vec::new();
@@ -85,7 +96,6 @@ struct Predictor<'a> {
     prober: Prober<'a>,
     grants: WriteGrants,
     key_chars: Limit,
-    body_bytes: Limit,
 }
 
 impl<'a> Predictor<'a> {
@@ -95,7 +105,6 @@ impl<'a> Predictor<'a> {
             prober: Prober::new(&target.node, &target.credentials),
             grants: WriteGrants::default(),
             key_chars: Limit::unknown(Quantity::KeyChars),
-            body_bytes: Limit::unknown(Quantity::BodyBytes),
         };
         if absence.is_some() || target.credentials.token_origin().is_none() {
             predictor.grants.assume_all();
@@ -103,9 +112,6 @@ impl<'a> Predictor<'a> {
         if let Some(error) = absence {
             KeyCounter::overwrite(&format!("assuming the default limits: {error}"));
             predictor.key_chars.assume(Limits::default().key_max_chars);
-            predictor
-                .body_bytes
-                .assume(Limits::default().body_max_bytes);
         }
         predictor
     }
@@ -117,15 +123,15 @@ impl<'a> Predictor<'a> {
             return Ok(Some(ImportOutcome::Expired));
         }
         let put = KeyRequest {
-            value: Some(&entry.value),
+            value: Some(""),
             ttl_s: ttl_s.map(f64::ceil),
             if_unchanged: self.destination.only_missing.then_some("null"),
             metadata: None,
             ..KeyRequest::new(Method::PUT, &entry.key)
         };
-        let reason = self.refusal(entry, put.body().len()).await?;
-        let key = Some(entry.key.clone());
-        Ok(reason.map(|reason| ImportOutcome::Refused(ImportRefusal { key, reason })))
+        let bytes = put.body().len() + entry.value.len();
+        let reason = self.refusal(entry, bytes).await?;
+        Ok(reason.map(|reason| ImportOutcome::refused(entry, reason)))
     }
 
     /// Returns the reason why the replica would refuse `entry`, in the order of its own checks.
@@ -140,11 +146,20 @@ impl<'a> Predictor<'a> {
         if !self.grants.allows(key, prober).await.map_err(text)? {
             return Ok(Some(NOT_GRANTED.to_owned()));
         }
-        let body_bytes = &mut self.body_bytes;
-        if !body_bytes.allows(bytes, key, prober).await.map_err(text)?
-            && divide(self.destination, entry, body_bytes).await?.is_none()
-        {
-            return Ok(Some(value_too_large(entry)));
+        let to = self.destination;
+        let method = match Collection::of(entry) {
+            Some(collection) => to.write_method(entry, collection).await.map_err(text)?,
+            None => WriteMethod::Put,
+        };
+        match method {
+            WriteMethod::Slices(_) => {}
+            WriteMethod::Refused(reason) => return Ok(Some(reason)),
+            WriteMethod::Put => {
+                let fits = to.body_limit(key, bytes).await.map_err(text)? == bytes;
+                if !fits && divide(to, entry).await?.is_none() {
+                    return Ok(Some(value_too_large(entry)));
+                }
+            }
         }
         let fits = self.key_chars.allows(key.chars().count(), key, prober);
         Ok((!fits.await.map_err(text)?).then(|| key_too_long(entry)))

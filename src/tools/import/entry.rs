@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::de::IgnoredAny;
 
+use super::collection::is_summary;
 use super::members::Members;
 use super::records::Record;
 use crate::core::id::Key;
@@ -182,6 +183,13 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
         expires = expires.filter(|_| ttl.is_none());
     }
     let value = decode_value(members, format)?;
+    if is_summary(key, &value) {
+        return Err(
+            "the value is only the summary that lists and watches show for a large \
+                    collection; `causet export` writes its contents"
+                .to_owned(),
+        );
+    }
     // Other programs' files may have members with these names, which earlier releases ignored.
     let is_counter = format == Format::Causet && value.parse::<i128>().is_ok();
     let ids = members.optional("ids", "").ok().flatten();
@@ -271,9 +279,8 @@ fn decode_value(members: &Members<'_>, format: Format) -> Result<String, String>
     };
     if let Some(json) = json.filter(|_| !is_encoded) {
         let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
-        return Value::new(json)
-            .map(|_| json.to_owned())
-            .ok_or_else(too_deep);
+        let is_valid = Value::new(json).is_some();
+        return is_valid.then(|| json.to_owned()).ok_or_else(too_deep);
     }
     let encoded: Option<String> = members.optional("value", "a base64 string")?;
     let text = String::from_utf8(decode_base64("value", &encoded.unwrap_or_default())?);

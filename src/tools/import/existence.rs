@@ -40,8 +40,9 @@ pub(super) async fn of(at: &Destination, keys: &[&str]) -> Vec<Option<bool>> {
     for key in keys {
         let get = KeyRequest::new(Method::GET, key);
         match client.send_key_request(node, &get).await {
-            Ok(it) if matches!(it.http.status, 200 | 404) => {
-                found.push(Some(it.http.status == 200));
+            // A collection that is too large to read gets 413.
+            Ok(it) if matches!(it.http.status, 200 | 404 | 413) => {
+                found.push(Some(it.http.status != 404));
             }
             Ok(_) => found.push(None),
             Err(_) => break,

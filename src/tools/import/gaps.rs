@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde::Deserialize;
 
+use super::collection::{CollectionPart, CollectionType, is_sorted_set};
 use super::entry::ImportEntry;
 use super::parts::quoted;
 use crate::core::write::patch::{ReservedId, array_strings, object_fields};
@@ -21,6 +22,15 @@ pub(super) struct ReportedForm {
     pub(super) touched: bool,
     initial: i64,
     restored: Option<i64>,
+}
+
+/// The member `collection` of a batch read's result.
+#[derive(Debug, Deserialize)]
+pub(super) struct ReportedCollection {
+    #[serde(rename = "type")]
+    kind: CollectionType,
+    /// Tells for each part that the read has named whether the key has it.
+    has: Vec<bool>,
 }
 
 /// The parts that a key lacks, each as JSON text.
@@ -37,8 +47,30 @@ pub(super) enum Gap {
 }
 
 impl Gap {
+    pub(super) const OTHER_TYPE: Self =
+        Self::Unfillable("its earlier value, which has another type");
+
+    /// Compares a slice with a collection that patches have created since the export.
+    pub(super) fn of_slice(
+        kind: CollectionType,
+        slice: &[CollectionPart<'_>],
+        stored: &ReportedCollection,
+    ) -> Option<Self> {
+        let absent = slice.iter().zip(&stored.has).filter(|(_, has)| !**has);
+        let lost: Vec<String> = absent.map(|(part, _)| part.text()).collect();
+        match kind {
+            _ if kind != stored.kind => Some(Self::OTHER_TYPE),
+            _ if lost.is_empty() => None,
+            CollectionType::Set => Some(Self::Members(lost)),
+            CollectionType::Hash | CollectionType::SortedSet => Some(Self::Fields(lost)),
+        }
+    }
+
     /// Compares `entry` with the value of a key that patches have created since the export.
     pub(super) fn between(entry: &ImportEntry, stored: &str, form: &ReportedForm) -> Option<Self> {
+        if is_sorted_set(&entry.key, &entry.value) != is_sorted_set(&entry.key, stored) {
+            return Some(Self::OTHER_TYPE);
+        }
         if let Some((old, new)) = object_fields(&entry.value).zip(object_fields(stored)) {
             let mut lost = BTreeMap::from_iter(old);
             for (name, _) in &new {
@@ -65,9 +97,7 @@ impl Gap {
         }
         match (entry.value.parse(), stored.parse::<i128>()) {
             (Ok(total), Ok(_)) => Self::of_counter(entry, total, form),
-            _ => Some(Self::Unfillable(
-                "its earlier value, which has another type",
-            )),
+            _ => Some(Self::OTHER_TYPE),
         }
     }
 
@@ -101,13 +131,18 @@ impl Gap {
     }
 
     /// Completes "the key lacks".
-    pub(super) fn description(&self) -> String {
+    pub(super) fn description(&self, entry: &ImportEntry) -> String {
         match self {
             Self::Increments(_) => "its earlier count".to_owned(),
-            Self::Fields(fields) => pluralize(fields.len() as u64, "field"),
-            Self::Members(members) => pluralize(members.len() as u64, "member"),
+            Self::Fields(parts) | Self::Members(parts) => describe_parts(entry, parts.len()),
             Self::Deadline => "its earlier lifetime".to_owned(),
             Self::Unfillable(parts) => (*parts).to_owned(),
         }
     }
+}
+
+/// Returns a text such as "3 fields", for parts of `entry`.
+pub(super) fn describe_parts(entry: &ImportEntry, count: usize) -> String {
+    let has_members = entry.value.starts_with('[') || is_sorted_set(&entry.key, &entry.value);
+    pluralize(count as u64, if has_members { "member" } else { "field" })
 }

@@ -11,10 +11,10 @@ use tempfile::SpooledTempFile;
 
 use super::foreign;
 use super::records::Records;
-use super::ticker::Ticker;
 use crate::encoding::utf8_reader;
 use crate::prose::format_bytes;
 use crate::terminal::stdin_with_hint;
+use crate::terminal::ticker::Ticker;
 
 const BUFFER_BYTES: usize = 64 << 10;
 /// The number of bytes at the start of a file that identify its format.

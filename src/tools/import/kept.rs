@@ -1,13 +1,16 @@
 //! Examines the keys that an import has not overwritten, and restores the parts that they have lost.
 
+mod sliced;
+
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
-use super::entry::{ImportEntry, ImportRefusal};
-use super::gaps::{Gap, ReportedForm};
+use super::collection::{CollectionPart, CollectionType};
+use super::entry::ImportEntry;
+use super::gaps::{Gap, ReportedCollection, ReportedForm};
 use super::pending::remaining_s;
 use super::put::{Destination, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::records::Place;
@@ -17,6 +20,8 @@ use crate::core::write::patch::PARTS_MAX;
 use crate::tools::admin::{KeyRequest, RequestError};
 
 const TOUCH_LEVEL: u64 = 3;
+/// A larger collection is compared in slices, so the replica need not build its value.
+const WHOLE_MAX_BYTES: usize = 8 << 10;
 
 /// The treatment of existing keys under `--missing` or `--merge`.
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +46,14 @@ struct StoredKey {
     ttl: Option<f64>,
     version: Box<RawValue>,
     patched: Option<ReportedForm>,
+    collection: Option<ReportedCollection>,
+}
+
+/// The share of an entry that is compared with its key.
+#[derive(Clone, Copy)]
+enum Extent<'a> {
+    Whole,
+    Slice(CollectionType, &'a [CollectionPart<'a>]),
 }
 
 enum ReadFailure {
@@ -58,10 +71,20 @@ impl KeptKeys {
         metadata: &str,
     ) -> Vec<(Place, ImportOutcome)> {
         let mut outcomes = Vec::new();
-        let mut groups = vec![entries];
+        let mut small = Vec::new();
+        for (place, entry) in entries {
+            if entry.value.len() > WHOLE_MAX_BYTES
+                && let Some(outcome) = self.examine_in_slices(at, entry, metadata).await
+            {
+                outcomes.push((*place, outcome));
+            } else {
+                small.push((*place, entry));
+            }
+        }
+        let mut groups = vec![&small[..]];
         while let Some(group) = groups.pop().filter(|it| !it.is_empty()) {
             let keys: Vec<&str> = group.iter().map(|(_, it)| it.key.as_str()).collect();
-            match self.read(at, &keys, metadata).await {
+            match self.read(at, &keys, Extent::Whole, metadata).await {
                 Ok(read) => {
                     for ((place, entry), stored) in group.iter().zip(read.results) {
                         outcomes.push((
@@ -72,6 +95,12 @@ impl KeptKeys {
                 }
                 Err(ReadFailure::TooLarge) if group.len() > 1 => {
                     groups.extend(group.chunks(group.len() / 2).rev());
+                }
+                Err(failure @ ReadFailure::TooLarge) => {
+                    let (place, entry) = group[0];
+                    let outcome = self.examine_in_slices(at, entry, metadata).await;
+                    let unexamined = || self.unexamined(entry, &failure.into_text());
+                    outcomes.push((place, outcome.unwrap_or_else(unexamined)));
                 }
                 Err(failure) => {
                     let reason = failure.into_text();
@@ -88,7 +117,7 @@ impl KeptKeys {
 
     fn unexamined(self, entry: &ImportEntry, reason: &str) -> ImportOutcome {
         if self.merges {
-            return refusal(
+            return ImportOutcome::refused(
                 entry,
                 format!("it exists, and cannot be compared: {reason}"),
             );
@@ -96,14 +125,21 @@ impl KeptKeys {
         ImportOutcome::KeptUnexamined(reason.to_owned())
     }
 
-    fn gap(self, entry: &ImportEntry, stored: &StoredKey) -> Option<Gap> {
-        let form = stored
-            .patched
-            .as_ref()
-            .filter(|it| it.created_ms > Some(self.exported_ms))?;
+    /// Returns the form of a key that patches have created since the export.
+    fn recreated_form(self, stored: &StoredKey) -> Option<&ReportedForm> {
+        let form = stored.patched.as_ref();
+        form.filter(|it| it.created_ms > Some(self.exported_ms))
+    }
+
+    fn gap(self, entry: &ImportEntry, extent: Extent<'_>, stored: &StoredKey) -> Option<Gap> {
+        let form = self.recreated_form(stored)?;
         let lacks_deadline = !form.touched && remaining_s(entry).is_some() != stored.ttl.is_some();
-        Gap::between(entry, stored.value.as_ref()?.get(), form)
-            .or(lacks_deadline.then_some(Gap::Deadline))
+        let parts = match (extent, &stored.collection) {
+            (Extent::Whole, _) => Gap::between(entry, stored.value.as_ref()?.get(), form),
+            (Extent::Slice(kind, slice), Some(stored)) => Gap::of_slice(kind, slice, stored),
+            (Extent::Slice(..), None) => Some(Gap::OTHER_TYPE),
+        };
+        parts.or(lacks_deadline.then_some(Gap::Deadline))
     }
 
     async fn settle(
@@ -113,16 +149,22 @@ impl KeptKeys {
         stored: StoredKey,
         metadata: &str,
     ) -> ImportOutcome {
-        let result = match self.gap(entry, &stored) {
+        let result = match self.gap(entry, Extent::Whole, &stored) {
             None => return ImportOutcome::Kept,
             Some(gap) if !self.merges => {
-                return ImportOutcome::KeptIncomplete(entry.key.clone(), gap.description());
+                return ImportOutcome::KeptIncomplete(entry.key.clone(), gap.description(entry));
             }
             Some(Gap::Unfillable(parts)) => Err(unfillable(parts)),
             Some(_) if self.is_dry_run => Ok(()),
-            Some(_) => self.merge(at, entry, stored, metadata.to_owned()).await,
+            Some(_) => {
+                self.merge(at, entry, Extent::Whole, stored, &mut metadata.to_owned())
+                    .await
+            }
         };
-        result.map_or_else(|reason| refusal(entry, reason), |()| ImportOutcome::Merged)
+        result.map_or_else(
+            |reason| ImportOutcome::refused(entry, reason),
+            |()| ImportOutcome::Merged,
+        )
     }
 
     /// Adds parts until the key has no gap. A field must not replace a client's newer one, so its
@@ -131,13 +173,14 @@ impl KeptKeys {
         self,
         at: &Destination,
         entry: &ImportEntry,
+        extent: Extent<'_>,
         mut stored: StoredKey,
-        mut metadata: String,
+        metadata: &mut String,
     ) -> Result<(), String> {
         let mut expire = lost_deadline(at, entry, &stored).await;
         let mut bytes_max = BATCH_BYTES;
         let mut progressed_at = Instant::now();
-        while let Some(gap) = self.gap(entry, &stored) {
+        while let Some(gap) = self.gap(entry, extent, &stored) {
             let (patch, condition) = match (&gap, &expire) {
                 (Gap::Unfillable(parts), _) => return Err(unfillable(parts)),
                 (_, Some(expire)) => (format!(r#""expire":{expire}"#), None),
@@ -154,14 +197,14 @@ impl KeptKeys {
                 (Gap::Increments(patches), _) => {
                     // The last one marks the counter as restored.
                     let (named, last) = patches.split_at(patches.len() - 1);
-                    send_patches(at, entry, named, &metadata).await?;
-                    return send_patches(at, entry, last, &metadata).await;
+                    send_patches(at, entry, named, metadata).await?;
+                    return send_patches(at, entry, last, metadata).await;
                 }
             };
             let request = KeyRequest {
                 patch: Some(&patch),
                 if_unchanged: condition,
-                metadata: Some(&metadata),
+                metadata: Some(metadata),
                 ..KeyRequest::new(Method::PATCH, &entry.key)
             };
             let response = at
@@ -181,7 +224,7 @@ impl KeptKeys {
                 _ => {
                     return Err(format!(
                         "it still lacks {}: {}",
-                        gap.description(),
+                        gap.description(entry),
                         response.http.summary()
                     ));
                 }
@@ -190,12 +233,13 @@ impl KeptKeys {
                 .read(
                     at,
                     &[&entry.key],
-                    response.metadata.as_ref().unwrap_or(&metadata),
+                    extent,
+                    response.metadata.as_ref().unwrap_or(metadata),
                 )
                 .await;
             let mut read = read.map_err(ReadFailure::into_text)?;
             stored = read.results.swap_remove(0);
-            read.metadata.get().clone_into(&mut metadata);
+            read.metadata.get().clone_into(metadata);
         }
         Ok(())
     }
@@ -205,10 +249,18 @@ impl KeptKeys {
         self,
         at: &Destination,
         keys: &[&str],
+        extent: Extent<'_>,
         metadata: &str,
     ) -> Result<BatchRead, ReadFailure> {
+        let parts = match extent {
+            Extent::Whole => String::new(),
+            Extent::Slice(_, slice) => {
+                let names: Vec<&str> = slice.iter().map(|it| it.name).collect();
+                format!(r#","parts":[{}]"#, names.join(","))
+            }
+        };
         let body = format!(
-            r#"{{"keys":{},"patched":true,"causal-metadata":{metadata}}}"#,
+            r#"{{"keys":{}{parts},"patched":true,"causal-metadata":{metadata}}}"#,
             json!(keys)
         );
         let start = Instant::now();
@@ -289,11 +341,4 @@ fn first_of(parts: &[String], bytes_max: usize) -> String {
 
 fn unfillable(parts: &str) -> String {
     format!("it lacks {parts}; no patch can restore that")
-}
-
-fn refusal(entry: &ImportEntry, reason: String) -> ImportOutcome {
-    ImportOutcome::Refused(ImportRefusal {
-        key: Some(entry.key.clone()),
-        reason,
-    })
 }

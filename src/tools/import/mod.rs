@@ -11,7 +11,9 @@
 //! | [`entry`] | an object of causet or another store | a key and its value, or a refusal |
 
 mod batches;
+mod capacity;
 mod check;
+mod collection;
 mod completeness;
 mod dry_run;
 mod entry;
@@ -33,7 +35,7 @@ mod repeats;
 mod report;
 mod restore;
 mod selection;
-mod ticker;
+mod slices;
 mod write;
 
 use std::collections::BTreeSet;

@@ -71,7 +71,8 @@ impl<'a> Prober<'a> {
     /// True if the replica allows a key of this length.
     pub(super) async fn allows_key(&self, key: &str) -> Result<bool, ProbeError> {
         let interpret = |status| match status {
-            200 | 404 | 409 => Some(true),
+            // A collection that is too large to read gets 413.
+            200 | 404 | 409 | 413 => Some(true),
             400 => Some(false),
             _ => None,
         };

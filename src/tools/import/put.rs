@@ -1,12 +1,14 @@
 //! Writes one entry with a PUT of its own, and tells exactly why a replica refuses it.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use hyper::Method;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use super::entry::{ImportEntry, ImportRefusal};
+use super::capacity::Capacity;
+use super::entry::ImportEntry;
 use super::limit::{Limit, Quantity};
 use super::pending::remaining_s;
 use super::probe::{ProbeError, Prober};
@@ -30,6 +32,9 @@ pub(super) struct Destination {
     pub(super) node: Endpoint,
     /// True if no existing key is overwritten.
     pub(super) only_missing: bool,
+    /// True if no existing field is overwritten either.
+    pub(super) merges: bool,
+    pub(super) capacity: Rc<Capacity>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -164,8 +169,7 @@ fn refusal(entry: &ImportEntry, response: &Response) -> PutResult {
 }
 
 fn refused(entry: &ImportEntry, reason: String) -> PutResult {
-    let key = Some(entry.key.clone());
-    PutResult::Other(ImportOutcome::Refused(ImportRefusal { key, reason }))
+    PutResult::Other(ImportOutcome::refused(entry, reason))
 }
 
 pub(super) fn key_too_long(entry: &ImportEntry) -> String {

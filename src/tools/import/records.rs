@@ -11,8 +11,10 @@ use std::fmt;
 use std::io::{self, BufRead};
 
 use super::members::is_etcd_response;
+use crate::core::store::REDIS_KEY_ROOT;
 
-/// No replica accepts a request of more than 1 GiB, so a longer record cannot be an entry.
+/// No replica accepts a request of more than 1 GiB, so a longer record cannot be an entry, unless
+/// it is a collection of the Redis port.
 const RECORD_MAX_BYTES: usize = (1 << 30) + (64 << 10);
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -278,7 +280,7 @@ impl<'a> Records<'a> {
             for byte in &bytes[start..] {
                 self.advance_position(*byte);
             }
-            if bytes.len() > RECORD_MAX_BYTES {
+            if bytes.len() > RECORD_MAX_BYTES && !is_exported_redis_key(bytes) {
                 let message = format!("the record in line {} is longer than 1 GiB", self.line);
                 return Err(io::Error::other(message));
             }
@@ -305,6 +307,11 @@ impl OpenArray {
         let line = self.first_line;
         io::Error::other(format!("the JSON array that starts in line {line} {fault}"))
     }
+}
+
+fn is_exported_redis_key(start: &[u8]) -> bool {
+    let key = start.strip_prefix(br#"{"key":""#);
+    key.is_some_and(|it| it.starts_with(REDIS_KEY_ROOT.as_bytes()))
 }
 
 fn is_blank_or_comment(text: &[u8]) -> bool {

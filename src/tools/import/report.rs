@@ -1,6 +1,6 @@
 //! Counts the outcomes of an import, and lists the records that it did not write in full.
 
-use super::entry::ImportRefusal;
+use super::entry::{ImportEntry, ImportRefusal};
 use super::records::Place;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::progress::KeyCounter;
@@ -34,6 +34,13 @@ pub(super) enum ImportOutcome {
     Expired,
     /// The record is invalid, or exceeds a limit of the replica. Nothing was written.
     Refused(ImportRefusal),
+}
+
+impl ImportOutcome {
+    pub(super) fn refused(entry: &ImportEntry, reason: String) -> Self {
+        let key = Some(entry.key.clone());
+        Self::Refused(ImportRefusal { key, reason })
+    }
 }
 
 #[derive(Default)]

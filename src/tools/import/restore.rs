@@ -1,4 +1,6 @@
 //! Writes one entry by requests of its own: a PUT, and the patches that its [`parts`] need.
+//!
+//! A collection of the Redis port may be written in [`slices`] instead.
 
 use std::fmt::Write as _;
 
@@ -7,18 +9,20 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
+use super::capacity::WriteMethod;
+use super::collection::Collection;
 use super::entry::ImportEntry;
-use super::limit::{Limit, Quantity};
 use super::parts::{self, Steps};
 use super::pending::remaining_s;
-use super::probe::Prober;
+use super::probe::ProbeError;
 use super::put::{self, Destination, PutResult, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::report::ImportOutcome;
+use super::slices;
 use crate::core::batch::BATCH_MAX;
-use crate::tools::admin::{KeyRequest, Response};
+use crate::tools::admin::{AdminError, KeyRequest, Response};
 
 /// The bytes of a PUT's body besides its value.
-const PUT_OVERHEAD_BYTES: usize = 64;
+pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
 /// A batch of patches ends at this size, or at a smaller one after a 413.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 const PATCH_LEVEL: u64 = 2;
@@ -28,31 +32,52 @@ pub(super) async fn write(to: &Destination, entry: &ImportEntry) -> Result<Impor
     if let Some(steps) = parts::of_counter(entry) {
         return write_steps(to, entry, &steps).await;
     }
+    if let Some(collection) = Collection::of(entry) {
+        if remaining_s(entry).is_some_and(|it| it <= 0.0) {
+            return Ok(ImportOutcome::Expired);
+        }
+        match await_method(to, entry, collection).await? {
+            WriteMethod::Put => {}
+            WriteMethod::Slices(bytes) => return slices::write(to, entry, collection, bytes).await,
+            WriteMethod::Refused(reason) => return Ok(ImportOutcome::refused(entry, reason)),
+        }
+    }
     let result = put::write(to, entry, &entry.value).await?;
     if result == PutResult::TooLarge
-        && let Some(steps) = divide(to, entry, &mut Limit::unknown(Quantity::BodyBytes)).await?
+        && let Some(steps) = divide(to, entry).await?
     {
         return write_steps(to, entry, &steps).await;
     }
     Ok(result.into_outcome(entry))
 }
 
-/// Returns the steps for a value that is too large for one PUT. A cluster below level 2 has no
-/// such values, and an import does not raise its level for one.
-pub(super) async fn divide(
+async fn await_method(
     to: &Destination,
     entry: &ImportEntry,
-    body_bytes: &mut Limit,
-) -> Result<Option<Steps>, String> {
+    collection: Collection<'_>,
+) -> Result<WriteMethod, String> {
+    let start = Instant::now();
+    loop {
+        match to.write_method(entry, collection).await {
+            Ok(method) => return Ok(method),
+            Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => {
+                return Err(error.to_string());
+            }
+            Err(error) if start.elapsed() > RETRY_TIMEOUT => return Err(error.to_string()),
+            Err(_) => sleep(RETRY_INTERVAL).await,
+        }
+    }
+}
+
+/// Returns the steps for a value that is too large for one PUT. A cluster below level 2 has no
+/// such values, and an import does not raise its level for one.
+pub(super) async fn divide(to: &Destination, entry: &ImportEntry) -> Result<Option<Steps>, String> {
     if !entry.value.starts_with(['[', '{'])
         || (to.client.level(&to.node).await).is_ok_and(|level| level < PATCH_LEVEL)
     {
         return Ok(None);
     }
-    let prober = Prober::new(&to.node, to.client.credentials());
-    let limit = body_bytes
-        .find(entry.value.len(), &entry.key, &prober)
-        .await;
+    let limit = to.body_limit(&entry.key, entry.value.len()).await;
     let limit = limit.map_err(|error| error.to_string())?;
     let room = limit.saturating_sub(PUT_OVERHEAD_BYTES);
     Ok(parts::of_large(&entry.value, room))

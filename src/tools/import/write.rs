@@ -1,14 +1,18 @@
 //! The second pass over the input: several batches at a time.
 //!
-//! An entry that is large, has IDs, or that its batch has not written, gets requests of its own.
-//! That path has the retries and the exact refusals, and works with nodes that have no batches.
+//! An entry that is large, has IDs, is a sorted set, or that its batch has not written, gets
+//! requests of its own. That path has the retries and the exact refusals, and works with nodes that
+//! have no batches.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use tokio::task::JoinSet;
 use tokio::task::coop::consume_budget;
 
 use super::batches::{self, Batch, Written};
+use super::capacity::Capacity;
+use super::collection::is_sorted_set;
 use super::entry::ImportEntry;
 use super::kept::KeptKeys;
 use super::pending::Pending;
@@ -40,6 +44,8 @@ pub(super) async fn write_all(
             client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
             node: target.node.clone(),
             only_missing: kept.is_some(),
+            merges: kept.is_some_and(|it| it.merges),
+            capacity: Rc::new(Capacity::unknown()),
         },
         kept,
         tasks: JoinSet::new(),
@@ -77,7 +83,9 @@ pub(super) async fn write_all(
 }
 
 fn suits_batch(entry: &ImportEntry) -> bool {
-    entry.value.len() <= BATCHED_VALUE_MAX_BYTES && entry.ids.is_empty()
+    entry.value.len() <= BATCHED_VALUE_MAX_BYTES
+        && entry.ids.is_empty()
+        && !is_sorted_set(&entry.key, &entry.value)
 }
 
 /// The share of the limits that requests use.

@@ -1,5 +1,6 @@
 //! `causet import`: the inputs that it reads, and those that it refuses.
 
+mod collections;
 mod completeness;
 mod drill;
 mod entries;
