@@ -13,7 +13,7 @@ use super::tunnel::Tunnel;
 use super::{docker, image, memory_options};
 use crate::support::metrics::steady_links;
 use crate::support::waiting::{eventually, pause};
-use crate::support::{Connection, Metadata, Request, Response, requests, timeouts};
+use crate::support::{Connection, Endpoint, Metadata, Request, Response, requests, timeouts};
 
 // Indices of replicas.
 pub(super) const A: usize = 0;
@@ -72,7 +72,8 @@ impl ContainerCluster {
         Self::launch(size, variables, &memory_options(), test)
     }
 
-    fn launch(
+    /// Like [`ContainerCluster::start_with`], with further options of `docker create`.
+    pub(super) fn launch(
         size: usize,
         variables: &[(&str, &str)],
         options: &[String],
@@ -163,6 +164,11 @@ impl ContainerCluster {
     /// Returns the replica's `SOCKET_ADDRESS`.
     pub(super) fn address(&self, replica: usize) -> String {
         format!("{}:8090", self.ip(replica))
+    }
+
+    /// Returns the port of a replica that has `CAUSET_REDIS_PORT=6379`.
+    pub(super) fn redis_port(&self, replica: usize) -> Endpoint {
+        SocketAddr::new(self.ip(replica).parse().unwrap(), 6379).into()
     }
 
     /// Returns the host address at which the replica's port is published.

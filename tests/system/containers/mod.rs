@@ -14,6 +14,7 @@ mod cluster;
 pub(crate) mod docker;
 mod drill;
 pub(crate) mod image;
+mod large_hash;
 mod lost_writes;
 mod membership;
 mod memory;

@@ -5,7 +5,6 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -172,7 +171,7 @@ fn a_small_container_survives_commands_at_the_limits() {
     let Some(cluster) = ContainerCluster::start_small(1, &variables, "redis") else {
         return;
     };
-    let to = redis_port(&cluster);
+    let to = cluster.redis_port(A);
     let mut user = Client::open(&to, TIMEOUT).unwrap();
     user.expect("SETEX login 9000 ada", "OK");
     let seconds = number_from("CAUSET_REDIS_SECONDS");
@@ -212,7 +211,7 @@ fn a_cache_whose_values_shrink_gives_way_to_logins() {
     let Some(cluster) = ContainerCluster::start_small(1, &variables, "shrinking") else {
         return;
     };
-    let to = redis_port(&cluster);
+    let to = cluster.redis_port(A);
     let serve = |worker: usize| {
         let mut sessions = Client::open(&to, TIMEOUT).unwrap();
         let mut cache = Client::open(&to, TIMEOUT).unwrap().select(1);
@@ -234,10 +233,4 @@ fn a_cache_whose_values_shrink_gives_way_to_logins() {
     thread::scope(|scope| (0..8).for_each(|worker| drop(scope.spawn(move || serve(worker)))));
     cluster.print_peaks(&[A]);
     cluster.assert_alive(&[A]);
-}
-
-fn redis_port(cluster: &ContainerCluster) -> Endpoint {
-    let mut address: SocketAddr = cluster.address(A).parse().unwrap();
-    address.set_port(6379);
-    address.into()
 }
