@@ -13,7 +13,7 @@ use super::input::FREE_WEIGHT;
 use super::names::{self, Database};
 use super::port::Port;
 use super::request::Request;
-use super::signature::{Signature, Usage};
+use super::signature::{KeyPlaces, Signature, Usage};
 use super::table::{COMMANDS, Handler};
 use super::turns::{KeyHash, Turn};
 use super::{refusals, table};
@@ -179,6 +179,12 @@ pub(super) async fn check(
     let signature = &COMMANDS[index].signature;
     if !signature.takes(request.count()) {
         return Err(CommandError::arity(signature.name));
+    }
+    if signature.keys == KeyPlaces::AfterUsage
+        && request.count() == 2
+        && request.starts_with("MEMORY USAGE")
+    {
+        return Err(CommandError::arity("memory|usage"));
     }
     context.pace.spend(request.size()).await;
     let usage = signature.usage_in(request);

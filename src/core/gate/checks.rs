@@ -41,7 +41,7 @@ pub(super) struct OpenChecks {
 impl OpenChecks {
     /// Records a new check. The caller must pass its stamp to [`OpenChecks::end`].
     pub(super) fn begin(&mut self, key: &Key) -> CheckStamp {
-        let checked = self.keys.entry(key.clone()).or_default();
+        let checked = self.keys.get_or_insert_default(key);
         checked.open += 1;
         checked.changes
     }

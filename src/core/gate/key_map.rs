@@ -1,29 +1,53 @@
 //! A map for the keys that have a write in progress.
 //!
-//! No decision depends on its order. The mailboxes bound its size, so a fixed
-//! hash function suffices.
+//! Like the store's tables, it has a fixed hash function, so every run has the same order.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
-
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use hashbrown::HashTable;
 
 use crate::core::id::Key;
+use crate::core::sharding::placement::key_hash;
 
-pub(super) type KeyMap<T> = HashMap<Key, T, BuildHasherDefault<KeyHasher>>;
+#[derive(Debug)]
+pub(super) struct KeyMap<T>(HashTable<(Key, T)>);
 
-#[derive(Debug, Default)]
-pub(super) struct KeyHasher(u64);
+impl<T> Default for KeyMap<T> {
+    fn default() -> Self {
+        Self(HashTable::new())
+    }
+}
 
-impl Hasher for KeyHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = xxh3_64_with_seed(bytes, self.0);
+fn hash(key: &Key) -> u64 {
+    key_hash(key.as_bytes())
+}
+
+impl<T: Default> KeyMap<T> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    /// Ignores the byte that ends every text.
-    fn write_u8(&mut self, _: u8) {}
+    pub(super) fn get(&self, key: &Key) -> Option<&T> {
+        Some(&self.0.find(hash(key), |it| it.0 == *key)?.1)
+    }
 
-    fn finish(&self) -> u64 {
-        self.0
+    pub(super) fn get_mut(&mut self, key: &Key) -> Option<&mut T> {
+        Some(&mut self.0.find_mut(hash(key), |it| it.0 == *key)?.1)
+    }
+
+    pub(super) fn get_or_insert_default(&mut self, key: &Key) -> &mut T {
+        let entry = self.0.entry(hash(key), |it| it.0 == *key, |it| hash(&it.0));
+        &mut entry
+            .or_insert_with(|| (key.clone(), T::default()))
+            .into_mut()
+            .1
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) {
+        if let Ok(entry) = self.0.find_entry(hash(key), |it| it.0 == *key) {
+            entry.remove();
+        }
+    }
+
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.0.iter_mut().map(|it| &mut it.1)
     }
 }

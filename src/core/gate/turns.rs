@@ -40,7 +40,7 @@ impl<T> Turns<T> {
             self.waiting += 1;
             return None;
         }
-        self.keys.insert(key.clone(), VecDeque::new());
+        self.keys.get_or_insert_default(key);
         Some(patch)
     }
 

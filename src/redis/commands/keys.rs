@@ -49,9 +49,6 @@ pub(in crate::redis) fn memory(call: Call) -> CommandResult<Question> {
             "MEMORY has only USAGE; see `causet usage`",
         ));
     }
-    if call.keys.is_empty() {
-        return Err(CommandError::arity("memory|usage"));
-    }
     let mut options = call.request.arguments(3);
     while let Some(option) = options.next() {
         let samples = options

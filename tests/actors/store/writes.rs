@@ -9,7 +9,7 @@ use causet::core::write::Write;
 use causet::messages::lifecycle::Halt;
 use causet::messages::store::AcknowledgePush;
 
-use super::Outcome::{Absent, Conflict, Created, Deleted, Found, Replaced};
+use super::Outcome::{Absent, Conflict, Created, Deleted, DeletedAbsent, Found, Replaced};
 use super::{Fixture, Outcome, Setup, put_bytes};
 use crate::builders::{at, delete, key, put, put_expiring, value};
 use crate::support::{answered, in_virtual_time};
@@ -44,7 +44,7 @@ fn a_local_write_reports_its_effect_on_the_key() {
         assert_eq!(store.write(put("k", 1)).await, Created(1));
         assert_eq!(store.write(put("k", 2)).await, Replaced(2));
         assert_eq!(store.write(delete("k", 3)).await, Deleted(3));
-        assert_eq!(store.write(delete("k", 4)).await, Absent(Some(4)));
+        assert_eq!(store.write(delete("k", 4)).await, DeletedAbsent(4));
         assert_eq!(store.write(put("k", 5)).await, Created(5));
     });
 }
@@ -56,7 +56,7 @@ fn a_local_write_treats_an_expired_value_as_absent() {
         store.apply(["a", "b", "c"].map(|name| put_expiring(name, 1, 10)));
         assert_eq!(store.write(put("a", 9)).await, Replaced(9));
         assert_eq!(store.write(put("b", 10)).await, Created(10));
-        assert_eq!(store.write(delete("c", 11)).await, Absent(Some(11)));
+        assert_eq!(store.write(delete("c", 11)).await, DeletedAbsent(11));
     });
 }
 

@@ -33,7 +33,7 @@ const APPENDED: &[&str] = &[
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",
     "Selection::Queries",
-    "ForwardFrame::Operation",
+    "FrameShape::Operation",
     "Level::Strings",
     "CellName::Lease",
     "CellContent::Lease",

@@ -45,7 +45,6 @@ pub enum ForwardFrame {
 
 /// The encoding of a [`ForwardFrame`]. Protocol 11 adds the last variant.
 #[derive(Serialize, Deserialize)]
-#[serde(rename = "ForwardFrame")]
 enum FrameShape<K, R, O> {
     Request(RequestId, KeyRequestShape<K>),
     Response(RequestId, R),
@@ -53,7 +52,6 @@ enum FrameShape<K, R, O> {
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(rename = "LinkRequest")]
 struct KeyRequestShape<K> {
     map: MapId,
     request: K,
