@@ -50,7 +50,7 @@ pub(crate) fn report<C>(tap: &dyn WriteTap, effect: &GateEffect<C>, wall: WallTi
             ));
         }
         GateEffect::ReadKey(key, _) | GateEffect::QueryKey(key, ..) => {
-            tap.record(TapEvent::Read(Some(key), wall))
+            tap.record(TapEvent::Read(Some(key), wall));
         }
         GateEffect::Check(it) => tap.record(TapEvent::Read(Some(&it.pending.write.key), wall)),
         GateEffect::ReadPart(..) => tap.record(TapEvent::Read(None, wall)),

@@ -128,7 +128,7 @@ impl Executor {
             let result = match checked.handler() {
                 Handler::Awaited(function) => function(context, call).await,
                 Handler::Immediate(function) => function(context, call),
-                Handler::Query(parse) => match parse(call) {
+                Handler::Query(function) => match function(call) {
                     Ok(question) => Box::pin(question.ask(context, call.key())).await,
                     Err(error) => Err(error),
                 },

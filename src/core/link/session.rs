@@ -305,7 +305,7 @@ impl LinkSession {
                 self.effects.push_back(LinkEffect::Liveness(report));
             }
             Frame::Push(batch) | Frame::CompactPush(batch) => {
-                self.receive_push(batch, reception.refusal)?
+                self.receive_push(batch, reception.refusal)?;
             }
             Frame::DetachedPush(batch) => self.receive_push(batch.attach()?, reception.refusal)?,
             Frame::Reads(hashes) if hashes.len() > SHARED_READS_MAX => {

@@ -155,7 +155,7 @@ impl ReplyForm {
                 context.reply_with(value.as_ref()).await?;
             }
             Self::Part(kind, shown) => {
-                write_part(&mut context.out, parts.next().flatten(), kind, shown)?
+                write_part(&mut context.out, parts.next().flatten(), kind, shown)?;
             }
             Self::Named(kind, shown, count) => {
                 context.out.begin(Aggregate::Array, count);
@@ -196,7 +196,7 @@ impl KeyFact {
             (Self::Length(_), _) => out.integer(len),
             (Self::RangeLength, number) => out.integer(number.unwrap_or(0)),
             (Self::Rank { is_reversed: true }, Some(rank)) => {
-                out.integer(len.saturating_sub(rank + 1))
+                out.integer(len.saturating_sub(rank + 1));
             }
             (Self::Rank { .. } | Self::Memory, Some(number)) => out.integer(number),
             (Self::Rank { .. } | Self::Memory, None) => out.null(),

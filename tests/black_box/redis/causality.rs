@@ -136,9 +136,9 @@ fn no_reader_sees_a_write_of_a_pipeline_without_the_earlier_ones() {
                 }
             });
         }
-        let mut writer = Client::of(&cluster[0]).select(2);
+        let mut client = Client::of(&cluster[0]).select(2);
         for round in 0..40 {
-            writer.run_all(writes.iter().map(|it| it.replace('#', &round.to_string())));
+            client.run_all(writes.iter().map(|it| it.replace('#', &round.to_string())));
         }
     });
 }

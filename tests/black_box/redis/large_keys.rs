@@ -250,7 +250,7 @@ fn a_hash_beyond_8_mib_is_replicated_read_whole_exported_and_imported() {
 #[test]
 fn a_large_object_from_http_is_changed_and_scanned_by_field() {
     let node = redis::node(&[]).start();
-    let fields = numbered(r##""p#":"v#""##, 0..2_000).join(",");
+    let fields = numbered(r#""p#":"v#""#, 0..2_000).join(",");
     node.create("redis%2F0%2Fk", &format!("{{{fields}}}"));
     let mut client = Client::of(&node);
     HASH.expect_parts(&mut client, "k", 0..2_000);

@@ -86,7 +86,7 @@ fn queries_and_edits_keep_their_bytes() {
         operations.map(|it| ForwardedOperation::Kvs(KvsRequest::new(it, samples::metadata())));
     FIXTURES.assert_call(
         "collection-request",
-        &Vec::from_iter(requests.map(forwarding::request)),
+        &requests.map(forwarding::request).collect::<Vec<_>>(),
     );
 }
 
@@ -96,7 +96,7 @@ fn answers_keep_their_bytes() {
     let view = KeyView::of(&members, at(60_013), at(13));
     FIXTURES.assert_call(
         "answers",
-        &Vec::from_iter(queries().map(|it| view.answer(&it))),
+        &queries().map(|it| view.answer(&it)).collect::<Vec<_>>(),
     );
 }
 

@@ -115,7 +115,7 @@ impl<'a> Answering<'a, '_> {
                 self.head.number = score.map(|it| collection.ranking().rank(it, label.as_bytes()));
             }
             KeyQuery::Count(range) => {
-                self.head.number = Some(collection.ranking().ranks(range).len())
+                self.head.number = Some(collection.ranking().ranks(range).len());
             }
             KeyQuery::Range {
                 range,
@@ -209,11 +209,11 @@ impl<'a> Answering<'a, '_> {
         if count > self.head.len / 4 {
             return None;
         }
-        let mut seen = BTreeSet::new();
+        let mut drawn = BTreeSet::new();
         let members: Vec<_> = random_numbers(seed)
             .take(count * DRAWS_PER_MEMBER)
             .filter_map(|it| self.collection.member_at(it))
-            .filter(|it| may_repeat || seen.insert(it.clone()))
+            .filter(|it| may_repeat || drawn.insert(it.clone()))
             .take(count)
             .collect();
         (members.len() == count).then_some(members)

@@ -295,7 +295,7 @@ fn a_delete_hands_a_large_key_to_the_caller_and_keeps_a_later_member() {
     let mut store = filled(RedisType::Set, Content::Tombstone);
     make(&mut store, &addition(RedisType::Set, 7..8, 0), 40);
     in_steps(&mut store, |it| {
-        _ = it.apply(version(30, Content::Tombstone))
+        _ = it.apply(version(30, Content::Tombstone));
     });
     assert!(store.take_erased().is_some());
     assert_eq!(text_at(&store, &key(), 50), r#"["7"]"#);
@@ -307,7 +307,7 @@ fn a_large_key_expires_and_is_collected_in_steps_beside_its_next_life() {
     for content in [Content::Tombstone, Content::Value(original(kind))] {
         let mut store = filled(kind, content);
         in_steps(&mut store, |it| {
-            _ = it.collect_tombstones(Timestamp::from_ms(25))
+            _ = it.collect_tombstones(Timestamp::from_ms(25));
         });
         make(
             &mut store,
@@ -318,7 +318,7 @@ fn a_large_key_expires_and_is_collected_in_steps_beside_its_next_life() {
         make(&mut store, &addition(kind, 0..1, 3), 50);
         assert_eq!(ask(&store, KeyQuery::Outline, 60).unwrap().head.len, 1);
         in_steps(&mut store, |it| {
-            _ = it.collect_tombstones(Timestamp::from_ms(60))
+            _ = it.collect_tombstones(Timestamp::from_ms(60));
         });
         assert_eq!((store.summary().cells, store.summary().tombstones), (1, 0));
         assert_eq!(text_at(&store, &key(), 60), r#"{"0":"3"}"#);

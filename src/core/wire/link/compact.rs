@@ -102,14 +102,14 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
 ) -> Result<WriteBatch, D::Error> {
     let (writer, previous_timestamp, shapes) =
         <(Writer, Timestamp, Vec<ReceivedWrite>)>::deserialize(deserializer)?;
-    let mut writes = Vec::with_capacity(shapes.len());
+    let mut restored = Vec::with_capacity(shapes.len());
     for shape in shapes {
-        writes.push(write_of(shape, writer)?);
+        restored.push(write_of(shape, writer)?);
     }
     Ok(WriteBatch {
         writer,
         previous_timestamp,
-        writes,
+        writes: restored,
     })
 }
 

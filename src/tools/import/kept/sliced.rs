@@ -64,7 +64,7 @@ impl KeptKeys {
                 }
                 Some(Gap::Deadline) => lacks_deadline = true,
                 Some(Gap::Fields(parts) | Gap::Members(parts) | Gap::Increments(parts)) => {
-                    lost += parts.len()
+                    lost += parts.len();
                 }
             }
             if self.merges
