@@ -8,7 +8,6 @@ use std::collections::HashSet;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::entry::ImportEntry;
 use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
@@ -69,11 +68,10 @@ pub(super) struct Collection<'a> {
 
 impl<'a> Collection<'a> {
     /// Returns `None` for other keys and values, and if a field is `null`, which no patch can set.
-    pub(super) fn of(entry: &'a ImportEntry) -> Option<Self> {
-        let json = entry.value.as_str();
+    pub(super) fn of(key: &str, json: &'a str) -> Option<Self> {
         let kind = match json.as_bytes() {
-            _ if !entry.key.starts_with(REDIS_KEY_ROOT) => return None,
-            _ if is_sorted_set(&entry.key, json) => CollectionType::SortedSet,
+            _ if !key.starts_with(REDIS_KEY_ROOT) => return None,
+            _ if is_sorted_set(key, json) => CollectionType::SortedSet,
             [b'{', ..] => CollectionType::Hash,
             [b'[', ..] => CollectionType::Set,
             _ => return None,

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use hyper::Method;
 
-use super::capacity::{Capacity, WriteMethod};
+use super::capacity::Capacity;
 use super::collection::Collection;
 use super::entry::ImportEntry;
 use super::existence;
@@ -15,7 +15,8 @@ use super::pending::{Pending, remaining_s};
 use super::probe::{ProbeError, Prober};
 use super::put::{Destination, NOT_GRANTED, key_too_long, value_too_large};
 use super::report::{ImportOutcome, Report};
-use super::restore::{BATCH_BYTES, divide};
+use super::restore::divide;
+use super::write_method::{BATCH_BYTES, WriteMethod};
 use crate::config::Limits;
 use crate::terminal::progress::KeyCounter;
 use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, KeyRequest, Target};
@@ -147,7 +148,7 @@ impl<'a> Predictor<'a> {
             return Ok(Some(NOT_GRANTED.to_owned()));
         }
         let to = self.destination;
-        let method = match Collection::of(entry) {
+        let method = match Collection::of(&entry.key, &entry.value) {
             Some(collection) => to.write_method(entry, collection).await.map_err(text)?,
             None => WriteMethod::Put,
         };

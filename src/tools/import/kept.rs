@@ -15,7 +15,8 @@ use super::pending::remaining_s;
 use super::put::{Destination, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::records::Place;
 use super::report::ImportOutcome;
-use super::restore::{BATCH_BYTES, send_patches};
+use super::restore::send_patches;
+use super::write_method::BATCH_BYTES;
 use crate::core::write::patch::PARTS_MAX;
 use crate::tools::admin::{KeyRequest, RequestError};
 

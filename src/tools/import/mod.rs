@@ -37,6 +37,7 @@ mod restore;
 mod selection;
 mod slices;
 mod write;
+mod write_method;
 
 use std::collections::BTreeSet;
 use std::fs::File;

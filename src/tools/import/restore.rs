@@ -9,7 +9,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
-use super::capacity::WriteMethod;
 use super::collection::Collection;
 use super::entry::ImportEntry;
 use super::parts::{self, Steps};
@@ -18,13 +17,10 @@ use super::probe::ProbeError;
 use super::put::{self, Destination, PutResult, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::report::ImportOutcome;
 use super::slices;
+use super::write_method::{BATCH_BYTES, PUT_OVERHEAD_BYTES, WriteMethod};
 use crate::core::batch::BATCH_MAX;
 use crate::tools::admin::{AdminError, KeyRequest, Response};
 
-/// The bytes of a PUT's body besides its value.
-pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
-/// A batch of patches ends at this size, or at a smaller one after a 413.
-pub(super) const BATCH_BYTES: usize = 256 << 10;
 const PATCH_LEVEL: u64 = 2;
 
 /// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
@@ -32,7 +28,7 @@ pub(super) async fn write(to: &Destination, entry: &ImportEntry) -> Result<Impor
     if let Some(steps) = parts::of_counter(entry) {
         return write_steps(to, entry, &steps).await;
     }
-    if let Some(collection) = Collection::of(entry) {
+    if let Some(collection) = Collection::of(&entry.key, &entry.value) {
         if remaining_s(entry).is_some_and(|it| it <= 0.0) {
             return Ok(ImportOutcome::Expired);
         }

@@ -1,0 +1,107 @@
+//! Chooses between a PUT and patches for a Redis collection, by the limits of the target.
+//!
+//! The choice precedes the first write, so a collection that is refused leaves its key as it was.
+
+use super::capacity::COLLECTION_LEVEL;
+use super::collection::{Collection, CollectionType};
+use super::entry::ImportEntry;
+use super::parts::{self, quoted};
+use super::probe::{ProbeError, Prober};
+use super::put::{Destination, NOT_GRANTED, value_too_large};
+
+/// The bytes of a PUT's body besides its value.
+pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
+/// A batch of patches ends at this size, or at a smaller one after a 413.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
+/// The bytes of a slice's request besides its parts and keys, with the metadata of a few writers.
+const SLICE_OVERHEAD_BYTES: usize = 512;
+
+/// The way in which a collection is written.
+pub(super) enum WriteMethod {
+    /// By a PUT, like any other value.
+    Put,
+    /// By patches alone, each with at most this many bytes of parts.
+    Slices(usize),
+    /// Not at all, for this reason.
+    Refused(String),
+}
+
+impl Destination {
+    /// Returns the limit on bodies, or `at_most` if that is less.
+    pub(super) async fn body_limit(&self, key: &str, at_most: usize) -> Result<usize, ProbeError> {
+        let prober = Prober::new(&self.node, self.client.credentials());
+        let mut limit = self.capacity.body_bytes.lock().await;
+        limit.find(at_most, key, &prober).await
+    }
+
+    async fn level(&self) -> Result<u64, ProbeError> {
+        let level = (self.capacity.level).get_or_try_init(|| self.client.level(&self.node));
+        level.await.copied().map_err(ProbeError::Failed)
+    }
+
+    pub(super) async fn has_large_collections(&self) -> bool {
+        self.level().await.is_ok_and(|it| it >= COLLECTION_LEVEL)
+    }
+
+    /// Returns the size of the slices of `entry`. Half of the body is left for further metadata.
+    pub(super) async fn slice_bytes(&self, entry: &ImportEntry) -> Result<usize, ProbeError> {
+        let overhead = slice_overhead(entry);
+        let wanted = 2 * entry.value.len().min(BATCH_BYTES) + overhead;
+        let limit = self.body_limit(&entry.key, wanted).await?;
+        Ok(limit.saturating_sub(overhead) / 2)
+    }
+
+    pub(super) async fn write_method(
+        &self,
+        entry: &ImportEntry,
+        collection: Collection<'_>,
+    ) -> Result<WriteMethod, ProbeError> {
+        match self.method_if_granted(entry, collection).await {
+            Err(error) if error.is_not_granted() => Ok(WriteMethod::Refused(NOT_GRANTED.into())),
+            result => result,
+        }
+    }
+
+    async fn method_if_granted(
+        &self,
+        entry: &ImportEntry,
+        collection: Collection<'_>,
+    ) -> Result<WriteMethod, ProbeError> {
+        // The replica indexes only those members of a sorted set that patches have written.
+        let is_sorted = collection.kind == CollectionType::SortedSet;
+        let put_bytes = entry.value.len() + PUT_OVERHEAD_BYTES;
+        let limit = self.body_limit(&entry.key, put_bytes).await?;
+        if limit == put_bytes && !is_sorted {
+            return Ok(WriteMethod::Put);
+        }
+        let level = self.level().await?;
+        let part_bytes = collection.largest_part_bytes + slice_overhead(entry);
+        let parts_fit = self.body_limit(&entry.key, part_bytes).await? == part_bytes;
+        if parts_fit && level >= COLLECTION_LEVEL {
+            return Ok(WriteMethod::Slices(self.slice_bytes(entry).await?));
+        }
+        let room = limit.saturating_sub(PUT_OVERHEAD_BYTES);
+        if !is_sorted
+            && (entry.value.len() < limit || parts::of_large(&entry.value, room).is_some())
+        {
+            return Ok(WriteMethod::Put);
+        }
+        if !parts_fit {
+            return Ok(WriteMethod::Refused(value_too_large(entry)));
+        }
+        let subject = if is_sorted {
+            "a sorted set"
+        } else {
+            "a collection of this size"
+        };
+        Ok(WriteMethod::Refused(format!(
+            "{subject} needs level {COLLECTION_LEVEL}, and the cluster has level {level}; \
+             run `causet level {COLLECTION_LEVEL}`"
+        )))
+    }
+}
+
+/// The first request names the key twice: to delete it, and to create it.
+fn slice_overhead(entry: &ImportEntry) -> usize {
+    2 * quoted(&entry.key).len() + SLICE_OVERHEAD_BYTES
+}
