@@ -119,7 +119,7 @@ use crate::core::clock::watermark::Watermark;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
-use crate::core::request::{ClientWrite, KeyOutcome, KeyQuery, KeyResult};
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome, KeyQuery, KeyResult};
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::write::patch::PatchError;
@@ -156,17 +156,11 @@ pub struct Store {
 /// Clients' requests.
 impl Store {
     /// Answers a GET at the time `now`.
-    pub fn read_key(&self, key: &Key, now: Timestamp) -> KeyResult {
+    ///
+    /// # Errors
+    /// A Redis collection that is too large for a response is refused.
+    pub fn read_key(&self, key: &Key, now: Timestamp) -> Result<KeyResult, ClientRefusal> {
         clients::read_key(self.contents(), key, now)
-    }
-
-    /// True if `result`, which [`Store::read_key`] has just returned, has a summary in place of a
-    /// collection that is too large for a response.
-    pub fn is_summary(&self, key: &Key, result: &KeyResult, now: Timestamp) -> bool {
-        result
-            .state
-            .as_ref()
-            .is_some_and(|it| self.contents().is_summary(key, it, now))
     }
 
     /// Like [`Store::read_key`], with the [answer](crate::core::request::Answer) in place of the

@@ -4,9 +4,7 @@ use actix::{Context, Handler};
 
 use super::Store;
 use crate::core::gate::ClientOutcome;
-use crate::core::request::ClientRefusal;
 use crate::core::store::EvictionTrigger;
-use crate::core::write::patch::WHOLE_BYTES_MAX;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{ApplyLocalWrite, CheckWrite, ReadKey, WriteChecked};
 
@@ -46,12 +44,9 @@ impl Handler<Mail<ReadKey>> for Store {
             Some(query) => store
                 .query_key(&key, query, now)
                 .map_or_else(ClientOutcome::Unfinished, Into::into),
-            None => match store.read_key(&key, now) {
-                result if store.is_summary(&key, &result, now) => {
-                    ClientOutcome::Refused(ClientRefusal::ValuesTooLarge(WHOLE_BYTES_MAX))
-                }
-                result => result.into(),
-            },
+            None => store
+                .read_key(&key, now)
+                .map_or_else(ClientOutcome::Refused, Into::into),
         });
         self.end_message(ctx);
     }

@@ -11,8 +11,8 @@ use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
-use crate::core::request::{Change, ClientWrite, KeyOutcome, KeyResult};
-use crate::core::write::patch::Patch;
+use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use crate::core::write::patch::{Patch, WHOLE_BYTES_MAX};
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Value, Version, Write};
 
@@ -37,13 +37,20 @@ pub struct WritePlan {
 }
 
 /// Answers a GET at the time `now`.
-pub(super) fn read_key(contents: &Contents, key: &Key, now: Timestamp) -> KeyResult {
+pub(super) fn read_key(
+    contents: &Contents,
+    key: &Key,
+    now: Timestamp,
+) -> Result<KeyResult, ClientRefusal> {
     let state = contents.read_value(key, now).map(Arc::new);
     let outcome = match &state {
+        Some(state) if contents.is_summary(key, state, now) => {
+            return Err(ClientRefusal::ValuesTooLarge(WHOLE_BYTES_MAX));
+        }
         Some(state) if state.value_at(now).is_some() => KeyOutcome::Found,
         _ => KeyOutcome::Absent,
     };
-    KeyResult { outcome, state }
+    Ok(KeyResult { outcome, state })
 }
 
 /// Checks a write against the state of its key at `now`.

@@ -78,7 +78,6 @@ impl ReleasedSlots {
     }
 }
 
-/// The cells of large keys that the store no longer has. The caller may drop them on another
-/// thread.
+/// The erased cells of large keys. The caller may drop them on another thread.
 #[derive(Debug, Default)]
 pub struct ErasedCells(pub(super) Vec<KeyCells>);

@@ -1,6 +1,7 @@
 //! A client's patch (protocol §22).
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -144,6 +145,21 @@ pub fn object_fields(json: &str) -> Option<Vec<(Cow<'_, str>, &RawValue)>> {
     let json = Some(json).filter(|it| it.starts_with('{'))?;
     let Pairs(pairs) = serde_json::from_str(json).ok()?;
     Some((pairs.into_iter().map(|(Name(name), value)| (name, value))).collect())
+}
+
+/// Iterates over the byte ranges of the names and values at the top level of a valid object or
+/// array. Any other value has none.
+pub fn token_ranges(json: &str) -> impl Iterator<Item = Range<usize>> {
+    let mut rest = json;
+    std::iter::from_fn(move || {
+        // One bracket, comma or colon precedes each token.
+        let start = rest.trim_ascii_start().strip_prefix(['{', '[', ',', ':'])?;
+        let mut stream = serde_json::Deserializer::from_str(start).into_iter::<&RawValue>();
+        let length = stream.next()?.ok()?.get().len();
+        rest = &start[stream.byte_offset()..];
+        let end = json.len() - rest.len();
+        Some(end - length..end)
+    })
 }
 
 /// Returns the strings of a JSON array. Returns `None` for another value, or if an item is not a

@@ -6,11 +6,11 @@
 use std::collections::HashSet;
 
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
+use crate::core::write::patch::token_ranges;
 use crate::core::write::score::Score;
 
 /// The type of a key of the Redis port, as HTTP responses name it.
@@ -150,19 +150,16 @@ pub(super) fn is_summary(key: &str, json: &str) -> bool {
 }
 
 /// Iterates over a valid object or array. Any other value has no parts.
-fn parts(mut rest: &str) -> impl Iterator<Item = CollectionPart<'_>> {
-    let has_contents = rest.starts_with('{');
-    let mut token = move || {
-        // One bracket, comma or colon precedes each token.
-        let start = rest.trim_ascii_start().strip_prefix(['{', '[', ',', ':'])?;
-        let mut tokens = serde_json::Deserializer::from_str(start).into_iter::<&RawValue>();
-        let token = tokens.next()?.ok()?;
-        rest = &start[tokens.byte_offset()..];
-        Some(token.get())
-    };
+fn parts(json: &str) -> impl Iterator<Item = CollectionPart<'_>> {
+    let has_contents = json.starts_with('{');
+    let mut tokens = token_ranges(json).map(|it| &json[it]);
     std::iter::from_fn(move || {
-        let name = token()?;
-        let content = if has_contents { Some(token()?) } else { None };
+        let name = tokens.next()?;
+        let content = if has_contents {
+            Some(tokens.next()?)
+        } else {
+            None
+        };
         Some(CollectionPart { name, content })
     })
 }

@@ -92,6 +92,10 @@ impl<'a> Pending<'a> {
     }
 }
 
+pub(super) fn has_expired(entry: &ImportEntry) -> bool {
+    remaining_s(entry).is_some_and(|it| it <= 0.0)
+}
+
 /// Returns the time to live of `entry` if it is written now, in seconds. That is the shorter of its
 /// `ttl` and the time until it `expires`, and is 0 or less if it has expired.
 pub(super) fn remaining_s(entry: &ImportEntry) -> Option<f64> {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::collection::Collection;
 use super::entry::ImportEntry;
 use super::parts::{self, Steps};
-use super::pending::remaining_s;
+use super::pending::{has_expired, remaining_s};
 use super::probe::ProbeError;
 use super::put::{self, Destination, PutResult, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::report::ImportOutcome;
@@ -29,7 +29,7 @@ pub(super) async fn write(to: &Destination, entry: &ImportEntry) -> Result<Impor
         return write_steps(to, entry, &steps).await;
     }
     if let Some(collection) = Collection::of(&entry.key, &entry.value) {
-        if remaining_s(entry).is_some_and(|it| it <= 0.0) {
+        if has_expired(entry) {
             return Ok(ImportOutcome::Expired);
         }
         match await_method(to, entry, collection).await? {
@@ -118,7 +118,7 @@ pub(super) async fn send_patches(
 ) -> Result<(), String> {
     let mut bytes_max = BATCH_BYTES;
     let mut progressed_at = Instant::now();
-    while !patches.is_empty() && remaining_s(entry).is_none_or(|it| it > 0.0) {
+    while !patches.is_empty() && !has_expired(entry) {
         let (body, count) = batch_of(entry, patches, metadata, bytes_max);
         let sent = to.client.send_batch(&to.node, "/batch/write", body, None);
         let (status, reason) = match sent.await {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::collection::Collection;
 use super::entry::ImportEntry;
 use super::parts::quoted;
-use super::pending::remaining_s;
+use super::pending::{has_expired, remaining_s};
 use super::put::{self, Destination, NOT_GRANTED, RETRY_INTERVAL, RETRY_TIMEOUT};
 use super::report::ImportOutcome;
 use crate::terminal::ticker::Ticker;
@@ -87,10 +87,6 @@ pub(super) async fn write(
         is_new,
         lacks_copies,
     })
-}
-
-fn has_expired(entry: &ImportEntry) -> bool {
-    remaining_s(entry).is_some_and(|it| it <= 0.0)
 }
 
 fn body(to: &Destination, entry: &ImportEntry, patch: &str, previous: Option<&Receipt>) -> String {

@@ -4,9 +4,8 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
-use serde_json::value::RawValue;
-
 use crate::core::write::cell::ValueType;
+use crate::core::write::patch::token_ranges;
 use crate::core::write::score::Score;
 use crate::core::write::{Value, boxes};
 
@@ -51,7 +50,8 @@ pub(in crate::core::store) struct PartSpans {
 impl PartSpans {
     pub(in crate::core::store) fn of(value: &Value) -> Self {
         let text = value.json();
-        let mut tokens = tokens(text);
+        let mut tokens = token_ranges(text)
+            .map_while(|it| Some(u32::try_from(it.start).ok()?..u32::try_from(it.end).ok()?));
         let mut parts = Vec::new();
         while let Some(label) = tokens.next() {
             let content = text.starts_with('{').then(|| tokens.next()).flatten();
@@ -73,20 +73,6 @@ impl PartSpans {
     pub(in crate::core::store) fn weight(&self) -> usize {
         size_of_val(&*self.spans)
     }
-}
-
-/// Iterates over the names and values at the top level of `text`.
-fn tokens(text: &str) -> impl Iterator<Item = Range<u32>> {
-    let mut rest = text;
-    std::iter::from_fn(move || {
-        // One bracket, comma or colon precedes each token.
-        let start = rest.trim_ascii_start().strip_prefix(['{', '[', ',', ':'])?;
-        let mut stream = serde_json::Deserializer::from_str(start).into_iter::<&RawValue>();
-        let length = stream.next()?.ok()?.get().len();
-        rest = &start[stream.byte_offset()..];
-        let end = text.len() - rest.len();
-        Some(u32::try_from(end - length).ok()?..u32::try_from(end).ok()?)
-    })
 }
 
 /// An object or an array, with the places of its parts.

@@ -356,5 +356,8 @@ fn an_oversized_key_reads_as_its_summary() {
         r#"{"$summary":{"type":"hash","parts":64}}"#
     );
     let now = Timestamp::from_ms(1);
-    assert!(store.is_summary(&key(), &store.read_key(&key(), now), now));
+    assert_eq!(
+        store.read_key(&key(), now),
+        Err(ClientRefusal::ValuesTooLarge(WHOLE_BYTES_MAX))
+    );
 }

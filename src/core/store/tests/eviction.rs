@@ -66,7 +66,7 @@ impl Cache {
     }
 
     fn get(&self, name: &str) -> bool {
-        let result = self.store.read_key(&key(name), Timestamp::ZERO);
+        let result = self.store.read_key(&key(name), Timestamp::ZERO).unwrap();
         result.outcome == crate::core::request::KeyOutcome::Found
     }
 
