@@ -89,8 +89,8 @@ impl ServedPages {
         self.pages.len()
     }
 
-    /// Like [`Store::read_page`], but leaves out the cells of each key that alone exceeds
-    /// `key_limits`. If there are such keys, the page is open.
+    /// Like [`Store::read_page`], but leaves out the cells of each key that alone exceeds both
+    /// `limits` and `key_limits`. If there are such keys, the page is open.
     pub fn read_page(
         &mut self,
         store: &Store,
@@ -98,7 +98,9 @@ impl ServedPages {
         limits: PageLimits,
         key_limits: PageLimits,
     ) -> (RepairPage, Option<PageRest>) {
-        let (page, keys) = page::read(store.contents(), queries, limits, key_limits.bytes);
+        // An open page costs a distant peer two more round trips.
+        let key_bytes_max = key_limits.bytes.max(limits.bytes);
+        let (page, keys) = page::read(store.contents(), queries, limits, key_bytes_max);
         if keys.is_empty() {
             return (page, None);
         }

@@ -279,3 +279,21 @@ fn both_sides_drop_an_abandoned_page() {
         None
     );
 }
+
+#[test]
+fn a_key_that_fits_into_an_enlarged_page_does_not_open_it() {
+    let mut store = Store::default();
+    let names = (0..20).map(|it| (it.to_string().into(), true));
+    let patch = Patch::Members(names.collect());
+    store.apply(patch_write(&store, &key(), &patch, put(1, 1, 1).id(), None).unwrap());
+    let is_open = |bytes| {
+        let clock = VectorClock::default();
+        let [limits, default] = [bytes, 100].map(|bytes| PageLimits { bytes });
+        let mut served = ServedPages::numbered_after(0);
+        served
+            .read_page(&store, query(&clock, &clock, true), limits, default)
+            .1
+            .is_some()
+    };
+    assert_eq!([100, 100_000].map(is_open), [true, false]);
+}
