@@ -21,6 +21,7 @@ use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsOperation, ListPage, ListRequest, OwnerError, Part,
     PartKind,
 };
+use crate::core::wire::link::Frame;
 use crate::core::wire::{LIVES_VERSION, PATCH_VERSION, PROTOCOL, STRINGS_VERSION};
 use crate::core::write::Dependencies;
 
@@ -46,6 +47,14 @@ pub fn has_frame_for(version: u8, operation: &ForwardedOperation) -> bool {
     match operation {
         ForwardedOperation::Kvs(_) => has_forward_frames(version),
         _ => version >= STRINGS_VERSION,
+    }
+}
+
+/// Returns a push in the shortest shape that this protocol version has.
+pub fn push_in(version: u8, frame: Frame) -> Frame {
+    match frame {
+        Frame::Push(batch) if version >= STRINGS_VERSION => Frame::CompactPush(batch),
+        other => other,
     }
 }
 

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::core::compat;
 use crate::core::id::Zone;
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::link::Link;
@@ -199,7 +200,7 @@ impl LinkSession {
         while !self.is_congested()
             && let Some(frame) = self.outbox.next_frame()
         {
-            self.send(&frame);
+            self.send(&compat::push_in(self.version, frame));
         }
     }
 

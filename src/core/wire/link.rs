@@ -76,7 +76,7 @@ pub enum Frame {
     DetachedPush(DetachedBatch),
     /// The lowest 32 bits of the hashes of evictable keys that clients have just read.
     Reads(Arc<[u32]>),
-    /// A shorter [`Frame::Push`]. Nodes of protocol 11 accept it, but do not send it.
+    /// Replaces [`Frame::Push`] from protocol 11 on.
     CompactPush(#[serde(with = "compact")] WriteBatch),
 }
 

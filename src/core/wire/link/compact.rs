@@ -1,4 +1,4 @@
-//! A shorter encoding of a push, which protocol 11 allows.
+//! The encoding of a push from protocol 11 on.
 //!
 //! All writes of a push have its writer, and all cells of a write have its ID. This shape repeats
 //! neither, because a write ID is longer than most members of a set.
