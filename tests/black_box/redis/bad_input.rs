@@ -159,16 +159,18 @@ fn clients_that_hold_memory_without_progress_are_closed_and_an_idle_one_is_not()
 #[test]
 fn redis_clients_leave_connection_slots_to_http() {
     let node = redis::node(&[("connections-max", "32")]).start();
-    let mut clients = (0..40).map(|_| Client::of(&node)).collect::<Vec<_>>();
-    let replies = clients
-        .iter_mut()
-        .filter_map(|it| Some(it.try_call(&["PING"]).ok()?.to_string()))
-        .collect::<Vec<_>>();
-    assert!(
-        (25..32).contains(&replies.iter().filter(|it| *it == "PONG").count()),
-        "{replies:?}"
-    );
-    Client::of(&node).expect("PING", "-ERR max number of clients");
+    // The launcher's own connection may still hold a slot, and free it at any time.
+    let mut clients = Vec::new();
+    let refusal = loop {
+        let mut client = Client::of(&node);
+        let reply = client.call("PING").to_string();
+        if reply != "PONG" || clients.len() == 32 {
+            break reply;
+        }
+        clients.push(client);
+    };
+    assert!(refusal.contains("ERR max number of clients"), "{refusal}");
+    assert!((25..32).contains(&clients.len()), "{}", clients.len());
     node.fetch("/health").expect_status(200);
 }
 
