@@ -10,7 +10,7 @@ use crate::core::usage::{UsageFigures, UsageReport};
 use crate::prose::{format_bytes, pluralize};
 use crate::terminal::escape;
 use crate::terminal::progress::KeyCounter;
-use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, with_hint};
+use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, Endpoint, with_hint};
 
 /// Print keys and bytes by prefix, and the largest keys.
 ///
@@ -76,7 +76,36 @@ pub(super) fn run(args: &UsageArgs, variables: &Variables) -> ExitCode {
         let json = serde_json::to_string(&report).expect("a report has only string keys");
         return succeed(&(escape::json(&json) + "\n"));
     }
-    succeed(&as_text(&report, Colours::for_stdout(variables)))
+    let colours = Colours::for_stdout(variables);
+    let collections = block_on(async {
+        let client = AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials);
+        collection_table(&client, &target.node, &report).await
+    });
+    let mut tables = vec![as_text(&report, colours)];
+    tables.extend(collections.map(|it| it.text(colours)));
+    succeed(&tables.join("\n"))
+}
+
+/// Lists the Redis collections among the largest keys, if there are any.
+async fn collection_table(
+    client: &AdminClient,
+    node: &Endpoint,
+    report: &UsageReport,
+) -> Option<Table> {
+    let mut table = None;
+    for size in &report.largest_keys {
+        if let Some(found) = client.collection_size(node, &size.key).await {
+            let row = [
+                escape::key(&found.kind),
+                found.parts.to_string(),
+                escape::key(&size.key),
+            ];
+            table
+                .get_or_insert_with(|| Table::new(&["TYPE", "PARTS", "LARGEST REDIS COLLECTIONS"]))
+                .row(row.map(|it| (it, Tone::Plain)).into());
+        }
+    }
+    table
 }
 
 fn as_text(report: &UsageReport, colours: Colours) -> String {

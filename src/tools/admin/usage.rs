@@ -1,11 +1,22 @@
 //! Reads the usage of a cluster in parts.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::json;
 
 use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
+use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::usage::{UsageReport, UsageTally};
+
+/// The type of a collection, as TYPE names it, and the number of its fields or members.
+#[derive(Debug, Deserialize)]
+pub(crate) struct CollectionSize {
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) parts: u64,
+}
 
 impl AdminClient {
     /// Tallies the keys with `prefix`, and calls `progress` with their number after each part. The
@@ -27,5 +38,20 @@ impl AdminClient {
             progress(tally.total.keys);
         }
         Ok(tally)
+    }
+
+    /// Returns `None` unless the node can tell that `key` is a collection of the Redis port.
+    pub(crate) async fn collection_size(
+        &self,
+        node: &Endpoint,
+        key: &str,
+    ) -> Option<CollectionSize> {
+        if !key.starts_with(REDIS_KEY_ROOT) {
+            return None;
+        }
+        let body = json!({ "keys": [key], "parts": [] }).to_string();
+        let response = self.send_batch(node, "/batch/get", body, None).await.ok()?;
+        let read: serde_json::Value = serde_json::from_str(&response.body).ok()?;
+        CollectionSize::deserialize(&read["results"][0]["collection"]).ok()
     }
 }

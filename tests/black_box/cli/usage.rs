@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::support::redis::{self, Client};
 use crate::support::requests::{batch_write, string_of_size};
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually};
 
@@ -82,4 +83,26 @@ fn the_status_shows_each_store_against_its_limit() {
         .start();
     node.create("k", &string_of_size(265_000));
     super::await_output(&node, &["status"], 0, "1.0 MiB  25%");
+}
+
+#[test]
+fn the_largest_redis_collections_are_shown_with_their_types() {
+    let node = redis::node(&[]).start();
+    Client::of(&node)
+        .run_all(["HSET h f v", "SADD s a b", "ZADD z 1 a 2 b 3 c", "SET k v"].map(String::from));
+    let output = node.cli(&["usage"]).expect_code(0);
+    let (_, table) = output.stdout.split_once("COLLECTIONS\n").unwrap();
+    let mut rows: Vec<Vec<&str>> = table
+        .lines()
+        .map(|it| it.split_whitespace().collect())
+        .collect();
+    rows.sort();
+    assert_eq!(
+        rows,
+        [
+            ["hash", "1", "redis/0/h"],
+            ["set", "2", "redis/0/s"],
+            ["zset", "3", "redis/0/z"]
+        ]
+    );
 }
