@@ -15,6 +15,8 @@ pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 /// The bytes of a slice's request besides its parts and keys, with the metadata of a few writers.
 const SLICE_OVERHEAD_BYTES: usize = 512;
+/// The first command for a part parses all parts of a PUT, and more would exceed a step.
+const PUT_PARTS_MAX: usize = 50_000;
 
 /// The way in which a collection is written.
 pub(super) enum WriteMethod {
@@ -71,7 +73,7 @@ impl Destination {
         let is_sorted = collection.kind == CollectionType::SortedSet;
         let put_bytes = entry.value.len() + PUT_OVERHEAD_BYTES;
         let limit = self.body_limit(&entry.key, put_bytes).await?;
-        if limit == put_bytes && !is_sorted {
+        if limit == put_bytes && !is_sorted && collection.count <= PUT_PARTS_MAX {
             return Ok(WriteMethod::Put);
         }
         let level = self.level().await?;
