@@ -36,6 +36,7 @@ const APPENDED: &[&str] = &[
     "Change::Save",
     "KeyOrder::BySlot",
     "Change::Edit",
+    "Change::Vacate",
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",

@@ -228,7 +228,9 @@ impl World {
             Change::Delete => Content::Tombstone,
             Change::Patch(patch) => Content::Patch(plan.patch.changes(Some(patch), write.id())),
             Change::Touch => Content::Patch(plan.patch.changes(None, write.id())),
-            Change::Save(_) | Change::Edit(_) => unreachable!("no client saves or edits"),
+            Change::Save(_) | Change::Edit(_) | Change::Vacate(_) => {
+                unreachable!("no client saves or edits")
+            }
         };
         assert_eq!(write.version.content, expected, "{client:?}");
         let result = self.node.store.apply_local(write, commit.outcome, now);
@@ -244,7 +246,7 @@ impl World {
             Change::Put(value) => self.peer.write(key, Content::Value(value), &fresh),
             Change::Delete => self.peer.write(key, Content::Tombstone, &fresh),
             Change::Patch(patch) => self.peer.write_patch(key, &patch),
-            Change::Touch | Change::Save(_) | Change::Edit(_) => {
+            Change::Touch | Change::Save(_) | Change::Edit(_) | Change::Vacate(_) => {
                 unreachable!("the peer only puts, patches and deletes")
             }
         };

@@ -69,6 +69,14 @@ impl Room {
         None
     }
 
+    /// Returns a refusal unless several writes of `bytes` in all will find room. The margin covers
+    /// the error that [`RoomReporter`] allows.
+    pub(super) fn refusal_of_all(&self, bytes: u64) -> Option<ClientRefusal> {
+        let free = self.free_bytes.lasting;
+        (self.reserved_bytes.saturating_add(bytes) >= free - free / 8)
+            .then_some(ClientRefusal::StoreFull)
+    }
+
     fn refusal_within(&self, free: u64, needed: u64) -> Option<ClientRefusal> {
         if self.reserved_bytes + needed <= free {
             None

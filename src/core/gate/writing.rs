@@ -293,6 +293,9 @@ impl<C: ReplyChannel> Writing<C> {
         let reserved_bytes = room_for(&write, &metadata, plan, context.node);
         let refusal = if plan.fits_in_place {
             None
+        } else if let Some(bytes) = plan.room_afterwards {
+            self.room
+                .refusal_of_all(reserved_bytes.saturating_add(bytes))
         } else if plan.may_use_reserve {
             self.room.admit_touch(reserved_bytes)
         } else {
@@ -307,7 +310,7 @@ impl<C: ReplyChannel> Writing<C> {
         let content_for = |id| match (write.change, deadline) {
             (Change::Put(value), None) => Content::Value(value),
             (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
-            (Change::Delete, _) => Content::Tombstone,
+            (Change::Delete | Change::Vacate(_), _) => Content::Tombstone,
             (Change::Patch(_) | Change::Touch | Change::Save(_) | Change::Edit(_), _) => {
                 Content::Patch(plan.patch.changes(patch.as_deref(), id))
             }

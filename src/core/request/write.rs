@@ -78,6 +78,9 @@ pub enum Change {
     Save(Value),
     /// Changes a Redis collection, by the write that the key's owner chooses. It needs level 4 too.
     Edit(Arc<Edit>),
+    /// A forced DELETE that is refused unless the key can then take this many bytes. It precedes
+    /// the patches that replace a collection, and needs level 4.
+    Vacate(u64),
 }
 
 impl ClientWrite {
@@ -133,14 +136,14 @@ impl ClientWrite {
                 Change::Put(value) | Change::Save(value) => value.size(),
                 Change::Patch(patch) => patch.bytes(),
                 Change::Edit(edit) => edit.bytes(),
-                Change::Delete | Change::Touch => 0,
+                Change::Delete | Change::Touch | Change::Vacate(_) => 0,
             }
     }
 
     /// True if the write stems from a node at level 4, and needs that level.
     pub fn needs_strings(&self) -> bool {
         match &self.change {
-            Change::Save(_) | Change::Edit(_) => true,
+            Change::Save(_) | Change::Edit(_) | Change::Vacate(_) => true,
             Change::Put(value) => value.is_raw(),
             Change::Delete | Change::Patch(_) | Change::Touch => false,
         }
@@ -183,8 +186,8 @@ impl ClientWrite {
             Change::Patch(patch) if patch.only_removes() && self.options.expire.is_none() => None,
             Change::Patch(patch) => Some(patch.bytes()),
             Change::Edit(edit) => (!edit.only_removes()).then(|| edit.bytes()),
-            // Only the check tells the size of the value that the lease copies.
-            Change::Touch => Some(0),
+            // Only the check tells the size of the value that the write copies or frees.
+            Change::Touch | Change::Vacate(_) => Some(0),
         }
     }
 }
@@ -194,7 +197,7 @@ impl Change {
     pub fn as_patch(&self) -> Option<&Arc<Patch>> {
         match self {
             Self::Patch(patch) => Some(patch),
-            Self::Put(_) | Self::Delete | Self::Touch | Self::Save(_) | Self::Edit(_) => None,
+            _ => None,
         }
     }
 

@@ -31,6 +31,8 @@ pub struct WritePlan {
     pub fits_in_place: bool,
     /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
     pub may_use_reserve: bool,
+    /// For [`Change::Vacate`], the bytes by which the following writes enlarge the key.
+    pub room_afterwards: Option<u64>,
     /// The change that an edit becomes, or the PUT that a save becomes. Such a PUT has the deadline
     /// of `patch`.
     pub chosen: Option<Change>,
@@ -73,7 +75,9 @@ pub(super) fn check_write(
         .if_unchanged
         .is_some_and(|expected| expected != token())
     {
-        return Err(failure(KeyOutcome::Conflict, Detail::Value));
+        // Only HTTP shows the value, whose merge may take long.
+        let detail = Detail::with_values(!write.needs_strings());
+        return Err(failure(KeyOutcome::Conflict, detail));
     }
     let options = write.options;
     let exists = || contents.has_value(key, now);
@@ -107,6 +111,11 @@ pub(super) fn check_write(
                 ..plan
             })
         }
+        Change::Vacate(bytes) => Ok(WritePlan {
+            room_afterwards: Some(bytes.saturating_sub(contents.bytes_of(key))),
+            chosen: Some(Change::Delete),
+            ..plan_forced_delete(contents, key, now)
+        }),
         Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
         Change::Delete if exists() => Ok(WritePlan {
             outcome: Some(KeyOutcome::Deleted),
@@ -139,6 +148,7 @@ fn plan_cells(planner: &Planner, plan: (PatchPlan, usize), is_created: bool) -> 
         patch,
         added_bytes,
         outcome: Some(KeyOutcome::Patched { is_created }),
+        room_afterwards: None,
         chosen: None,
     }
 }

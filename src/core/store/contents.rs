@@ -112,6 +112,14 @@ impl Contents {
         patched.cells()
     }
 
+    /// Returns the bytes that the key counts against the store's limit.
+    pub(super) fn bytes_of(&self, key: &Key) -> u64 {
+        let hash = KeyHash::of(key);
+        self.ledger
+            .summary_of_key(hash, self.slot(hash.slot()), key)
+            .bytes
+    }
+
     /// True if the key has a value at `now`.
     pub(super) fn has_value(&self, key: &Key, now: Timestamp) -> bool {
         match self.patched(key) {

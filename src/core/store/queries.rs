@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use super::cells::{AnswerBudget, Detail, KeyCells, KeyView};
 use super::contents::Contents;
-use super::table::KeyHash;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::request::{KeyOutcome, KeyQuery, KeyResult};
@@ -95,11 +94,7 @@ impl<'a> Outline<'a> {
             KeyView::of_version(self.state.value_at(now)?, until, now, index)
         };
         if queries.iter().any(|it| matches!(it, KeyQuery::Memory)) {
-            let hash = KeyHash::of(key);
-            let sizes = contents
-                .ledger
-                .summary_of_key(hash, contents.slot(hash.slot()), key);
-            view.memory = usize::try_from(sizes.bytes).unwrap_or(usize::MAX);
+            view.memory = usize::try_from(contents.bytes_of(key)).unwrap_or(usize::MAX);
         }
         Some(view)
     }

@@ -6,7 +6,7 @@ use super::lifetime::Lifetime;
 use super::{answers, edits, set};
 use crate::core::id::Key;
 use crate::core::request::{
-    AnswerHead, AnswerPart, ClientWrite, KeyQuery, PARTS_PER_STEP, RedisType,
+    AnswerHead, AnswerPart, Change, ClientWrite, KeyQuery, PARTS_PER_STEP, RedisType,
 };
 use crate::core::write::Value;
 use crate::core::write::boxes::box_field;
@@ -25,7 +25,10 @@ pub(in crate::redis) async fn rename(context: &mut Context<'_>, call: Call<'_>) 
         if needs_patches(head, context.port.limits.body_max_bytes)
             && context.store.has_strings().await?
         {
-            context.write(deletion(target)).await?;
+            let vacate = Change::Vacate(head.number.unwrap_or(0) as u64);
+            context
+                .write(ClientWrite::new(target.clone(), vacate))
+                .await?;
             if let Err(error) = copy_parts(context, source, target, head).await {
                 // The source is still whole, and a fragment must not pass for its copy.
                 let _ = context.write(deletion(target)).await;

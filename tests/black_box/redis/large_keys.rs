@@ -214,6 +214,27 @@ fn rename_moves_a_key_beyond_one_request_with_its_ttl_and_leaves_nothing_of_the_
 }
 
 #[test]
+fn a_rename_without_room_for_its_copy_leaves_both_keys() {
+    let cluster = redis::sharded(&[("store-max-bytes", "1500000"), ("body-max-bytes", "20000")]);
+    let mut client = Client::of(&cluster[0]).select(2);
+    let [source, target] = ["source", "target"].map(|it| name_in(&cluster[0], "s1", it));
+    for kind in COLLECTIONS {
+        client.expect(&kind.addition(&target, 0..10), "10");
+        let mut count = 0;
+        while client.call(&format!("MEMORY USAGE {source}")).number() < Some(900_000) {
+            client.expect(&kind.addition(&source, count..count + 500), "500");
+            count += 500;
+        }
+        client.expect(&format!("RENAME {source} {target}"), "-OOM");
+        kind.expect_parts(&mut client, &target, 0..10);
+        kind.expect_parts(&mut client, &source, 0..count);
+        client.expect(&format!("RENAME {target} {source}"), "OK");
+        kind.expect_parts(&mut client, &source, 0..10);
+        client.expect(&format!("DEL {source}"), "1");
+    }
+}
+
+#[test]
 fn a_hash_beyond_8_mib_is_replicated_read_whole_exported_and_imported() {
     slots::HEAVY.take_slot();
     let cluster = redis::sharded(&[]);

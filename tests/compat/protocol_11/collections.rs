@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use causet::core::metadata::Metadata;
 use causet::core::request::{
-    ClientWrite, Edge, Edit, KeyOutcome, KeyQuery, MemberRange, RedisType, ScoreOptions,
+    Change, ClientWrite, Edge, Edit, KeyOutcome, KeyQuery, MemberRange, RedisType, ScoreOptions,
 };
 use causet::core::store::{KeyOrder, KeyView, ListQuery, Selection};
 use causet::core::wire::WriteBatch;
@@ -87,6 +87,16 @@ fn queries_and_edits_keep_their_bytes() {
     FIXTURES.assert_call(
         "collection-request",
         &requests.map(forwarding::request).collect::<Vec<_>>(),
+    );
+}
+
+#[test]
+fn the_request_to_vacate_a_key_keeps_its_bytes() {
+    let write = ClientWrite::new(key(), Change::Vacate(70_000));
+    let request = KvsRequest::new(KvsOperation::Write(write), samples::metadata());
+    FIXTURES.assert_call(
+        "vacate-request",
+        &[forwarding::request(ForwardedOperation::Kvs(request))],
     );
 }
 

@@ -29,6 +29,7 @@ const APPENDED: &[&str] = &[
     "Change::Save",
     "KeyOrder::BySlot",
     "Change::Edit",
+    "Change::Vacate",
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",

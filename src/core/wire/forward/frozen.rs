@@ -99,7 +99,7 @@ pub enum FrozenOperation {
 /// True if a write needs the shapes of protocol 9.
 fn has_options(change: &Change, options: WriteOptions) -> bool {
     options != WriteOptions::default()
-        || matches!(change, Change::Touch | Change::Save(_) | Change::Edit(_))
+        || !matches!(change, Change::Put(_) | Change::Delete | Change::Patch(_))
 }
 
 fn freeze_request(request: KvsRequest) -> FrozenRequest {
@@ -123,7 +123,9 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
                 Change::Put(value) | Change::Save(value) => {
                     FrozenOperation::Put { key, value, ttl_ms }
                 }
-                Change::Delete | Change::Touch | Change::Edit(_) => FrozenOperation::Delete { key },
+                Change::Delete | Change::Touch | Change::Edit(_) | Change::Vacate(_) => {
+                    FrozenOperation::Delete { key }
+                }
                 Change::Patch(patch) => FrozenOperation::Patch { key, patch, ttl_ms },
             };
             (operation, if_unchanged)
@@ -331,7 +333,7 @@ fn freeze_write(write: ClientWrite) -> FrozenWrite {
             (None, Some(FrozenPatch::WithOptions(change, options)))
         }
         Change::Put(value) | Change::Save(value) => (Some(value), None),
-        Change::Delete | Change::Touch | Change::Edit(_) => (None, None),
+        Change::Delete | Change::Touch | Change::Edit(_) | Change::Vacate(_) => (None, None),
         Change::Patch(patch) => (None, Some(patch.into())),
     };
     FrozenWrite {

@@ -116,7 +116,8 @@ pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<Req
                 | Change::Patch(_)
                 | Change::Touch
                 | Change::Save(_)
-                | Change::Edit(_) => None,
+                | Change::Edit(_)
+                | Change::Vacate(_) => None,
             };
             sent.key == write.key
                 && value == write.value.as_deref()
