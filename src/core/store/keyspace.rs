@@ -301,7 +301,7 @@ impl Keyspace {
             value.preload();
             previous_until = old.deadline().unwrap_or(Timestamp::MAX);
         }
-        let new_key = position.is_none().then(|| write.key.clone());
+        let new_key = (position.is_none() && data.is_plain(&write.key)).then(|| write.key.clone());
         let version = Arc::unwrap_or_clone(write.version);
         data.newest = data.newest.max(version.id.timestamp);
         let shared = &mut self.contents.shared;
@@ -391,18 +391,14 @@ impl Keyspace {
     fn change_cells<T>(&mut self, key: &Key, change: impl FnOnce(&mut KeyCells) -> T) -> T {
         let hash = KeyHash::of(key);
         let slot = hash.slot();
-        let found = self.contents.slot(slot).cells.search(key);
-        let fresh = found
-            .is_err()
-            .then(|| self.contents.cells_over_version(key));
+        let found = self.contents.slot(slot).cells.position(key);
+        let place = found.ok_or_else(|| self.contents.cells_over_version(key));
         let data = Arc::make_mut(&mut self.contents.slots[usize::from(slot)]);
-        let (Ok(index) | Err(index)) = found;
-        if let Some(cells) = fresh {
+        let index = place.unwrap_or_else(|cells| {
             // A long key then has one allocation for its version and its cells.
             let shared = data.versions.find(hash, key).map_or(key, |row| row.key());
-            data.cells
-                .insert(index, PatchedKey::new(shared.clone(), cells));
-        }
+            data.cells.insert(PatchedKey::new(shared.clone(), cells))
+        });
         let patched = &mut data.cells.entries_mut()[index];
         let was_busy = patched.awaits_packing();
         let edit = |it: &mut PatchedKey| it.edit(change);
@@ -438,7 +434,7 @@ impl Keyspace {
             data.cells.remove(index);
             self.contents.merge_cache.get_mut().forget(key);
         }
-        if found.is_err() != is_gone {
+        if found.is_none() != is_gone && data.versions.find(hash, key).is_none() {
             self.update_index(key);
         }
         self.pack_busy_keys(BUSY_KEYS_MAX);
@@ -449,7 +445,7 @@ impl Keyspace {
     pub(super) fn make_busy(&mut self, key: &Key) {
         let slot = slot_of(key);
         if let Some(data) = Arc::get_mut(&mut self.contents.slots[usize::from(slot)])
-            && let Ok(index) = data.cells.search(key)
+            && let Some(index) = data.cells.position(key)
             && let patched = &mut data.cells.entries_mut()[index]
             && patched.packed_len() > 0
         {
@@ -465,7 +461,7 @@ impl Keyspace {
             && let Some((slot, key)) = self.busy_keys.pop_front()
         {
             let data = &mut self.contents.slots[usize::from(slot)];
-            if let Ok(index) = data.cells.search(&key) {
+            if let Some(index) = data.cells.position(&key) {
                 Arc::make_mut(data).cells.entries_mut()[index].pack(&mut self.contents.shared);
             }
         }

@@ -1,64 +1,87 @@
 //! The keys of one slot that have cells, in a sorted vector.
+//!
+//! A binary search would miss the CPU's cache at each key that it compares. A lookup therefore scans
+//! short hashes of the keys, which lie side by side.
 
 use super::patched_key::PatchedKey;
 use super::schedule::Cleanup;
+use super::table::KeyHash;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 
+/// So many tags are compared without a branch.
+const TAGS_AT_ONCE: usize = 16;
+
 #[derive(Debug, Clone, Default)]
-pub(super) struct PatchedKeys(Vec<PatchedKey>);
+pub(super) struct PatchedKeys {
+    entries: Vec<PatchedKey>,
+    /// The [tag](KeyHash::tag) of each entry.
+    tags: Vec<u16>,
+}
 
 impl PatchedKeys {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.entries.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries.is_empty()
     }
 
-    /// Returns the index of `key`, or else the index at which to insert it.
-    pub(super) fn search(&self, key: &Key) -> Result<usize, usize> {
-        self.0.binary_search_by(|it| it.key().cmp(key))
+    pub(super) fn position(&self, key: &Key) -> Option<usize> {
+        if self.is_empty() {
+            return None;
+        }
+        self.indexes_of(KeyHash::of(key))
+            .find(|index| self.entries[*index].key() == key)
     }
 
     pub(super) fn get(&self, key: &Key) -> Option<&PatchedKey> {
-        self.search(key).ok().map(|index| &self.0[index])
+        self.position(key).map(|index| &self.entries[index])
     }
 
     pub(super) fn entries_mut(&mut self) -> &mut [PatchedKey] {
-        &mut self.0
+        &mut self.entries
     }
 
-    pub(super) fn insert(&mut self, index: usize, entry: PatchedKey) {
-        if self.0.len() == self.0.capacity() {
-            self.0.reserve_exact(self.0.len() / 4 + 1);
+    /// Adds a new key, and returns its index.
+    pub(super) fn insert(&mut self, entry: PatchedKey) -> usize {
+        if self.entries.len() == self.entries.capacity() {
+            self.entries.reserve_exact(self.entries.len() / 4 + 1);
         }
-        self.0.insert(index, entry);
+        let index = self.entries.partition_point(|it| it.key() < entry.key());
+        self.tags.insert(index, KeyHash::of(entry.key()).tag());
+        self.entries.insert(index, entry);
+        index
     }
 
     pub(super) fn remove(&mut self, index: usize) {
-        self.0.remove(index);
-        if self.0.len() <= self.0.capacity() / 4 {
-            self.0.shrink_to_fit();
+        self.entries.remove(index);
+        self.tags.remove(index);
+        if self.entries.len() <= self.entries.capacity() / 4 {
+            self.entries.shrink_to_fit();
+            self.tags.shrink_to_fit();
         }
     }
 
     /// Iterates in key order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &PatchedKey)> {
-        self.0.iter().map(|it| (it.key(), it))
+        self.entries.iter().map(|it| (it.key(), it))
     }
 
-    /// Iterates over the keys from `first` on that sort before `end`.
-    pub(super) fn keys_within<'a>(
-        &'a self,
-        first: &Key,
-        end: Option<&Key>,
-    ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let rest = &self.0[self.0.partition_point(|it| it.key() < first)..];
-        let is_within = |it: &&PatchedKey| end.is_none_or(|end| it.key() < end);
-        let count = rest.iter().take_while(is_within).count();
-        rest[..count].iter().map(PatchedKey::key)
+    /// Iterates over the keys with this hash, and perhaps a few others.
+    pub(super) fn candidates(&self, hash: KeyHash) -> impl Iterator<Item = &Key> {
+        self.indexes_of(hash).map(|index| self.entries[index].key())
+    }
+
+    fn indexes_of(&self, hash: KeyHash) -> impl Iterator<Item = usize> {
+        let tag = hash.tag();
+        let has_tag = move |chunk: &[u16]| chunk.iter().fold(false, |any, it| any | (*it == tag));
+        let chunks = self.tags.chunks(TAGS_AT_ONCE).enumerate();
+        chunks
+            .filter(move |(_, chunk)| has_tag(chunk))
+            .flat_map(|(number, chunk)| (number * TAGS_AT_ONCE..).zip(chunk))
+            .filter_map(move |(index, it)| (*it == tag).then_some(index))
     }
 
     /// Iterates over the keys whose `cleanup` may be due at or before `upto`.
@@ -69,11 +92,11 @@ impl PatchedKeys {
     ) -> impl Iterator<Item = (&Key, &PatchedKey)> {
         let is_due =
             move |it: &&PatchedKey| it.due()[cleanup] <= upto && it.due()[cleanup] < Timestamp::MAX;
-        self.0.iter().filter(is_due).map(|it| (it.key(), it))
+        self.entries.iter().filter(is_due).map(|it| (it.key(), it))
     }
 
     pub(super) fn next_due(&self, cleanup: Cleanup) -> Timestamp {
-        let times = self.0.iter().map(|it| it.due()[cleanup]);
+        let times = self.entries.iter().map(|it| it.due()[cleanup]);
         times.min().unwrap_or(Timestamp::MAX)
     }
 }

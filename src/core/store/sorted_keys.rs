@@ -46,8 +46,8 @@ impl<'a> KeySource<'a> {
             } = data(hash);
             candidates.extend(versions.candidates(*hash).map(|row| (hash, row.key())));
             let patched = cells
-                .keys_within(first, end)
-                .filter(|key| !versions.contains(key));
+                .candidates(*hash)
+                .filter(|key| versions.find(*hash, key).is_none());
             candidates.extend(patched.map(|key| (hash, key)));
         }
         let found = candidates.into_iter().filter(|(hash, key)| {
@@ -111,15 +111,10 @@ impl SortedKeys {
         let SlotData {
             versions, cells, ..
         } = &*source.slots[usize::from(hash.slot())];
-        let end = if cells.is_empty() {
-            None
-        } else {
-            self.bound_after(key).cloned()
-        };
         let (bound, run) = self.run_mut(key);
         // Another key may have the same hash.
         let plain = versions.candidates(hash).map(Row::key);
-        let mut others = plain.chain(cells.keys_within(bound, end.as_ref()));
+        let mut others = plain.chain(cells.candidates(hash));
         if others.any(|other| KeyHash::of(other) == hash) {
             return;
         }

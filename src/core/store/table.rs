@@ -52,6 +52,11 @@ impl KeyHash {
         self.0 as u32
     }
 
+    /// Like [`KeyHash::short`], with fewer bits.
+    pub(super) fn tag(self) -> u16 {
+        (self.0 & 0xFFFF) as u16
+    }
+
     fn within_slot(self) -> u64 {
         widen(self.short())
     }
