@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::Arc;
 
-use super::answers;
 use super::questions::{Question, ReplyForm, Shown, check_whole};
-use crate::core::request::{Answer, KeyQuery, RedisType};
+use super::{answers, edits};
+use crate::core::id::Key;
+use crate::core::request::{Answer, Extent, KeyQuery, PARTS_PER_STEP, RedisType};
 use crate::redis::call::{Call, Context};
 use crate::redis::error::{CommandError, CommandResult, SYNTAX};
 use crate::redis::output::Aggregate;
@@ -34,30 +36,124 @@ pub(in crate::redis) fn srandmember(call: Call) -> CommandResult<Question> {
     Ok(Question { query, reply })
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::redis) enum Combination {
     Union,
     Intersection,
     Difference,
 }
 
-/// SUNION, SINTER and SDIFF. They merge the sets, whose members come in order.
+/// SUNION, SINTER and SDIFF.
 pub(in crate::redis) async fn combine(
     context: &mut Context<'_>,
     call: Call<'_>,
     combination: Combination,
 ) -> CommandResult {
-    let query = Question::for_all(RedisType::Set, Shown::Name).query;
-    let answers = answers::each(context, call.keys, &query).await?;
-    let mut sets = Vec::with_capacity(answers.len());
+    // At level 3, each query reads its whole key.
+    let may_probe = combination != Combination::Union && context.store.has_strings().await?;
+    let limit = if may_probe {
+        PARTS_PER_STEP
+    } else {
+        usize::MAX
+    };
+    let answers = answers::each(context, call.keys, &page_of_members(None, limit)).await?;
     for answer in &answers {
         answers::check_type(answer.as_ref(), RedisType::Set)?;
+    }
+    let is_partial = answers
+        .iter()
+        .flatten()
+        .any(|it| it.head.extent != Extent::Complete);
+    let start = context.out.mark();
+    let count = if may_probe && is_partial {
+        probe(context, call.keys, answers, combination).await?
+    } else {
+        merge(context, &answers, combination).await?
+    };
+    context.out.enclose(start, Aggregate::Set, count);
+    Ok(())
+}
+
+fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
+    KeyQuery::Page {
+        after,
+        limit,
+        has_contents: false,
+    }
+}
+
+/// Reads only the set that bounds the result, and asks the others for its members. Writes the
+/// result, and returns its size.
+async fn probe(
+    context: &mut Context<'_>,
+    keys: &[Key],
+    first_pages: Vec<Option<Answer>>,
+    combination: Combination,
+) -> CommandResult<usize> {
+    context.is_lookup = false;
+    let wants_shared = combination == Combination::Intersection;
+    let mut sets: Vec<_> = keys.iter().zip(first_pages).collect();
+    if wants_shared {
+        sets.sort_by_key(|(_, page)| page.as_ref().map(|it| it.head.len));
+    }
+    let (key, mut next) = sets.remove(0);
+    let others: Vec<_> = sets
+        .into_iter()
+        .filter_map(|(key, page)| page.map(|_| key))
+        .collect();
+    let mut count = 0;
+    while let Some(page) = next.take() {
+        answers::check_type(Some(&page), RedisType::Set)?;
+        let mut labels: Vec<Arc<str>> = page.parts().flatten().map(|it| it.label.into()).collect();
+        for other in &others {
+            let mut is_shared = memberships(context, other, &labels).await?.into_iter();
+            labels.retain(|_| is_shared.next() == Some(wants_shared));
+        }
+        count += labels.len();
+        for label in &labels {
+            context.out.bulk(stored::name(RedisType::Set, label))?;
+        }
+        if let after @ Some(_) = answers::next_page(&page) {
+            next = answers::one(context, key, page_of_members(after, PARTS_PER_STEP)).await?;
+        }
+    }
+    Ok(count)
+}
+
+/// Tells for each label whether the set `key` has it.
+async fn memberships(
+    context: &mut Context<'_>,
+    key: &Key,
+    labels: &[Arc<str>],
+) -> CommandResult<Vec<bool>> {
+    let mut found = Vec::with_capacity(labels.len());
+    let bytes_max = context.port.limits.body_max_bytes / 4;
+    for piece in edits::pieces(labels.len(), |it| labels[it].len(), bytes_max) {
+        let query = KeyQuery::Named {
+            labels: labels[piece.clone()].to_vec(),
+            has_contents: false,
+        };
+        let answer = answers::one(context, key, query).await?;
+        answers::check_type(answer.as_ref(), RedisType::Set)?;
+        found.extend(answer.iter().flat_map(Answer::parts).map(|it| it.is_some()));
+        found.resize(piece.end, false);
+    }
+    Ok(found)
+}
+
+/// Merges whole sets, whose members come in order. Writes the result, and returns its size.
+async fn merge(
+    context: &mut Context<'_>,
+    answers: &[Option<Answer>],
+    combination: Combination,
+) -> CommandResult<usize> {
+    let mut sets = Vec::with_capacity(answers.len());
+    for answer in answers {
         check_whole(answer.as_ref())?;
         sets.push(answer.iter().flat_map(Answer::parts).flatten());
     }
     let mut next_of = |index: usize| Some(Reverse((sets[index].next()?.label, index)));
     let mut heads: BinaryHeap<_> = (0..answers.len()).filter_map(&mut next_of).collect();
-    let start = context.out.mark();
     let mut count = 0;
     while let Some(&Reverse((label, first_holder))) = heads.peek() {
         let mut holders = 0;
@@ -77,6 +173,5 @@ pub(in crate::redis) async fn combine(
             context.out.bulk(stored::name(RedisType::Set, label))?;
         }
     }
-    context.out.enclose(start, Aggregate::Set, count);
-    Ok(())
+    Ok(count)
 }
