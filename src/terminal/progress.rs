@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::eprint_line;
+use crate::prose::pluralize;
 
 /// The time between two updates of the count on a terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,7 +49,7 @@ impl KeyCounter {
             (is_first || elapsed >= UPDATE_INTERVAL).then(|| format!("\r{keys} keys "))
         } else {
             let is_due = elapsed >= LOG_INTERVAL || keys >= shown + LOG_KEYS;
-            is_due.then(|| format!("{keys} keys so far\n"))
+            is_due.then(|| format!("{} so far\n", pluralize(keys, "key")))
         }?;
         self.shown = (keys, Instant::now());
         Some(text)

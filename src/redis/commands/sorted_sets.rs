@@ -172,7 +172,8 @@ pub(super) fn score_options(call: Call) -> CommandResult<(ScoreOptions, usize)> 
             "INCR option supports a single increment-element pair",
         ))
     } else if increments {
-        Err(CommandError::unsupported(refusals::find(b"ZINCRBY").1))
+        let reason = refusals::find(b"ZINCRBY").1;
+        Err(CommandError::unsupported(format!("with INCR, {reason}")))
     } else {
         let options = ScoreOptions {
             must_exist: (nx || xx).then_some(xx),
