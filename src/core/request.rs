@@ -5,6 +5,7 @@
 //! versions of the peer protocol have frozen.
 
 mod answer;
+mod copy;
 mod edit;
 mod outcome;
 mod query;
@@ -13,6 +14,7 @@ mod write;
 
 pub(crate) use self::answer::AnswerWriter;
 pub use self::answer::{Answer, AnswerHead, AnswerPart, Extent};
+pub use self::copy::CopyStep;
 pub use self::edit::{Edit, PARTS_PER_STEP, ScoreOptions};
 pub use self::outcome::{KeyOutcome, KeyResult};
 pub use self::query::{Edge, KeyQuery, MemberRange, RedisType};

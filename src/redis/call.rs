@@ -281,9 +281,13 @@ impl WriteProgress {
         self.count += u64::from(outcome.count());
     }
 
+    pub(super) fn has_written(&self) -> bool {
+        self.written > 0
+    }
+
     /// Returns the command's error, after one of its steps has failed with `error`.
     pub(super) fn explain(&self, error: CommandError) -> CommandError {
-        if self.written > 0 {
+        if self.has_written() {
             error.after_some_writes()
         } else {
             error

@@ -150,12 +150,8 @@ impl SharedClient {
         caller: &mut Caller,
     ) -> Result<KvsResponse, ServiceError> {
         let response = self.execute(operation, caller).await?;
-        // A new write is later than all others that its response names.
-        if response.outcome.is_write()
-            && let Some((writer, timestamp)) =
-                response.metadata.deps.clock.iter().max_by_key(|it| it.1)
-        {
-            self.record_write(WriteId { timestamp, writer }, caller);
+        if let Some(id) = response.write_id() {
+            self.record_write(id, caller);
         }
         Ok(response)
     }

@@ -36,7 +36,7 @@ const APPENDED: &[&str] = &[
     "Change::Save",
     "KeyOrder::BySlot",
     "Change::Edit",
-    "Change::Vacate",
+    "Change::Copy",
     "FrozenOperation::Query",
     "FrozenOutcome::Edited",
     "FrozenReceipt::Edited",

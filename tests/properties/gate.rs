@@ -228,7 +228,7 @@ impl World {
             Change::Delete => Content::Tombstone,
             Change::Patch(patch) => Content::Patch(plan.patch.changes(Some(patch), write.id())),
             Change::Touch => Content::Patch(plan.patch.changes(None, write.id())),
-            Change::Save(_) | Change::Edit(_) | Change::Vacate(_) => {
+            Change::Save(_) | Change::Edit(_) | Change::Copy(_) => {
                 unreachable!("no client saves or edits")
             }
         };
@@ -246,7 +246,7 @@ impl World {
             Change::Put(value) => self.peer.write(key, Content::Value(value), &fresh),
             Change::Delete => self.peer.write(key, Content::Tombstone, &fresh),
             Change::Patch(patch) => self.peer.write_patch(key, &patch),
-            Change::Touch | Change::Save(_) | Change::Edit(_) | Change::Vacate(_) => {
+            Change::Touch | Change::Save(_) | Change::Edit(_) | Change::Copy(_) => {
                 unreachable!("the peer only puts, patches and deletes")
             }
         };

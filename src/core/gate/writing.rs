@@ -310,10 +310,15 @@ impl<C: ReplyChannel> Writing<C> {
         let content_for = |id| match (write.change, deadline) {
             (Change::Put(value), None) => Content::Value(value),
             (Change::Put(value), Some(deadline)) => Content::Expiring(value, deadline),
-            (Change::Delete | Change::Vacate(_), _) => Content::Tombstone,
-            (Change::Patch(_) | Change::Touch | Change::Save(_) | Change::Edit(_), _) => {
-                Content::Patch(plan.patch.changes(patch.as_deref(), id))
-            }
+            (Change::Delete, _) => Content::Tombstone,
+            (
+                Change::Patch(_)
+                | Change::Touch
+                | Change::Save(_)
+                | Change::Edit(_)
+                | Change::Copy(_),
+                _,
+            ) => Content::Patch(plan.patch.changes(patch.as_deref(), id)),
         };
         let observed = with_causes.as_ref().unwrap_or(&metadata);
         let written = replica.write_with(write.key, content_for, observed, wall.ms);

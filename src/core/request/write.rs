@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Edit, KeyOutcome};
+use super::{CopyStep, Edit, KeyOutcome};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::write::Value;
@@ -32,7 +32,7 @@ pub struct ClientWrite {
 pub struct WriteOptions {
     /// Makes a patch move the key's deadline. A [`Change::Touch`] always has it.
     pub expire: Option<Expire>,
-    /// Keeps a patch from creating its key.
+    /// Keeps a patch or an edit from creating its key.
     pub if_exists: bool,
     /// Makes a DELETE write its tombstone even if the key is absent.
     pub force: bool,
@@ -78,9 +78,8 @@ pub enum Change {
     Save(Value),
     /// Changes a Redis collection, by the write that the key's owner chooses. It needs level 4 too.
     Edit(Arc<Edit>),
-    /// A forced DELETE that is refused unless the key can then take this many bytes. It precedes
-    /// the patches that replace a collection, and needs level 4.
-    Vacate(u64),
+    /// Continues or begins the copy of a collection that exceeds one write. It needs level 4 too.
+    Copy(Arc<CopyStep>),
 }
 
 impl ClientWrite {
@@ -136,14 +135,15 @@ impl ClientWrite {
                 Change::Put(value) | Change::Save(value) => value.size(),
                 Change::Patch(patch) => patch.bytes(),
                 Change::Edit(edit) => edit.bytes(),
-                Change::Delete | Change::Touch | Change::Vacate(_) => 0,
+                Change::Copy(step) => step.bytes(),
+                Change::Delete | Change::Touch => 0,
             }
     }
 
     /// True if the write stems from a node at level 4, and needs that level.
     pub fn needs_strings(&self) -> bool {
         match &self.change {
-            Change::Save(_) | Change::Edit(_) | Change::Vacate(_) => true,
+            Change::Save(_) | Change::Edit(_) | Change::Copy(_) => true,
             Change::Put(value) => value.is_raw(),
             Change::Delete | Change::Patch(_) | Change::Touch => false,
         }
@@ -186,8 +186,9 @@ impl ClientWrite {
             Change::Patch(patch) if patch.only_removes() && self.options.expire.is_none() => None,
             Change::Patch(patch) => Some(patch.bytes()),
             Change::Edit(edit) => (!edit.only_removes()).then(|| edit.bytes()),
-            // Only the check tells the size of the value that the write copies or frees.
-            Change::Touch | Change::Vacate(_) => Some(0),
+            Change::Copy(step) => Some(step.bytes()),
+            // Only the check tells the size of the value that the lease copies.
+            Change::Touch => Some(0),
         }
     }
 }
@@ -205,7 +206,7 @@ impl Change {
     pub fn writes_cells(&self) -> bool {
         matches!(
             self,
-            Self::Patch(_) | Self::Touch | Self::Save(_) | Self::Edit(_)
+            Self::Patch(_) | Self::Touch | Self::Save(_) | Self::Edit(_) | Self::Copy(_)
         )
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::cells::{Detail, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind};
+use super::cells::{Detail, KeyCells, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind};
 use super::conflicts::is_cache_entry;
 use super::contents::Contents;
 use super::keyspace::Keyspace;
@@ -11,7 +11,7 @@ use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::token_at;
-use crate::core::request::{Change, ClientRefusal, ClientWrite, KeyOutcome, KeyResult};
+use crate::core::request::{Change, ClientRefusal, ClientWrite, CopyStep, KeyOutcome, KeyResult};
 use crate::core::write::patch::{Patch, WHOLE_BYTES_MAX};
 use crate::core::write::plan::PatchPlan;
 use crate::core::write::{Value, Version, Write};
@@ -31,10 +31,10 @@ pub struct WritePlan {
     pub fits_in_place: bool,
     /// True if no value grows, as in a touch. A full store takes such a write from its reserve.
     pub may_use_reserve: bool,
-    /// For [`Change::Vacate`], the bytes by which the following writes enlarge the key.
+    /// For [`CopyStep::Begin`], the bytes by which the following writes enlarge the key.
     pub room_afterwards: Option<u64>,
-    /// The change that an edit becomes, or the PUT that a save becomes. Such a PUT has the deadline
-    /// of `patch`.
+    /// The change that an edit or a copy becomes, or the PUT that a save becomes. A PUT has the
+    /// deadline of `patch`.
     pub chosen: Option<Change>,
 }
 
@@ -91,7 +91,7 @@ pub(super) fn check_write(
     };
     match &write.change {
         Change::Put(value) => Ok(plan_put(contents, key, value, context)),
-        Change::Save(_) if options.if_exists && !exists() => {
+        Change::Save(_) | Change::Edit(_) if options.if_exists && !exists() => {
             Err(failure(KeyOutcome::Absent, Detail::Outline))
         }
         Change::Save(value) => Ok(plan_save(contents, key, value, query)),
@@ -111,11 +111,7 @@ pub(super) fn check_write(
                 ..plan
             })
         }
-        Change::Vacate(bytes) => Ok(WritePlan {
-            room_afterwards: Some(bytes.saturating_sub(contents.bytes_of(key))),
-            chosen: Some(Change::Delete),
-            ..plan_forced_delete(contents, key, now)
-        }),
+        Change::Copy(step) => plan_copy(contents, key, step, query),
         Change::Delete if options.force => Ok(plan_forced_delete(contents, key, now)),
         Change::Delete if exists() => Ok(WritePlan {
             outcome: Some(KeyOutcome::Deleted),
@@ -176,6 +172,47 @@ fn plan_save(contents: &Contents, key: &Key, value: &Value, query: PatchQuery) -
             plan.patch.deadline = deadline;
             plan.chosen = Some(Change::Put(value));
             plan
+        }
+    }
+}
+
+fn plan_copy(
+    contents: &Contents,
+    key: &Key,
+    step: &CopyStep,
+    query: PatchQuery,
+) -> Result<WritePlan, KeyResult> {
+    match step {
+        CopyStep::Begin { value, total_bytes } => {
+            let mut plan = plan_put(contents, key, value, query.context);
+            plan.patch.deadline = Planner::new(key, &KeyCells::default(), query).deadline();
+            plan.chosen = Some(Change::Put(value.clone()));
+            plan.fits_in_place = false;
+            // A cache counts as free room, but must keep the source beside its copy.
+            plan.room_afterwards = Some(if contents.ledger.evictable.contains(key) {
+                total_bytes.saturating_mul(2)
+            } else {
+                total_bytes.saturating_sub(contents.bytes_of(key))
+            });
+            Ok(plan)
+        }
+        CopyStep::Continue { version, patch } => {
+            let current = contents.version_id(key).map(|it| it.timestamp);
+            if current != Some(*version) {
+                return Err(KeyResult {
+                    outcome: if current > Some(*version) {
+                        KeyOutcome::Absent
+                    } else {
+                        KeyOutcome::Conflict
+                    },
+                    state: contents.read(key, query.now, Detail::Outline).map(Arc::new),
+                });
+            }
+            let mut write = ClientWrite::patch(key.clone(), patch.clone());
+            write.options.if_exists = true;
+            let mut plan = check_write(contents, &write, query.context, query.now)?;
+            plan.chosen = Some(write.change);
+            Ok(plan)
         }
     }
 }

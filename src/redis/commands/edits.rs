@@ -138,7 +138,10 @@ impl<'a> NamedParts<'a> {
         context.pin_time().await?;
         let mut progress = WriteProgress::default();
         for piece in self.pieces() {
-            let outcome = write(context, self.call.key(), self.edit(piece)?).await;
+            // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+            let must_exist =
+                progress.has_written() && context.port.evictable.contains(self.call.key());
+            let outcome = write(context, self.call.key(), self.edit(piece)?, must_exist).await;
             progress.record(outcome.map_err(|it| progress.explain(it))?);
         }
         Ok(progress.count)
@@ -164,7 +167,10 @@ impl EditCommand {
             let weight = (parts.len() * Write::CELL_WEIGHT).saturating_sub(FREE_WEIGHT);
             room.resize(weight.min(room.limit() / 2))
                 .map_err(|_| CommandError::NoRoom)?;
-            write(context, call.key(), edit).await?.count().into()
+            write(context, call.key(), edit, false)
+                .await?
+                .count()
+                .into()
         } else {
             Box::pin(parts.write_in_pieces(context)).await?
         };
@@ -185,7 +191,7 @@ pub(in crate::redis) async fn remove_range(
     let mut rest = Some(by.parse(call, false)?);
     let mut progress = WriteProgress::default();
     while let Some(range) = rest {
-        let outcome = write(context, call.key(), Edit::RemoveRange(range.clone())).await;
+        let outcome = write(context, call.key(), Edit::RemoveRange(range.clone()), false).await;
         let outcome = outcome.map_err(|it| progress.explain(it))?;
         progress.record(outcome);
         rest = range
@@ -196,14 +202,18 @@ pub(in crate::redis) async fn remove_range(
     Ok(())
 }
 
-async fn write(context: &mut Context<'_>, key: &Key, edit: Edit) -> CommandResult<KeyOutcome> {
+async fn write(
+    context: &mut Context<'_>,
+    key: &Key,
+    edit: Edit,
+    must_exist: bool,
+) -> CommandResult<KeyOutcome> {
     if !context.store.has_strings().await? {
         return Box::pin(level_3::edit(context, key, edit)).await;
     }
-    Ok(context
-        .try_write(ClientWrite::edit(key.clone(), edit))
-        .await?
-        .outcome)
+    let mut write = ClientWrite::edit(key.clone(), edit);
+    write.options.if_exists = must_exist;
+    Ok(context.try_write(write).await?.outcome)
 }
 
 /// Divides `count` parts into pieces that fit into a step. Each has at most `bytes_max` bytes, or

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Barrier;
+use std::thread;
 
 use super::name_in;
 use crate::support::files::{path_in, temp_dir};
@@ -232,6 +234,95 @@ fn a_rename_without_room_for_its_copy_leaves_both_keys() {
         kind.expect_parts(&mut client, &source, 0..10);
         client.expect(&format!("DEL {source}"), "1");
     }
+}
+
+#[test]
+fn a_cache_keeps_no_fragment_of_a_command_that_exceeds_it() {
+    let node = redis::node(&[
+        ("store-max-bytes", "1500000"),
+        ("body-max-bytes", "20000"),
+        ("evict", "redis/0/"),
+    ])
+    .start();
+    let mut client = Client::of(&node);
+    for kind in COLLECTIONS {
+        client.call(&kind.addition("whole", 0..45_000));
+        client.expect("EXISTS whole", "0");
+        let mut count = 0;
+        while client.call("MEMORY USAGE source").number() < Some(800_000) {
+            client.expect(&kind.addition("source", count..count + 500), "500");
+            count += 500;
+        }
+        client.expect("RENAME source target", "-OOM");
+        kind.expect_parts(&mut client, "source", 0..count);
+        client.expect("DEL source target", "1");
+    }
+}
+
+#[test]
+fn overlapping_renames_at_several_nodes_leave_exactly_one_source() {
+    slots::HEAVY.take_slot();
+    let cluster = redis::sharded(&[("body-max-bytes", "20000")]);
+    for kind in &COLLECTIONS {
+        let start = &Barrier::new(4);
+        thread::scope(|scope| {
+            for (index, node) in cluster.iter().enumerate() {
+                let mut client = Client::of(node).select(2);
+                let source = format!("{}{index}", kind.add);
+                client.expect(
+                    &kind.addition(&source, 5_000 * index..5_000 * (index + 1)),
+                    "5000",
+                );
+                scope.spawn(move || {
+                    start.wait();
+                    client.expect(&format!("RENAME {source} {}", kind.add), "OK");
+                });
+            }
+        });
+        cluster.await_convergence(TIMEOUT);
+        let mut client = Client::of(&cluster[0]).select(2);
+        let mut removed = [0, 5_000, 10_000, 15_000].map(|it| {
+            client
+                .call(&kind.removal(kind.add, it..it + 5_000))
+                .number()
+                .unwrap()
+        });
+        removed.sort_unstable();
+        assert_eq!(removed, [0, 0, 0, 5_000]);
+    }
+}
+
+#[test]
+fn intersections_and_differences_of_large_sets_have_the_right_members() {
+    let node = redis::node(&[]).start();
+    let mut client = Client::of(&node);
+    let [_, set, _] = COLLECTIONS;
+    client.run_all([
+        set.addition("low", 0..2_500),
+        set.addition("high", 1_200..5_000),
+        set.addition("few", 2_498..2_503),
+        "SET text v".to_owned(),
+    ]);
+    for (command, numbers) in [
+        ("SINTER high low", 1_200..2_500),
+        ("SINTER low few high", 2_498..2_500),
+        ("SINTER low low", 0..2_500),
+        ("SINTER low absent", 0..0),
+        ("SDIFF few low", 2_500..2_503),
+        ("SDIFF high absent low few", 2_503..5_000),
+        ("SDIFF absent low", 0..0),
+    ] {
+        let members: Vec<_> = client
+            .call(command)
+            .items()
+            .iter()
+            .map(Reply::to_string)
+            .collect();
+        let mut expected = numbered("p#", numbers);
+        expected.sort();
+        assert_eq!(members, expected, "{command}");
+    }
+    client.expect("SINTER low absent text", "-WRONGTYPE");
 }
 
 #[test]

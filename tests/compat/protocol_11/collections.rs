@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use causet::core::metadata::Metadata;
 use causet::core::request::{
-    Change, ClientWrite, Edge, Edit, KeyOutcome, KeyQuery, MemberRange, RedisType, ScoreOptions,
+    Change, ClientWrite, CopyStep, Edge, Edit, KeyOutcome, KeyQuery, MemberRange, RedisType,
+    ScoreOptions,
 };
 use causet::core::store::{KeyOrder, KeyView, ListQuery, Selection};
 use causet::core::wire::WriteBatch;
@@ -91,13 +92,19 @@ fn queries_and_edits_keep_their_bytes() {
 }
 
 #[test]
-fn the_request_to_vacate_a_key_keeps_its_bytes() {
-    let write = ClientWrite::new(key(), Change::Vacate(70_000));
-    let request = KvsRequest::new(KvsOperation::Write(write), samples::metadata());
-    FIXTURES.assert_call(
-        "vacate-request",
-        &[forwarding::request(ForwardedOperation::Kvs(request))],
-    );
+fn the_steps_of_a_copy_keep_their_bytes() {
+    let steps = every_variant([
+        CopyStep::Begin {
+            value: value(),
+            total_bytes: 70_000,
+        },
+        CopyStep::Continue {
+            version: at(13),
+            patch: Patch::Members(vec![("m".into(), true)]).into(),
+        },
+    ]);
+    let changes = steps.map(|it| Change::Copy(it.into()));
+    FIXTURES.assert_call("copy-steps", &[changes.collect::<Vec<_>>()]);
 }
 
 #[test]

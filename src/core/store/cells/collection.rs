@@ -149,7 +149,7 @@ impl<'a> Collection<'a> {
             .is_some_and(|it| it.parts.cells().get(name).is_some())
     }
 
-    /// Sorts the members of the version, which only a PUT over HTTP can have written.
+    /// Sorts the members of the version, of which the port writes only a few.
     pub(super) fn ranking(self) -> Ranking<'a> {
         let mut originals = ScoreList::default();
         for (score, part) in self.scores_of_version() {

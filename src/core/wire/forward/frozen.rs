@@ -123,7 +123,7 @@ fn freeze_request(request: KvsRequest) -> FrozenRequest {
                 Change::Put(value) | Change::Save(value) => {
                     FrozenOperation::Put { key, value, ttl_ms }
                 }
-                Change::Delete | Change::Touch | Change::Edit(_) | Change::Vacate(_) => {
+                Change::Delete | Change::Touch | Change::Edit(_) | Change::Copy(_) => {
                     FrozenOperation::Delete { key }
                 }
                 Change::Patch(patch) => FrozenOperation::Patch { key, patch, ttl_ms },
@@ -333,7 +333,7 @@ fn freeze_write(write: ClientWrite) -> FrozenWrite {
             (None, Some(FrozenPatch::WithOptions(change, options)))
         }
         Change::Put(value) | Change::Save(value) => (Some(value), None),
-        Change::Delete | Change::Touch | Change::Edit(_) | Change::Vacate(_) => (None, None),
+        Change::Delete | Change::Touch | Change::Edit(_) | Change::Copy(_) => (None, None),
         Change::Patch(patch) => (None, Some(patch.into())),
     };
     FrozenWrite {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{LossReport, Wait};
+use crate::core::id::writer::WriteId;
 use crate::core::id::{Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::request::{ClientWrite, KeyOutcome, KeyQuery};
@@ -247,6 +248,16 @@ pub struct KvsResponse {
 }
 
 impl KvsResponse {
+    /// Returns the ID of the request's write, which is later than all others in its metadata.
+    pub fn write_id(&self) -> Option<WriteId> {
+        let clock = self
+            .outcome
+            .is_write()
+            .then_some(&self.metadata.deps.clock)?;
+        let (writer, timestamp) = clock.iter().max_by_key(|it| it.1)?;
+        Some(WriteId { timestamp, writer })
+    }
+
     pub(super) fn weight(&self) -> usize {
         let value = self.value.as_ref().map_or(0, |it| it.value.size());
         value + metadata_weight(&self.metadata)

@@ -117,7 +117,7 @@ pub(super) fn request_of(history: &History, write: &RecordedWrite) -> Option<Req
                 | Change::Touch
                 | Change::Save(_)
                 | Change::Edit(_)
-                | Change::Vacate(_) => None,
+                | Change::Copy(_) => None,
             };
             sent.key == write.key
                 && value == write.value.as_deref()

@@ -220,7 +220,7 @@ fn suits(write: &StringWrite<'_>, request: &Request, found: Option<&Leader<'_>>)
     let options = request.write.options;
     let text = match &request.write.change {
         Change::Put(_) | Change::Delete => return true,
-        Change::Patch(_) | Change::Edit(_) | Change::Vacate(_) => return found.is_some(),
+        Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => return found.is_some(),
         Change::Touch => return found.is_some_and(|it| write.is_active_in(it.life)),
         Change::Save(value) => Text::decode(value),
     };

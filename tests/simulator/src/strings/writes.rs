@@ -139,7 +139,7 @@ impl<'a> StringWrite<'a> {
         let text = match &request.write.change {
             Change::Delete => return self.form == Form::Removal,
             Change::Touch => return self.form == Form::Touch && self.ended.is_empty(),
-            Change::Patch(_) | Change::Edit(_) | Change::Vacate(_) => {
+            Change::Patch(_) | Change::Edit(_) | Change::Copy(_) => {
                 return !matches!(self.form, Form::Removal | Form::Creation);
             }
             Change::Put(value) => {

@@ -1,0 +1,42 @@
+//! The writes by which RENAME replaces a key with a large collection (ADR 47).
+//!
+//! A PUT writes the first parts, and each further patch belongs to exactly that version. The copy
+//! therefore merges like one PUT: a later version ends all of it, and two copies never mix.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::Value;
+use crate::core::write::patch::Patch;
+
+/// One write of a copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyStep {
+    /// A PUT that is refused unless the whole copy will fit.
+    Begin {
+        /// A collection of the first parts.
+        value: Value,
+        /// The memory of the source.
+        total_bytes: u64,
+    },
+    /// A patch of that PUT. Its outcome is `Absent` if a later version has replaced the copy, and a
+    /// conflict if the owner lacks the PUT.
+    Continue {
+        /// The timestamp of the PUT.
+        version: Timestamp,
+        /// Adds further parts.
+        patch: Arc<Patch>,
+    },
+}
+
+impl CopyStep {
+    /// Estimates the size of the step on the wire, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Begin { value, .. } => value.size(),
+            Self::Continue { patch, .. } => patch.bytes(),
+        }
+    }
+}
