@@ -7,11 +7,14 @@ use std::collections::HashSet;
 
 use serde::Deserialize;
 
-use crate::core::request::PARTS_PER_STEP;
 use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
 use crate::core::write::patch::token_ranges;
 use crate::core::write::score::Score;
+
+/// So many short parts fit into a push. The peers would have to fetch a larger write, and both
+/// sides would then handle several in one step.
+const SLICE_PARTS_MAX: usize = 500;
 
 /// The type of a key of the Redis port, as HTTP responses name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -103,7 +106,7 @@ impl<'a> Collection<'a> {
             let mut slice = vec![first];
             let mut labels = HashSet::from([first.label()]);
             let mut bytes = first.bytes();
-            while slice.len() < PARTS_PER_STEP
+            while slice.len() < SLICE_PARTS_MAX
                 && let Some(part) =
                     parts.next_if(|it| bytes + it.bytes() <= bytes_max && labels.insert(it.label()))
             {
