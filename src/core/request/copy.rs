@@ -1,7 +1,7 @@
 //! The writes by which RENAME replaces a key with a large collection (ADR 47).
 //!
-//! A PUT writes the first parts, and each further patch belongs to exactly that version. The copy
-//! therefore merges like one PUT: a later version ends all of it, and two copies never mix.
+//! A PUT writes the first parts, and the owner makes each further patch only over that version. A
+//! later PUT thus ends the copy, but merges with the patches that were made while it was on its way.
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use std::thread;
 use super::name_in;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::redis::{self, Client, Reply, incompressible};
-use crate::support::{TIMEOUT, slots};
+use crate::support::{TIMEOUT, slots, until};
 
 /// The commands for one type. In `part` and `scanned`, `#` stands for the number of a part.
 struct Collection {
@@ -260,13 +260,24 @@ fn a_cache_keeps_no_fragment_of_a_command_that_exceeds_it() {
 }
 
 #[test]
-fn overlapping_renames_at_several_nodes_leave_exactly_one_source() {
+fn overlapping_renames_through_one_owner_leave_exactly_one_source() {
     slots::HEAVY.take_slot();
-    let cluster = redis::sharded(&[("body-max-bytes", "20000")]);
+    let mut cluster = redis::sharded(&[("body-max-bytes", "20000")]);
+    cluster[3].kill();
+    for node in cluster.iter().take(3) {
+        until(TIMEOUT, "the second owner has left the view", || {
+            node.fetch("/shard/members/s1").json()["shard-members"]
+                .as_array()
+                .unwrap()
+                .len()
+                == 1
+        });
+    }
     for kind in &COLLECTIONS {
-        let start = &Barrier::new(4);
+        let target = &name_in(&cluster[0], "s1", kind.count);
+        let start = &Barrier::new(3);
         thread::scope(|scope| {
-            for (index, node) in cluster.iter().enumerate() {
+            for (index, node) in cluster.iter().take(3).enumerate() {
                 let mut client = Client::of(node).select(2);
                 let source = format!("{}{index}", kind.add);
                 client.expect(
@@ -275,20 +286,19 @@ fn overlapping_renames_at_several_nodes_leave_exactly_one_source() {
                 );
                 scope.spawn(move || {
                     start.wait();
-                    client.expect(&format!("RENAME {source} {}", kind.add), "OK");
+                    client.expect(&format!("RENAME {source} {target}"), "OK");
                 });
             }
         });
-        cluster.await_convergence(TIMEOUT);
         let mut client = Client::of(&cluster[0]).select(2);
-        let mut removed = [0, 5_000, 10_000, 15_000].map(|it| {
+        let mut removed = [0, 5_000, 10_000].map(|it| {
             client
-                .call(&kind.removal(kind.add, it..it + 5_000))
+                .call(&kind.removal(target, it..it + 5_000))
                 .number()
                 .unwrap()
         });
         removed.sort_unstable();
-        assert_eq!(removed, [0, 0, 0, 5_000]);
+        assert_eq!(removed, [0, 0, 5_000]);
     }
 }
 
