@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::eprint_line;
-use crate::prose::pluralize;
 
 /// The time between two updates of the count on a terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,7 +48,8 @@ impl KeyCounter {
             (is_first || elapsed >= UPDATE_INTERVAL).then(|| format!("\r{keys} keys "))
         } else {
             let is_due = elapsed >= LOG_INTERVAL || keys >= shown + LOG_KEYS;
-            is_due.then(|| format!("{} so far\n", pluralize(keys, "key")))
+            let noun = if keys == 1 { "key" } else { "keys" };
+            is_due.then(|| format!("{keys} {noun} so far\n"))
         }?;
         self.shown = (keys, Instant::now());
         Some(text)

@@ -3,6 +3,8 @@
 //! A binary search would miss the CPU's cache at each key that it compares. A lookup therefore scans
 //! short hashes of the keys, which lie side by side.
 
+use std::ops::BitOr;
+
 use super::patched_key::PatchedKey;
 use super::schedule::Cleanup;
 use super::table::KeyHash;
@@ -76,7 +78,8 @@ impl PatchedKeys {
 
     fn indexes_of(&self, hash: KeyHash) -> impl Iterator<Item = usize> {
         let tag = hash.tag();
-        let has_tag = move |chunk: &[u16]| chunk.iter().fold(false, |any, it| any | (*it == tag));
+        let has_tag =
+            move |chunk: &[u16]| chunk.iter().map(|it| *it == tag).fold(false, bool::bitor);
         let chunks = self.tags.chunks(TAGS_AT_ONCE).enumerate();
         chunks
             .filter(move |(_, chunk)| has_tag(chunk))
