@@ -382,7 +382,7 @@ mod long {
                 .on_disks()
                 .with_tiny_budgets()
         });
-        batch.merge(run_all(4..7, |seed| {
+        batch.merge(run_all(4..10, |seed| {
             let plan = Plan::with_reshards(seed).with_outages().with_watchers();
             plan.with_tiny_budgets().with_patches()
         }));
