@@ -20,6 +20,9 @@ use crate::redis::{doubles, stored};
 /// No name or value grows by more than this factor when it is stored.
 const EXPANSION_MAX: usize = 8;
 
+/// So many small parts fit into a push. A peer fetches any larger write by a call.
+const PIECE_PARTS: usize = 500;
+
 /// A command that names the parts which it changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::redis) enum EditCommand {
@@ -141,10 +144,21 @@ impl<'a> NamedParts<'a> {
             // If the key is evicted meanwhile, the later pieces must not pass for all of it.
             let must_exist =
                 progress.has_written() && context.port.evictable.contains(self.call.key());
+            let count = piece.len() as u64;
             let outcome = write(context, self.call.key(), self.edit(piece)?, must_exist).await;
-            progress.record(outcome.map_err(|it| progress.explain(it))?);
+            match outcome.map_err(|it| progress.explain(it))? {
+                // The evicted key has none of these parts, so they count as new.
+                KeyOutcome::Absent if self.always_writes() => progress.count += count,
+                outcome => progress.record(outcome),
+            }
         }
         Ok(progress.count)
+    }
+
+    fn always_writes(self) -> bool {
+        !matches!(self.command, EditCommand::Remove(_))
+            && self.options.must_exist.is_none()
+            && self.options.must_rise.is_none()
     }
 }
 
@@ -227,7 +241,7 @@ pub(super) fn pieces(
     std::iter::from_fn(move || {
         let start = end;
         let mut bytes = 0;
-        let fitting = (start..count).take(PARTS_PER_STEP).take_while(|it| {
+        let fitting = (start..count).take(PIECE_PARTS).take_while(|it| {
             bytes += size(*it);
             bytes <= bytes_max
         });

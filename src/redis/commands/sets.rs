@@ -56,6 +56,10 @@ pub(in crate::redis) async fn combine(
     } else {
         usize::MAX
     };
+    if may_probe {
+        // A set that expired between two steps would count for only a part of the result.
+        context.pin_time().await?;
+    }
     let answers = answers::each(context, call.keys, &page_of_members(None, limit)).await?;
     for answer in &answers {
         answers::check_type(answer.as_ref(), RedisType::Set)?;

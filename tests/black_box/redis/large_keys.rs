@@ -246,7 +246,7 @@ fn a_cache_keeps_no_fragment_of_a_command_that_exceeds_it() {
     .start();
     let mut client = Client::of(&node);
     for kind in COLLECTIONS {
-        client.call(&kind.addition("whole", 0..45_000));
+        client.expect(&kind.addition("whole", 0..45_000), "45000");
         client.expect("EXISTS whole", "0");
         let mut count = 0;
         while client.call("MEMORY USAGE source").number() < Some(800_000) {
