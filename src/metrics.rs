@@ -131,6 +131,22 @@ families! {
     redis_refused: IntGaugeVec("causet_redis_refused_timestamp_seconds", &["command"]);
     /// Requests of the Redis port that ran without writes on which they depend: missing or lost.
     redis_skipped_writes: IntCounterVec("causet_redis_skipped_writes_total", &["cause"]);
+    /// The site of the Redis port, as a label; absent without a site.
+    redis_site: IntGaugeVec("causet_redis_site", &["site"]);
+    /// The prefixes of the keys that have one home in the whole cluster, as labels.
+    redis_global_prefix: IntGaugeVec("causet_redis_global_prefix", &["prefix"]);
+    /// The node that this one takes for the home, as a label, by scope: site or global.
+    redis_home: IntGaugeVec("causet_redis_home", &["scope", "home"]);
+    /// 1 unless the node is starting, behind, slow at its disk or stopping.
+    redis_healthy: IntGaugeVec("causet_redis_healthy", &[]);
+    /// Changes from one home to another, by scope.
+    redis_home_changes: IntCounterVec("causet_redis_home_changes_total", &["scope"]);
+    /// Messages with commands that this node has sent to a home: answered, refused or unanswered.
+    redis_relays: IntCounterVec("causet_redis_relays_total", &["outcome"]);
+    /// Plain commands that this node has run in place of their home.
+    redis_fallbacks: IntCounterVec("causet_redis_fallbacks_total", &[]);
+    /// Messages with commands of other nodes that this node is running.
+    redis_relays_running: IntGaugeVec("causet_redis_relays_running", &[]);
     /// Seconds that a request spends in the queues of the node, sampled once in 128 requests.
     queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
     /// CPU seconds for which an actor held the actors' thread at a time, by actor.

@@ -14,6 +14,7 @@ mod own_address;
 mod serve;
 mod turns;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -51,11 +52,12 @@ use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
 use crate::messages::lifecycle::{Halt, MemoryMeasured};
 use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
-use crate::messages::peers::SayGoodbye;
+use crate::messages::peers::{RelayOpened, SayGoodbye};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::view::Leave;
 use crate::messages::write_tap::WriteTap;
 use crate::metrics::Metrics;
+use crate::redis::EmbeddedPort;
 pub use crate::server::is_stopped_listener;
 use crate::service::{HandleParts, NodeHandle, Router, peer};
 use crate::time::{Uptime, WallClock};
@@ -99,6 +101,8 @@ pub struct Node {
     memory_measured: [Edge<MemoryMeasured>; 2],
     disk: Option<Rc<dyn Disk>>,
     flush_timeout: Duration,
+    /// The new connections of the links, until the Redis port takes them. `None` without a site.
+    relay_connections: RefCell<Option<mpsc::UnboundedReceiver<RelayOpened>>>,
 }
 
 impl Node {
@@ -196,7 +200,10 @@ impl Node {
             metrics: metrics.clone(),
         });
         turns::start("store", store, actor, &metrics);
+        let (relay_opened, relay_connections) = mpsc::unbounded_channel();
+        let has_site = settings.redis_port.is_some() && settings.redis_site.is_some();
         let links = PeerLinkParts {
+            relay_opened,
             config: peer_link_config(&settings.replication),
             edges: graph.peer_link_edges(),
             sender: handle.sender(),
@@ -269,6 +276,7 @@ impl Node {
                 graph.to_view(),
             ],
             disk: initial.disk,
+            relay_connections: RefCell::new(has_site.then_some(relay_connections)),
             flush_timeout: Duration::from_millis(settings.replication.flush_ms),
         }
     }
@@ -288,6 +296,14 @@ impl Node {
     /// Returns a new router for client requests, for use on the node's own thread.
     pub fn router(&self) -> Router {
         Router::new(self.handle.clone(), self.transport.clone())
+    }
+
+    /// Starts the node's Redis port without sockets. Call it once, on the node's own thread.
+    pub fn embed_redis(&self, settings: &Settings) -> EmbeddedPort {
+        let handle = self.handle.clone();
+        let transport = self.transport.clone();
+        let new_router = move || Router::new(handle.clone(), transport.clone());
+        EmbeddedPort::start(settings, new_router, self.relay_connections.take())
     }
 
     /// Takes over a connection that a peer has opened for a link. No byte must have been read from

@@ -1,8 +1,9 @@
 //! `PeerLink`: the actor that owns the link to one peer.
 //!
 //! The link is one persistent connection, which either node may open. It carries heartbeats, new
-//! writes (pushes), their acknowledgements, and small forwarded requests. Repair pages and large
-//! values travel in calls beside it, so no bulk data waits in front of a heartbeat.
+//! writes (pushes), their acknowledgements, small forwarded requests, and relayed Redis commands.
+//! Repair pages and large writes travel in calls beside it, so no bulk data waits in front of a
+//! heartbeat.
 //!
 //! The actor has no periodic timer. It dials, and checks the peer's silence, when it is given a
 //! heartbeat to send. It never retries a push: the peer fetches lost writes by a repair.
@@ -17,6 +18,7 @@ mod carrier;
 mod connection;
 mod connector;
 mod forwarding;
+mod relay;
 mod reporting;
 mod traffic;
 
@@ -33,6 +35,7 @@ use self::carrier::Carrier;
 use self::connection::{Ending, LinkConnection};
 use self::connector::{ConnectFailure, Connector};
 pub use self::forwarding::RequestExecutor;
+use self::relay::RelayChannels;
 use self::reporting::Reporter;
 use crate::core::Millis;
 use crate::core::id::Address;
@@ -50,7 +53,7 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, ExpeditePushes, HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported,
-    ProbePeer, PushWrite, PushesDelayed, SayGoodbye, SetRole, ShareReads,
+    ProbePeer, PushWrite, PushesDelayed, RelayOpened, SayGoodbye, SetRole, ShareReads,
 };
 use crate::messages::store::ReadsShared;
 use crate::messages::view::ReceiveHeartbeat;
@@ -112,6 +115,8 @@ pub struct PeerLinkParts {
     pub versions: VersionRange,
     /// Executes the requests that the peer forwards.
     pub executor: RequestExecutor,
+    /// Tells the Redis port of each new connection. It is closed at a node without a site.
+    pub relay_opened: tokio::sync::mpsc::UnboundedSender<RelayOpened>,
     /// The node's metrics.
     pub metrics: Metrics,
     /// The node's monotonic clock.
@@ -239,7 +244,8 @@ impl PeerLink {
             LinkSession::new(peer, established.version, limits, established.has_dialled);
         session.send_heartbeat(&self.announcement, self.parts.uptime.now_us());
         let carrier = Carrier::new(established.stream, established.has_dialled);
-        self.connection = Some(LinkConnection::new(session, carrier));
+        let relay = RelayChannels::open(self.peer, &self.parts.relay_opened);
+        self.connection = Some(LinkConnection::new(session, carrier, relay));
     }
 
     fn record_failure(&mut self, failure: &ConnectFailure) {

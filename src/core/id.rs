@@ -10,6 +10,7 @@
 mod address;
 mod host;
 mod key;
+mod scope;
 pub(crate) mod text;
 pub mod timestamp;
 pub mod writer;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::address::Address;
 pub use self::key::Key;
+pub use self::scope::Scope;
 pub use self::zone::Zone;
 
 /// The text is not a valid identifier of the expected kind.

@@ -23,11 +23,13 @@
 //! - [`link`]: one connection to a peer.
 //! - [`replica`]: the writes that this node has and owes: pushes, repairs and watermarks.
 //! - [`gate`]: a client's request, from its admission to its write ID.
+//! - [`home`]: the node that runs a site's Redis commands.
 
 pub mod batch;
 pub mod clock;
 pub mod compat;
 pub mod gate;
+pub mod home;
 pub mod id;
 mod json_pairs;
 pub mod link;

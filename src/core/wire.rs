@@ -24,6 +24,7 @@ pub mod forward;
 pub mod large_write;
 mod level;
 pub mod link;
+pub mod relay;
 mod version;
 
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Waiver, WriterCaps};
 pub use crate::core::replica::ClusterCondition;
 use crate::core::replica::persistence::WrittenCheckpoint;
-use crate::core::replica::{CatchUpStatus, MemberProgress, TimePin};
+use crate::core::replica::{CatchUpStatus, MemberProgress, ReplicaHealth, TimePin};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{StoreSnapshot, StoreSummary};
 use crate::core::wire::{
@@ -152,6 +152,13 @@ pub struct DismissLosses {
 pub struct ReadCatchUp {
     /// Receives the status as of the last heartbeat tick.
     pub reply: Reply<CatchUpStatus>,
+}
+
+/// Service → `Causality`: asks for the facts that decide whether the node is fit to be a home.
+#[derive(Debug)]
+pub struct ReadHealth {
+    /// Receives the facts.
+    pub reply: Reply<ReplicaHealth>,
 }
 
 /// Service → `Causality`: asks which dependencies a request with `Prefer: available` skips.

@@ -15,6 +15,7 @@ use crate::core::link::session::Announcement;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
 use crate::core::wire::detached::SharedCompression;
 use crate::core::wire::link::LinkRequest;
+use crate::core::wire::relay::RelayFrame;
 use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, RepairRequest, WriteRequest};
 use crate::core::write::PushedWrite;
 use crate::transport::handshake::OfferedLink;
@@ -98,6 +99,19 @@ pub struct ForwardOnLink {
     /// Receives the owner's response, or `None` if the request has had no effect and must travel as
     /// a call. It is dropped if the connection ends first; a write's outcome is then unknown.
     pub reply: Reply<Option<ForwardResponse>>,
+}
+
+/// `PeerLink` → the Redis port of a node with a site: a connection has begun. Both channels close
+/// when it ends.
+#[derive(Debug)]
+pub struct RelayOpened {
+    /// The other end.
+    pub peer: Address,
+    /// The frames for the peer. The link takes them as fast as its socket does.
+    pub outgoing: mpsc::Sender<RelayFrame>,
+    /// The peer's frames. The receiver must empty the channel on the actors' thread, so that it
+    /// holds only a few reads from the socket.
+    pub incoming: mpsc::UnboundedReceiver<RelayFrame>,
 }
 
 /// Node → `Broadcaster` → every `PeerLink`: tells the peers that this node is shutting down, so

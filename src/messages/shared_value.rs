@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 ///
 /// The cell wakes tasks in the order in which they began to wait. Tokio's `watch` channel uses a
 /// random order, so two simulations with the same seed would give different results.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SharedValue<T>(Arc<(RwLock<Arc<T>>, Notify)>);
 
 impl<T> Clone for SharedValue<T> {

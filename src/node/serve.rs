@@ -145,6 +145,11 @@ pub async fn serve(
         ));
     }
     handle.get_or_init(|| node.handle().clone());
+    if let (Some(redis), Some(router), Some(connections)) =
+        (&redis, new_router(), node.relay_connections.take())
+    {
+        actix_rt::spawn(redis::join_site(redis.port(), router, connections));
+    }
     for (_, stream) in held_links {
         accept_link(stream, &node);
     }

@@ -9,9 +9,10 @@ use super::port::{ClientState, Port};
 use super::request::{Request, is_word};
 use super::signature::Signature;
 use super::stored;
+use super::watches::Watches;
 use crate::core::batch::BATCH_MAX;
-use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::{Key, Scope};
 use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
 use crate::core::snapshot::Snapshot;
 use crate::core::store::PartEntry;
@@ -82,9 +83,33 @@ pub(super) struct Context<'a> {
     pub(super) is_lookup: bool,
     /// True during EXEC, when a wait would hold up the other clients of its keys.
     pub(super) is_in_transaction: bool,
+    pub(super) watches: Watches<'a>,
+    /// The scope in which a peer has relayed the commands; `None` for this node's own client.
+    pub(super) relayed_in: Option<Scope>,
+    /// The error with which the relayed commands end.
+    pub(super) refusal: Option<CommandError>,
 }
 
 impl Context<'_> {
+    /// Returns true if a relayed command goes back to its sender with `error`, and gets no reply.
+    pub(super) fn hand_back(&mut self, error: &CommandError) -> bool {
+        let goes_back = self.relayed_in.is_some() && error.is_refusal();
+        if goes_back {
+            self.refusal = Some(error.clone());
+        }
+        goes_back
+    }
+
+    /// True if concurrent writes of `keys` could reach different owners, which a site must prevent:
+    /// two increments would get the same number.
+    pub(super) fn has_remote_owners_in_site(&self, keys: &[Key]) -> bool {
+        self.port.site.is_some() && {
+            let topology = self.store.handle().topology();
+            let is_own = |key| topology.owns(topology.map.shard_of(key));
+            topology.map.is_sharded() && !keys.iter().all(is_own)
+        }
+    }
+
     /// Stops the time until the command or its transaction ends. A time to live that it reads then
     /// stands for the same deadline when it is written.
     pub(super) async fn pin_time(&mut self) -> CommandResult {

@@ -33,7 +33,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::service::{Router, SharedClient};
 
 /// Replies are sent once they have this size, even if further requests are ready.
-const SEND_BYTES: usize = 64 << 10;
+pub(super) const SEND_BYTES: usize = 64 << 10;
 
 /// Replies are also sent after this time. Clients repeat a pipeline that is silent for too long.
 const SEND_INTERVAL: Duration = Duration::from_millis(200);
@@ -106,7 +106,7 @@ impl Worker {
         let connection = Connection {
             stream: &mut *stream,
             input: Input::new(&self.port.bodies, &self.port.overdraft),
-            session: Session::new(&self.port, executor, address),
+            session: Session::new(&self.port, executor, self.port.new_client(address)),
             has_input_ended: false,
             is_unflushed: false,
             login_deadline: Instant::now() + login_time,
@@ -124,8 +124,11 @@ impl Worker {
 
     fn executor(&self) -> Option<&Executor> {
         self.executor.get().or_else(|| {
-            let store = SharedClient::new((self.new_router)()?, self.port.metadata.clone());
-            Some(self.executor.get_or_init(|| Executor::new(store)))
+            let router = (self.new_router)()?;
+            Some(
+                self.executor
+                    .get_or_init(|| Executor::new(&self.port, router)),
+            )
         })
     }
 }
@@ -159,7 +162,7 @@ fn unless_abandoned<T>(
 
 /// True once [`SEND_INTERVAL`] has passed since the first call. The next call begins a new
 /// interval.
-fn is_due(send_at: &mut Option<Instant>) -> bool {
+pub(super) fn is_due(send_at: &mut Option<Instant>) -> bool {
     let now = Instant::now();
     send_at.get_or_insert(now + SEND_INTERVAL);
     send_at.take_if(|it| *it <= now).is_some()

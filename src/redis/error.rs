@@ -52,6 +52,13 @@ pub(super) enum CommandError {
     NoRoom,
     #[error("earlier commands for the key take too long")]
     NoTurn,
+    #[error("no home has taken the command; see `causet status`")]
+    NoHome,
+    #[error("the command may have been applied: its home did not answer")]
+    Unanswered,
+    /// The code and the text with which the home has refused a decision.
+    #[error("{1}")]
+    AtHome(&'static str, String),
     #[error("{}", describe(.0))]
     Service(#[from] ServiceError),
     /// A command with several writes has made some of them.
@@ -108,6 +115,13 @@ impl CommandError {
         ))
     }
 
+    pub(super) fn of_home(code: &str, text: String) -> Self {
+        match Self::CODES.into_iter().find(|it| *it == code) {
+            Some("UNSUPPORTED") | None => Self::unsupported(text),
+            Some(code) => Self::AtHome(code, text),
+        }
+    }
+
     pub(super) fn after_some_writes(self) -> Self {
         Self::Partial(Box::new(self))
     }
@@ -128,11 +142,13 @@ impl CommandError {
                 ClientRefusal::StoreFull | ClientRefusal::Evicting,
             )) => "OOM",
             Self::Service(error) if error.may_have_applied() => "INDOUBT",
-            Self::Partial(_) => "INDOUBT",
+            Self::Partial(_) | Self::Unanswered => "INDOUBT",
+            Self::AtHome(code, _) => code,
             Self::Service(_)
             | Self::Changed
             | Self::NoRoom
             | Self::NoTurn
+            | Self::NoHome
             | Self::BehindFailure
             | Self::EndlessScan => "TRYAGAIN",
         }
@@ -141,6 +157,11 @@ impl CommandError {
     /// True if the command had no effect, and may succeed later.
     pub(super) fn is_transient(&self) -> bool {
         self.code() == "TRYAGAIN"
+    }
+
+    /// True if the command had no effect, and Redis would not have failed.
+    pub(super) fn is_refusal(&self) -> bool {
+        !self.is_ordinary() && self.code() != "INDOUBT"
     }
 
     pub(super) fn is_shutdown(&self) -> bool {

@@ -8,6 +8,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::call::{Call, Context};
+use super::commands::watch;
 use super::error::{CommandError, CommandResult, shown};
 use super::input::FREE_WEIGHT;
 use super::names::{self, Database};
@@ -19,7 +20,7 @@ use super::turns::{KeyHash, Turn};
 use super::{refusals, table};
 use crate::core::id::Key;
 use crate::metrics::{Metrics, as_gauge};
-use crate::service::SharedClient;
+use crate::service::{Router, SharedClient};
 use crate::time::{SystemClock, WallClock};
 
 /// A command starts again for this long while its key changes, or while it finds no memory.
@@ -35,7 +36,7 @@ pub(crate) fn start_series(metrics: &Metrics, port: u16) {
         .with_label_values::<&str>(&[])
         .set(port.into());
     metrics.redis_connections.with_label_values::<&str>(&[]);
-    command_counters(metrics);
+    command_counters(metrics, false);
     for code in CommandError::CODES {
         metrics.redis_errors.with_label_values(&[code]);
     }
@@ -44,8 +45,8 @@ pub(crate) fn start_series(metrics: &Metrics, port: u16) {
     }
 }
 
-fn command_counters(metrics: &Metrics) -> Vec<IntCounter> {
-    let names = COMMANDS.iter().map(|it| it.signature.name);
+fn command_counters(metrics: &Metrics, has_site: bool) -> Vec<IntCounter> {
+    let names = table::served(has_site).map(|it| it.name);
     names
         .map(|name| metrics.redis_commands.with_label_values(&[name]))
         .collect()
@@ -61,17 +62,22 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    pub(super) fn is_exclusive(&self, request: &Request, store: &SharedClient) -> bool {
+    pub(super) fn is_exclusive(&self, request: &Request, context: &Context) -> bool {
         // From level 4 on, the key's owner makes a small edit in one step.
         let is_one_edit = matches!(self.handler(), Handler::Edit(_))
-            && store.is_known_to_have_strings()
+            && context.store.is_known_to_have_strings()
             && request.weight() <= FREE_WEIGHT;
         !is_one_edit && self.usage.is_exclusive(self.keys.len())
+            || self.usage.writes() && context.has_remote_owners_in_site(&self.keys)
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        COMMANDS[self.index].signature.name
     }
 
     pub(super) fn call<'a>(&'a self, request: &'a Request, context: &Context) -> Call<'a> {
         Call {
-            name: COMMANDS[self.index].signature.name,
+            name: self.name(),
             request,
             keys: &self.keys,
             as_of: context.caller.as_of(),
@@ -95,11 +101,13 @@ pub(super) struct Executor {
 }
 
 impl Executor {
-    pub(super) fn new(store: SharedClient) -> Self {
+    pub(super) fn new(port: &Port, router: Router) -> Self {
+        let store = SharedClient::new(router, port.metadata.clone());
+        let has_site = port.site.is_some();
         Self {
-            signatures: COMMANDS.iter().map(|it| it.signature).collect(),
+            signatures: table::served(has_site).collect(),
             long_work: Mutex::new(()),
-            counters: command_counters(store.handle().metrics()),
+            counters: command_counters(store.handle().metrics(), has_site),
             store,
         }
     }
@@ -133,6 +141,7 @@ impl Executor {
                     Err(error) => Err(error),
                 },
                 Handler::Edit(command) => Box::pin(command.run(context, call)).await,
+                Handler::Watch => Box::pin(watch::watch(context, call)).await,
                 Handler::Reset => {
                     context.client.reset();
                     context.out.is_resp3 = false;
@@ -171,7 +180,7 @@ pub(super) async fn check(
 ) -> CommandResult<Checked> {
     let port = context.port;
     let name = request.argument(0);
-    let index = table::find(name);
+    let index = table::find(name).filter(|it| *it < context.signatures.len());
     if index.is_none_or(|it| COMMANDS[it].signature.usage != Usage::Login) {
         context.client.check_token(port)?;
     }
@@ -193,6 +202,14 @@ pub(super) async fn check(
     for name in names {
         context.pace.spend(name.len()).await;
         keys.push(check_key(context, database, name, usage)?);
+    }
+    if usage == Usage::GlobalUpdate
+        && !port
+            .site
+            .as_ref()
+            .is_some_and(|it| it.global.contains(&keys[0]))
+    {
+        return Err(CommandError::unsupported(refusals::find(name).1));
     }
     Ok(Checked { index, keys, usage })
 }
@@ -216,11 +233,11 @@ fn check_key(
             "the key exceeds {limit} characters with its prefix {prefix} (--key-max-chars)"
         ))
     })?;
-    if usage.is_local() && !context.port.local.contains(&key) {
+    if usage.is_decision() && context.port.site.is_none() && !context.port.local.contains(&key) {
         let prefix = database.prefix(b"");
         return Err(CommandError::unsupported(format!(
-            "each replica would decide by its own copy, so two could grant one lock; for a cache or a \
-             counter, allow that with --redis-local {prefix}"
+            "each replica would decide by its own copy, so two could grant one lock; start the nodes \
+             with --redis-site NAME, or for a cache or a counter, allow that with --redis-local {prefix}"
         )));
     }
     Ok(key)

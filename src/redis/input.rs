@@ -18,6 +18,9 @@ pub(super) const READ_BYTES: usize = 16 << 10;
 /// The weight of requests that needs no reservation.
 pub(super) const FREE_WEIGHT: usize = 16 << 10;
 
+/// The weight of the requests that may go to a home in one message.
+const RELAYED_WEIGHT: usize = 256 << 10;
+
 /// A connection keeps no larger buffer while it is idle.
 const KEPT_BYTES: usize = 2 << 10;
 
@@ -52,6 +55,7 @@ pub(super) struct Input<'a> {
     parser: Parser,
     /// The requests that have no reply yet, the next one last.
     ready: Vec<Parsed>,
+    taken: usize,
     parsed_room: Reservation<'a>,
     overdraft: &'a Overdraft,
     overdraft_turn: Option<MutexGuard<'a, ()>>,
@@ -69,6 +73,7 @@ impl<'a> Input<'a> {
             received_room: budget.reservation(),
             parser: Parser::default(),
             ready: Vec::new(),
+            taken: 0,
             parsed_room: budget.reservation(),
             overdraft,
             overdraft_turn: None,
@@ -113,7 +118,8 @@ impl<'a> Input<'a> {
     /// between commands, because it frees the memory of the earlier ones.
     pub(super) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
         if self.ready.is_empty() && !self.lacks_room && !self.is_idle {
-            let weight = self.parse(limits, count);
+            self.ready.shrink_to(count);
+            let weight = self.parse(limits, count, FREE_WEIGHT / 2);
             self.ready.reverse();
             self.reserve_parsed(weight);
             self.drop_consumed();
@@ -122,21 +128,44 @@ impl<'a> Input<'a> {
         !self.ready.is_empty() && !self.lacks_room
     }
 
+    /// Parses more of the received bytes, if the budget has room for that.
+    pub(super) fn look_further(&mut self, limits: RequestLimits) {
+        if self.consumed == self.received.len() || self.overdraft_turn.is_some() {
+            return;
+        }
+        let ready_weight: usize = self.ready.iter().flatten().map(Request::weight).sum();
+        // The last request can exceed the weight by all unparsed bytes.
+        let weight_max = RELAYED_WEIGHT + self.received.len() - self.consumed;
+        if ready_weight < FREE_WEIGHT && self.parsed_room.grow(weight_max).is_ok() {
+            self.ready.reverse();
+            let added = self.parse(limits, usize::MAX, RELAYED_WEIGHT);
+            self.ready.reverse();
+            self.parsed_room
+                .shrink((ready_weight + added + self.parser.weight()).saturating_sub(FREE_WEIGHT));
+        }
+    }
+
     /// Iterates over the ready requests, in order.
     pub(super) fn ready(&self) -> impl Iterator<Item = &Parsed> {
         self.ready.iter().rev()
     }
 
     pub(super) fn take(&mut self) -> Option<Parsed> {
+        self.taken += usize::from(!self.ready.is_empty());
         self.ready.pop()
     }
 
-    /// Returns the weight of the new requests. All but the last have half of the free weight.
-    fn parse(&mut self, limits: RequestLimits, count: usize) -> usize {
+    /// Returns the number of requests that were taken so far.
+    pub(super) fn taken(&self) -> usize {
+        self.taken
+    }
+
+    /// Returns the weight of the new requests. All but the last have less than `weight_max`.
+    fn parse(&mut self, limits: RequestLimits, count: usize, weight_max: usize) -> usize {
         let mut rest = &self.received[self.consumed..];
         let mut weight = 0;
         while self.ready.len() < count
-            && weight < FREE_WEIGHT / 2
+            && weight < weight_max
             && let Some(parsed) = self.parser.parse(&mut rest, limits)
         {
             weight += parsed.as_ref().map_or(0, Request::weight);

@@ -25,6 +25,10 @@ impl Database {
         self.0.into()
     }
 
+    pub(super) fn to_byte(self) -> u8 {
+        self.0
+    }
+
     pub(super) fn all() -> impl Iterator<Item = Self> {
         (0..Self::COUNT).map(Self)
     }

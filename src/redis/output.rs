@@ -113,6 +113,29 @@ impl Output {
         self.reserve(0)
     }
 
+    pub(super) fn unpin(&mut self) {
+        self.pinned = 0;
+        self.charge_for(0);
+    }
+
+    /// Adds replies from a home. They are in memory already, so the budget cannot refuse them.
+    pub(super) fn append(&mut self, replies: &[u8]) {
+        self.bytes.extend_from_slice(replies);
+        self.charge_for(0);
+    }
+
+    /// Returns `head` followed by the replies, with their share of the budget.
+    pub(super) fn into_message(mut self, mut head: Vec<u8>) -> (Vec<u8>, Charge) {
+        self.unpin();
+        if self.bytes.len() <= KEPT_BYTES {
+            head.extend_from_slice(&self.bytes);
+            return (head, self.charge);
+        }
+        self.bytes.reserve_exact(head.len());
+        self.bytes.splice(..0, head);
+        (self.bytes, self.charge)
+    }
+
     pub(super) fn mark(&self) -> Mark {
         Mark(self.bytes.len())
     }
@@ -127,8 +150,7 @@ impl Output {
         if self.bytes.capacity() > 2 * self.bytes.len() {
             self.bytes.shrink_to(KEPT_BYTES);
         }
-        self.pinned = 0;
-        self.charge_for(0);
+        self.unpin();
     }
 
     fn charge_for(&mut self, added: usize) -> bool {
@@ -197,6 +219,11 @@ impl Output {
     pub(super) fn null(&mut self) {
         self.bytes
             .extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
+    }
+
+    pub(super) fn null_array(&mut self) {
+        self.bytes
+            .extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
     pub(super) fn bulk(&mut self, bytes: impl AsRef<[u8]>) -> CommandResult {

@@ -13,13 +13,15 @@ use super::parser::RequestLimits;
 use super::request::ARGUMENT_WEIGHT;
 use super::shutdown::Shutdown;
 use super::signature::Usage;
+use super::site::Site;
 use super::statistics::{Counted, Statistics};
 use super::turns::KeyTurns;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::{Limits, Settings};
 use crate::core::store::KeyPrefixes;
+use crate::core::wire::relay::{RelayedClient, decode_head, encode_head};
 use crate::security::Security;
-use crate::security::tokens::Token;
+use crate::security::tokens::{Grants, Token};
 use crate::service::{LogLimiter, Router, SharedClient, SharedMetadata};
 use crate::time::Uptime;
 
@@ -33,6 +35,7 @@ pub(crate) struct Port {
     pub(super) limits: Limits,
     pub(super) evictable: KeyPrefixes,
     pub(super) local: KeyPrefixes,
+    pub(super) site: Option<Site>,
     pub(super) has_directory: bool,
     pub(super) security: Security,
     pub(super) bodies: BodyBudget,
@@ -60,6 +63,7 @@ impl Port {
             limits: settings.limits,
             evictable: settings.evict.clone(),
             local: settings.redis_local.clone(),
+            site: Site::new(settings, uptime),
             has_directory: settings.storage.data_dir.is_some(),
             security,
             bodies,
@@ -82,8 +86,11 @@ impl Port {
         self.statistics.connected.hold()
     }
 
-    /// Lets the running commands finish, and closes all connections.
+    /// Hands the homes over, lets the running commands finish, and closes all connections.
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) {
+        if let Some(site) = &self.site {
+            site.leave().await;
+        }
         let store = SharedClient::new(router, self.metadata.clone());
         self.shutdown.run(&store, refuse_connections).await;
     }
@@ -112,7 +119,8 @@ impl Port {
             address,
             database: Database::default(),
             name: Vec::new(),
-            token: None,
+            has_listed_masters: false,
+            login: Login::Anonymous,
         }
     }
 }
@@ -125,20 +133,66 @@ pub(super) struct ClientState {
     pub(super) database: Database,
     /// Empty if the client has set none.
     pub(super) name: Vec<u8>,
-    /// `None` before AUTH, and at a node without a tokens file.
-    token: Option<Arc<Token>>,
+    /// True once the client has sent SENTINEL MASTERS.
+    pub(super) has_listed_masters: bool,
+    login: Login,
+}
+
+#[derive(Debug)]
+enum Login {
+    /// Before AUTH, and at a node without a tokens file.
+    Anonymous,
+    Token(Arc<Token>),
+    /// The client's own node has authenticated it. `None` if that node needs no token.
+    Relayed(Option<Grants>),
 }
 
 impl ClientState {
+    /// Returns `None` if the description is malformed.
+    pub(super) fn of_relayed(client: RelayedClient) -> Option<Self> {
+        let grants = match client.grants {
+            Some(bytes) => Some(decode_head(&bytes)?.0),
+            None => None,
+        };
+        Some(Self {
+            id: client.id,
+            address: client.address,
+            database: Database::new(client.database.into())?,
+            name: client.name,
+            has_listed_masters: false,
+            login: Login::Relayed(grants),
+        })
+    }
+
+    /// Describes the client for its home. [`Self::check_token`] must precede it.
+    pub(super) fn to_relayed(&self, is_resp3: bool) -> RelayedClient {
+        RelayedClient {
+            id: self.id,
+            address: self.address,
+            database: self.database.to_byte(),
+            name: self.name.clone(),
+            is_resp3,
+            grants: self.grants().map(|it| encode_head(it, 0).into()),
+        }
+    }
+
+    fn grants(&self) -> Option<&Grants> {
+        match &self.login {
+            Login::Anonymous => None,
+            Login::Token(token) => Some(token.grants()),
+            Login::Relayed(grants) => grants.as_ref(),
+        }
+    }
+
     pub(super) fn reset(&mut self) {
         self.database = Database::default();
         self.name.clear();
-        self.token = None;
+        self.login = Login::Anonymous;
     }
 
     /// True if the token grants the size of `database`.
     pub(super) fn may_count(&self, database: Database) -> bool {
-        let grants = self.token.as_deref().map(Token::grants);
+        let grants = self.grants();
         grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))
     }
 
@@ -146,30 +200,31 @@ impl ClientState {
     pub(super) fn log_in(&mut self, password: &[u8], port: &Port) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {
             let token = tokens.current().find(password.trim_ascii()).cloned();
-            self.token = Some(token.ok_or(CommandError::WrongPassword)?);
+            self.login = Login::Token(token.ok_or(CommandError::WrongPassword)?);
         }
         Ok(())
     }
 
     pub(super) fn needs_login(&self, port: &Port) -> bool {
-        port.security.tokens.is_some() && self.token.is_none()
+        port.security.tokens.is_some() && matches!(self.login, Login::Anonymous)
     }
 
     /// Takes the token's grants from the present tokens file, and fails if it is not there.
     pub(super) fn check_token(&mut self, port: &Port) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {
-            let token = self
-                .token
-                .as_ref()
-                .and_then(|it| tokens.current().find_again(it).cloned());
-            self.token = Some(token.ok_or(CommandError::NoAuth)?);
+            let token = match &self.login {
+                Login::Anonymous => None,
+                Login::Token(token) => tokens.current().find_again(token).cloned(),
+                Login::Relayed(_) => return Ok(()),
+            };
+            self.login = Login::Token(token.ok_or(CommandError::NoAuth)?);
         }
         Ok(())
     }
 
     /// Checks the grants for all keys that begin with `start`. [`Self::check_token`] must precede it.
     pub(super) fn check_grants(&self, usage: Usage, start: &str) -> CommandResult {
-        let lacked = match self.token.as_deref().map(Token::grants) {
+        let lacked = match self.grants() {
             Some(grants) if usage.writes() && !grants.may_write(start) => "write",
             Some(grants) if usage.reads() && !grants.may_read(start) => "read",
             _ => return Ok(()),
@@ -182,7 +237,7 @@ impl ClientState {
 
     /// Checks that the token grants the use of some key.
     pub(super) fn check_any_grant(&self) -> CommandResult {
-        let grants = self.token.as_deref().map(Token::grants);
+        let grants = self.grants();
         if grants.is_none_or(|it| it.may_read_some() || it.may_write_some()) {
             return Ok(());
         }

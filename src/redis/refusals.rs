@@ -16,11 +16,20 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "a replica cannot see concurrent writes at others",
-        "WATCH MSETNX RENAMENX HSETNX SPOP SMOVE ZPOPMIN ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP",
+        "MSETNX RENAMENX SPOP SMOVE ZPOPMIN ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP",
+    ),
+    (
+        "a replica cannot see concurrent writes at others; with --redis-site, one node decides",
+        "WATCH HSETNX",
+    ),
+    (
+        "concurrent changes would be lost; count with INCRBY, in a key for each counter, or use \
+         HINCRBY or ZINCRBY with --redis-site, under a prefix of --redis-global",
+        "HINCRBY ZINCRBY",
     ),
     (
         "concurrent changes would be lost; count with INCRBY, in a key for each counter",
-        "HINCRBY HINCRBYFLOAT INCRBYFLOAT ZINCRBY",
+        "HINCRBYFLOAT INCRBYFLOAT",
     ),
     (
         "concurrent changes within a string would be lost",
@@ -38,7 +47,11 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "every node takes every key; configure the client for a single server",
-        "SENTINEL ROLE REPLICAOF SLAVEOF SYNC PSYNC REPLCONF FAILOVER",
+        "REPLICAOF SLAVEOF SYNC PSYNC REPLCONF FAILOVER",
+    ),
+    (
+        "configure the client for a single server, or start the nodes with --redis-site",
+        "SENTINEL ROLE",
     ),
     (
         "start the nodes with --sync always and --replicas to wait for disks",
@@ -65,7 +78,8 @@ pub(super) const NOT_SERVED: &str =
     "causet serves only the commands for sessions, caches and counters";
 
 /// The starts of the requests with which libraries and monitors explore a server. They do without
-/// the answer. StackExchange.Redis announces changes of the topology on its channel.
+/// the answer. StackExchange.Redis announces changes of the topology on its channel. Clients of
+/// Sentinel also ask for the master when they reconnect.
 const PROBES: &[&str] = &[
     "ACL WHOAMI",
     "CLIENT CAPA",
@@ -87,6 +101,8 @@ const PROBES: &[&str] = &[
     "ROLE",
     "SENTINEL MASTERS",
     "SLOWLOG",
+    "SUBSCRIBE +sentinel",
+    "SUBSCRIBE +switch-master",
     "SUBSCRIBE __Booksleeve_MasterChanged",
     "UNSUBSCRIBE",
 ];

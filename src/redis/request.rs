@@ -45,6 +45,26 @@ impl Request {
         self.size() + self.count() * ARGUMENT_WEIGHT
     }
 
+    /// Returns a bound on the bytes that [`Request::encode`] appends.
+    pub(super) fn encoded_size_max(&self) -> usize {
+        self.size() + 16 * (self.count() + 1)
+    }
+
+    /// Appends the request in RESP.
+    pub(super) fn encode(&self, output: &mut Vec<u8>) {
+        let header = |output: &mut Vec<u8>, kind, number: usize| {
+            output.push(kind);
+            output.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+            output.extend_from_slice(b"\r\n");
+        };
+        header(output, b'*', self.count());
+        for argument in self.arguments(0) {
+            header(output, b'$', argument.len());
+            output.extend_from_slice(argument);
+            output.extend_from_slice(b"\r\n");
+        }
+    }
+
     /// Returns an argument that must exist.
     pub(super) fn argument(&self, index: usize) -> &[u8] {
         let start = index

@@ -21,6 +21,7 @@ use crate::core::sharding::map::ShardMap;
 /// Fewer commands cost less one by one.
 const READS_MIN: usize = 3;
 const WRITES_MIN: usize = 2;
+const LENGTH_MAX: usize = 64;
 
 /// The next ready requests of a connection, which all read or all write.
 #[derive(Debug, Clone, Copy)]
@@ -94,8 +95,9 @@ impl Run {
             .map(|(request, it)| (it.call(request, context), it.handler()))
             .collect();
         let keys: Vec<_> = calls.iter().map(|(call, _)| call.key().clone()).collect();
+        let is_exclusive = !self.is_read && context.has_remote_owners_in_site(&keys);
         let Ok(_turn) =
-            executor::take_turn(context.port, context.port.turns.hashes(&keys), false).await
+            executor::take_turn(context.port, context.port.turns.hashes(&keys), is_exclusive).await
         else {
             return Vec::new();
         };
@@ -118,6 +120,7 @@ impl Run {
 fn small_requests<'a>(input: &'a Input) -> impl Iterator<Item = &'a Request> {
     input
         .ready()
+        .take(LENGTH_MAX)
         .map_while(|it| it.as_ref().ok().filter(|it| it.weight() <= FREE_WEIGHT))
 }
 

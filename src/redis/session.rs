@@ -2,9 +2,10 @@
 //!
 //! Each command depends on those before it, whether it runs alone or in a [`Run`].
 
-use std::net::SocketAddr;
+mod placing;
 
 use super::call::Context;
+use super::demand::Demand;
 use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::executor::{self, Executor};
 use super::input::Input;
@@ -12,12 +13,15 @@ use super::output::Output;
 use super::pace::Pace;
 use super::parser::{ParseError, RequestLimits};
 use super::pipeline::Pipeline;
-use super::port::Port;
+use super::port::{ClientState, Port};
 use super::refusals;
+use super::relay::{self, Admission};
 use super::request::Request;
 use super::runs::Run;
+use super::site::Site;
 use super::table::Handler;
 use super::transaction::{Execution, Transaction};
+use super::watches::Watches;
 use crate::service::Caller;
 
 /// A client without a token takes no memory from the budget.
@@ -39,28 +43,31 @@ pub(super) struct Session<'a> {
     pub(super) execution: Option<Execution<'a>>,
     pub(super) executor: &'a Executor,
     transaction: Option<Transaction<'a>>,
-    /// True after a refused WATCH. Some clients ignore that reply, so the next EXEC must fail.
-    has_refused_watch: bool,
     /// True if the pipeline has skipped a change of the connection's settings. The client may rely
     /// on that change, so the connection ends with the pipeline.
     has_stale_settings: bool,
     /// The number of next requests whose run has failed.
     unshared: usize,
+    /// The number of next requests that a home may have run without an answer.
+    in_doubt: usize,
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(port: &'a Port, executor: &'a Executor, address: SocketAddr) -> Self {
+    pub(super) fn new(port: &'a Port, executor: &'a Executor, client: ClientState) -> Self {
         let context = Context {
             port,
             store: &executor.store,
             signatures: &executor.signatures,
-            client: port.new_client(address),
+            client,
             out: Output::new(&port.responses, port.limits.bodies_max_bytes),
             pace: Pace::new(&executor.long_work),
             caller: Caller::default(),
             replica_wait: None,
             is_lookup: false,
             is_in_transaction: false,
+            watches: Watches::new(&port.bodies),
+            relayed_in: None,
+            refusal: None,
         };
         Self {
             context,
@@ -69,9 +76,9 @@ impl<'a> Session<'a> {
             pipeline: Pipeline::New,
             execution: None,
             transaction: None,
-            has_refused_watch: false,
             has_stale_settings: false,
             unshared: 0,
+            in_doubt: 0,
         }
     }
 
@@ -83,16 +90,29 @@ impl<'a> Session<'a> {
         self.transaction
             .as_ref()
             .is_some_and(Transaction::holds_budget)
+            || self.context.watches.holds_budget()
     }
 
     /// True between pipelines and transactions, when a client can move to a new connection.
     pub(super) fn is_idle(&self) -> bool {
-        self.pipeline == Pipeline::New && self.transaction.is_none()
+        self.pipeline == Pipeline::New
+            && self.transaction.is_none()
+            && self.context.watches.is_empty()
     }
 
     /// True between MULTI and its end.
     pub(super) fn is_queueing(&self) -> bool {
         self.transaction.is_some()
+    }
+
+    /// True if a home may have run the next request.
+    pub(super) fn has_doubts(&self) -> bool {
+        self.in_doubt > 0
+    }
+
+    pub(super) fn begin_transaction(&mut self) {
+        let database = self.context.client.database;
+        self.transaction = Some(Transaction::new(self.context.port, database));
     }
 
     pub(super) fn end_pipeline(&mut self) {
@@ -112,24 +132,60 @@ impl<'a> Session<'a> {
         input.fill(self.context.port.request_limits(), LOOKAHEAD)
     }
 
-    /// Answers at least one of the ready requests.
+    /// Answers some of the ready requests, or finds that their home has left them in doubt.
     pub(super) async fn answer(&mut self, input: &mut Input<'_>) {
+        let site = self.context.port.site.as_ref();
+        let placed = site.and_then(|site| Some((site, self.next_demand(site, input)?)));
+        let mut admission = None;
+        if let Some((site, demand)) = placed {
+            if self.in_doubt == 0 {
+                admission = Admission::at_once(site, &self.context, demand);
+            }
+            if admission.is_none() {
+                admission = Box::pin(self.place(site, input, demand)).await;
+            }
+            if admission.is_none() {
+                return;
+            }
+        }
+        self.context.caller.decides = placed.and_then(|(_, demand)| demand.decides());
+        let has_succeeded = self.answer_here(input, placed).await;
+        match (&mut self.execution, admission) {
+            (Some(execution), admission) => execution.admission = admission,
+            (None, Some(admission)) if has_succeeded => admission.succeed(),
+            (None, _) => {}
+        }
+    }
+
+    /// Returns false after an error.
+    async fn answer_here(
+        &mut self,
+        input: &mut Input<'_>,
+        placed: Option<(&Site, Demand)>,
+    ) -> bool {
         if self.unshared == 0
+            && self.in_doubt == 0
             && self.transaction.is_none()
             && !self.pipeline.has_failed()
-            && let Some(run) = Run::at_start_of(input, &self.context)
-            && Box::pin(self.answer_run(run, input)).await
+            && let Some(mut run) = Run::at_start_of(input, &self.context)
         {
-            return;
+            if let Some((site, first)) = placed.filter(|it| !it.0.global.is_empty()) {
+                run.length = self.alike(site, input, first).take(run.length).count();
+            }
+            if Box::pin(self.answer_run(run, input)).await {
+                return true;
+            }
         }
         self.unshared = self.unshared.saturating_sub(1);
+        let mut has_succeeded = false;
         match input.take() {
-            Some(Ok(request)) => {
-                if let Err(error) = self.dispatch(&request).await {
+            Some(Ok(request)) => match self.dispatch(&request).await {
+                Ok(()) => has_succeeded = true,
+                Err(error) => {
                     let is_alone = self.pipeline == Pipeline::New && input.is_drained();
                     self.fail(&request, error, is_alone);
                 }
-            }
+            },
             Some(Err(error)) => self.refuse_unparsed(error),
             None => {}
         }
@@ -137,10 +193,15 @@ impl<'a> Session<'a> {
             self.context.caller.pin = None;
         }
         self.pipeline.advance();
+        has_succeeded
     }
 
-    /// Refuses the next request of an overflowed pipeline.
+    /// Fails the next request, which is in doubt or belongs to an overflowed pipeline.
     pub(super) fn skip(&mut self, input: &mut Input<'_>) {
+        if self.in_doubt > 0 {
+            self.in_doubt -= 1;
+            return self.fail_next(input, CommandError::Unanswered);
+        }
         let parsed = input.take();
         self.is_closing |= matches!(
             parsed,
@@ -149,10 +210,7 @@ impl<'a> Session<'a> {
         let request = parsed.and_then(Result::ok);
         let is = |name| request.as_ref().is_some_and(|it| it.starts_with(name));
         if is("MULTI") {
-            self.transaction = Some(Transaction::new(
-                self.context.port,
-                self.context.client.database,
-            ));
+            self.begin_transaction();
         }
         self.has_stale_settings |= ["SELECT", "HELLO", "AUTH", "RESET", "DISCARD", "QUIT"]
             .into_iter()
@@ -194,29 +252,28 @@ impl<'a> Session<'a> {
         match (checked.handler(), &mut self.transaction) {
             (Handler::Quit, _) => self.is_closing = true,
             (Handler::Multi, None) => self.transaction = Some(Transaction::new(port, database)),
-            (Handler::Multi, Some(_)) => {
-                // Unlike any other error, this one leaves the transaction valid.
-                executor::report(
-                    context,
-                    Some(request),
-                    CommandError::invalid("MULTI calls can not be nested"),
-                );
+            (handler @ (Handler::Multi | Handler::Watch), Some(_)) => {
+                // Unlike any other error, these leave the transaction valid.
+                let text = match handler {
+                    Handler::Multi => "MULTI calls can not be nested",
+                    _ => "WATCH inside MULTI is not allowed",
+                };
+                executor::report(context, Some(request), CommandError::invalid(text));
                 return Ok(());
             }
             (Handler::Discard, None) => return Err(CommandError::invalid("DISCARD without MULTI")),
             (Handler::Discard | Handler::Reset, open) | (Handler::Unwatch, open @ None) => {
                 *open = None;
-                self.has_refused_watch = false;
+                context.watches.clear();
             }
             (Handler::Exec, open) => {
                 let transaction = open
                     .take()
                     .ok_or(CommandError::invalid("EXEC without MULTI"))?;
                 self.executor.count(&checked);
-                if std::mem::take(&mut self.has_refused_watch) {
-                    return Err(CommandError::Unwatched);
-                }
-                self.execution = Some(Box::pin(transaction.start(context)).await?);
+                let started = Box::pin(transaction.start(context)).await;
+                context.watches.clear();
+                self.execution = started?;
                 return Ok(());
             }
             (_, Some(transaction)) => {
@@ -229,16 +286,27 @@ impl<'a> Session<'a> {
         let _turn = executor::take_turn(
             port,
             port.turns.hashes(&checked.keys),
-            checked.is_exclusive(request, context.store),
+            checked.is_exclusive(request, context),
         )
         .await?;
-        self.executor.run(context, request, &checked).await
+        self.executor.run(context, request, &checked).await?;
+        if let Some(site) = port
+            .site
+            .as_ref()
+            .filter(|_| checked.name() == "CAUSET.AWAIT")
+        {
+            Box::pin(relay::share_metadata(site, context)).await;
+        }
+        Ok(())
     }
 
     /// Replies with `error`, and closes the connection if its client would lose track of the
     /// replies. A command that `is_alone` gets no reply if clients cope better with a closed
     /// connection.
     fn fail(&mut self, request: &Request, error: CommandError, is_alone: bool) {
+        if self.context.hand_back(&error) {
+            return;
+        }
         let is_lone_scan = is_alone && self.transaction.is_none() && refusals::is_scan(request);
         if is_lone_scan && error.is_transient() || is_alone && error.is_shutdown() {
             self.is_closing = true;
@@ -267,10 +335,10 @@ impl<'a> Session<'a> {
         match &mut self.transaction {
             Some(_) if is("EXEC") => {
                 self.transaction = None;
-                self.has_refused_watch = false;
+                self.context.watches.clear();
             }
             Some(transaction) => transaction.abort(),
-            None => self.has_refused_watch |= is("WATCH"),
+            None => self.context.watches.is_refused |= is("WATCH"),
         }
     }
 
@@ -298,6 +366,8 @@ impl<'a> Session<'a> {
                 return;
             }
         };
-        self.refuse(None, error);
+        if !self.context.hand_back(&error) {
+            self.refuse(None, error);
+        }
     }
 }

@@ -11,11 +11,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::statistics::{Count, Counted};
-use crate::service::SharedClient;
+use crate::service::{SharedClient, SharedValue};
 
 /// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
@@ -39,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct Shutdown {
     has_begun: AtomicBool,
-    is_closing: watch::Sender<bool>,
+    is_closing: SharedValue<bool>,
     serving: Count,
 }
 
@@ -48,7 +47,7 @@ impl Shutdown {
         self.has_begun.store(true, Ordering::SeqCst);
         flush(store).await;
         refuse_connections();
-        self.is_closing.send_replace(true);
+        self.is_closing.set(true);
         let deadline = Instant::now() + CLOSING_TIME;
         sleep(POLL_INTERVAL).await;
         while self.serving.get() > 0 && Instant::now() < deadline {
@@ -68,8 +67,7 @@ impl Shutdown {
     /// Ends when a connection that opens now must begin to close.
     pub(super) async fn closing(&self) {
         let grown_at = Instant::now() + YOUTH;
-        // The sender outlives this borrow, so the wait cannot fail.
-        let _ = self.is_closing.subscribe().wait_for(|it| *it).await;
+        self.is_closing.wait_for(|it| *it).await;
         sleep_until(grown_at).await;
     }
 }

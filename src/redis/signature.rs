@@ -21,6 +21,8 @@ pub(super) enum Usage {
     Login,
     /// Uses no keys.
     Nothing,
+    /// Uses no keys, but the metadata of its site's home.
+    History,
     Read,
     /// Reads keys that may be too large for one snapshot.
     Combine,
@@ -32,30 +34,40 @@ pub(super) enum Usage {
     Count,
     /// Reads and then writes, and the reply depends on the value.
     Update,
-    /// Like `Replace`, but several replicas may each decide for their own client.
+    /// Like `Replace`, but a decision: it needs a site, or a key under `redis-local`.
     LocalReplace,
-    /// Like `Update`, but several replicas may each decide for their own client.
+    /// Like `Update`, but a decision.
     LocalUpdate,
+    /// Like `LocalUpdate`, for a key under `redis-global`.
+    GlobalUpdate,
 }
 
 impl Usage {
     pub(super) fn reads(self) -> bool {
         matches!(
             self,
-            Self::Read | Self::Combine | Self::Count | Self::Update | Self::LocalUpdate
+            Self::Read
+                | Self::Combine
+                | Self::Count
+                | Self::Update
+                | Self::LocalUpdate
+                | Self::GlobalUpdate
         )
     }
 
     pub(super) fn writes(self) -> bool {
         !matches!(
             self,
-            Self::Login | Self::Nothing | Self::Read | Self::Combine
+            Self::Login | Self::Nothing | Self::History | Self::Read | Self::Combine
         )
     }
 
-    /// True if the keys must be under `redis-local`.
-    pub(super) fn is_local(self) -> bool {
-        matches!(self, Self::LocalReplace | Self::LocalUpdate)
+    /// True if two nodes that ran the command at once could both grant one lock.
+    pub(super) fn is_decision(self) -> bool {
+        matches!(
+            self,
+            Self::LocalReplace | Self::LocalUpdate | Self::GlobalUpdate
+        )
     }
 
     /// True if no other command may use any of the `keys` meanwhile.

@@ -2,7 +2,7 @@
 
 use futures::future::LocalBoxFuture;
 
-use self::Handler::{Discard, Edit, Exec, Immediate, Multi, Query, Quit, Reset, Unwatch};
+use self::Handler::{Discard, Edit, Exec, Immediate, Multi, Query, Quit, Reset, Unwatch, Watch};
 use super::call::{Call, Context};
 use super::commands::edits::EditCommand;
 use super::commands::expiry::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
@@ -11,14 +11,16 @@ use super::commands::questions::{KeyFact, Question};
 use super::commands::sets::Combination;
 use super::commands::sorted_sets::RangeBy;
 use super::commands::{
-    client, edits, expiry, info, keys, rename, scans, server, set, sets, sorted_sets, strings,
+    client, edits, expiry, info, keys, part_decisions, rename, scans, sentinel, server, set, sets,
+    sorted_sets, strings,
 };
 use super::error::CommandResult;
 use super::request::is_word;
 use super::signature::KeyPlaces::{self, AfterUsage, Each, First, Keyless, Pairs};
 use super::signature::Signature;
 use super::signature::Usage::{
-    self, Combine, Count, LocalReplace, LocalUpdate, Login, Nothing, Read, Replace, Update, Write,
+    self, Combine, Count, GlobalUpdate, History, LocalReplace, LocalUpdate, Login, Nothing, Read,
+    Replace, Update, Write,
 };
 use crate::core::request::RedisType::{Hash, Set, SortedSet};
 
@@ -29,6 +31,7 @@ pub(super) enum Handler {
     Immediate(fn(&mut Context, Call) -> CommandResult),
     Query(fn(Call) -> CommandResult<Question>),
     Edit(EditCommand),
+    Watch,
     Unwatch,
     Reset,
     Multi,
@@ -78,6 +81,15 @@ pub(super) fn find(name: &[u8]) -> Option<usize> {
     COMMANDS
         .iter()
         .position(|it| is_word(name, it.signature.name))
+}
+
+/// The commands from this one on need a site.
+const FIRST_OF_SITES: &str = "WATCH";
+
+/// Returns the commands that a node serves, which are the first of [`COMMANDS`].
+pub(super) fn served(has_site: bool) -> impl Iterator<Item = Signature> {
+    let all = COMMANDS.iter().map(|it| it.signature);
+    all.take_while(move |it| has_site || it.name != FIRST_OF_SITES)
 }
 
 /// The most frequent commands come first. One that uses keys without naming them checks its grants
@@ -190,6 +202,13 @@ pub(super) static COMMANDS: &[Command] = &[
     command("READONLY", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("READWRITE", 1, Keyless, Nothing, Immediate(server::cluster)),
     command("ASKING", 1, Keyless, Nothing, Immediate(server::cluster)),
-    command("CAUSET.TOKEN", 1, Keyless, Nothing, Immediate(client::token)),
+    command("CAUSET.TOKEN", 1, Keyless, History, Immediate(client::token)),
     command("CAUSET.AWAIT", 3, Keyless, Nothing, awaited!(client::await_token)),
+
+    command(FIRST_OF_SITES, -2, Each, Read, Watch),
+    command("HSETNX", 4, First, LocalUpdate, awaited!(part_decisions::hsetnx)),
+    command("HINCRBY", 4, First, GlobalUpdate, awaited!(part_decisions::hincrby)),
+    command("ZINCRBY", 4, First, GlobalUpdate, awaited!(part_decisions::zincrby)),
+    command("SENTINEL", -2, Keyless, Nothing, Immediate(sentinel::sentinel)),
+    command("ROLE", 1, Keyless, Nothing, Immediate(sentinel::role)),
 ];

@@ -5,14 +5,20 @@
 //! ones are skipped.
 
 use super::call::Context;
+use super::commands::watch;
+use super::demand::Demand;
 use super::error::{CommandError, CommandResult};
 use super::executor::{self, Checked, Executor};
 use super::input::FREE_WEIGHT;
 use super::names::Database;
 use super::output::Aggregate;
 use super::port::Port;
+use super::relay::Admission;
 use super::request::{Request, is_word};
+use super::signature::Usage;
+use super::site::Site;
 use super::turns::{KeyHash, Turn};
+use super::watches::Watches;
 use crate::budget::Reservation;
 use crate::core::write::boxes::integer;
 
@@ -31,6 +37,7 @@ pub(super) struct Transaction<'a> {
 struct Queue<'a> {
     requests: Vec<Request>,
     keys: Vec<KeyHash>,
+    demand: Demand,
     weight: usize,
     room: Reservation<'a>,
 }
@@ -40,6 +47,7 @@ impl<'a> Transaction<'a> {
         let queue = Queue {
             requests: Vec::new(),
             keys: Vec::new(),
+            demand: Demand::LEAST,
             weight: 0,
             room: port.bodies.reservation(),
         };
@@ -60,6 +68,20 @@ impl<'a> Transaction<'a> {
             .is_some_and(|it| it.weight > FREE_WEIGHT)
     }
 
+    pub(super) fn requests(&self) -> &[Request] {
+        self.queue.as_ref().map_or(&[], |it| &it.requests)
+    }
+
+    /// Returns `None` if EXEC will run nothing.
+    pub(super) fn demand(&self, site: &Site, watches: &Watches) -> Option<Demand> {
+        let queue = self.queue.as_ref().filter(|_| !watches.is_refused)?;
+        Some(queue.demand.join(Demand {
+            scope: site.scope_of(watches.keys()),
+            is_decision: !watches.is_empty(),
+            writes: false,
+        }))
+    }
+
     pub(super) fn push(
         &mut self,
         request: &Request,
@@ -74,6 +96,16 @@ impl<'a> Transaction<'a> {
         let Some(queue) = &mut self.queue else {
             return Ok(());
         };
+        if let Some(site) = &port.site {
+            if checked.usage == Usage::Login {
+                return Err(CommandError::unsupported(
+                    "a transaction runs at the site's home; log in before MULTI",
+                ));
+            }
+            queue.demand = queue
+                .demand
+                .join(Demand::new(site.scope_of(&checked.keys), checked.usage));
+        }
         queue.keys.extend(port.turns.hashes(&checked.keys));
         queue.weight += request.weight() + COMMAND_WEIGHT;
         let limit = FREE_WEIGHT.max(port.limits.bodies_max_bytes / 2);
@@ -90,21 +122,36 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Takes the turn, and begins the reply.
-    pub(super) async fn start(self, context: &mut Context<'a>) -> CommandResult<Execution<'a>> {
-        let queue = self.queue.ok_or(CommandError::Aborted)?;
+    /// Takes the turn, and begins the reply. Returns `None` if a watched key has changed.
+    pub(super) async fn start(
+        self,
+        context: &mut Context<'a>,
+    ) -> CommandResult<Option<Execution<'a>>> {
+        if context.watches.is_refused {
+            return Err(CommandError::Unwatched);
+        }
+        let mut queue = self.queue.ok_or(CommandError::Aborted)?;
+        queue
+            .keys
+            .extend(context.port.turns.hashes(context.watches.keys()));
         let turn = executor::take_turn(context.port, queue.keys, true).await?;
-        if queue.requests.len() > 1 {
+        let watched = context.watches.to_vec();
+        if queue.requests.len() + watched.len() > 1 {
             context.pin_time().await?;
+        }
+        if !watch::are_unchanged(context, &watched).await? {
+            context.out.null_array();
+            return Ok(None);
         }
         context.out.begin(Aggregate::Array, queue.requests.len());
         context.is_in_transaction = true;
-        Ok(Execution {
+        Ok(Some(Execution {
             requests: queue.requests.into_iter(),
             has_stopped: false,
+            admission: None,
             _turn: turn,
             _room: queue.room,
-        })
+        }))
     }
 }
 
@@ -113,6 +160,8 @@ impl<'a> Transaction<'a> {
 pub(super) struct Execution<'a> {
     requests: std::vec::IntoIter<Request>,
     has_stopped: bool,
+    /// `None` without a site.
+    pub(super) admission: Option<Admission<'a>>,
     _turn: Turn<'a>,
     _room: Reservation<'a>,
 }
@@ -123,6 +172,9 @@ impl Execution<'_> {
         let Some(request) = self.requests.next() else {
             context.is_in_transaction = false;
             context.caller.pin = None;
+            if let Some(admission) = self.admission.take().filter(|_| !self.has_stopped) {
+                admission.succeed();
+            }
             return false;
         };
         // The token may have changed since the command was queued.
@@ -135,6 +187,9 @@ impl Execution<'_> {
             Err(error) => Err(error),
         };
         if let Err(error) = result {
+            if !self.has_stopped && context.caller.written.is_empty() && context.hand_back(&error) {
+                return false;
+            }
             self.has_stopped |= !error.is_ordinary();
             executor::report(context, Some(&request), error);
         }

@@ -67,8 +67,8 @@ pub(super) struct Turn<'a> {
 }
 
 impl KeyTurns {
-    pub(super) fn hashes(&self, keys: &[Key]) -> Vec<KeyHash> {
-        keys.iter()
+    pub(super) fn hashes<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> Vec<KeyHash> {
+        keys.into_iter()
             .map(|key| xxh3_64_with_seed(key.as_bytes(), self.seed))
             .collect()
     }

@@ -82,6 +82,10 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
+    pub(crate) fn port(&self) -> Arc<redis::Port> {
+        self.port.clone()
+    }
+
     /// Refuses new connections, and closes the others once their running commands have finished.
     pub async fn stop(self, router: Router) {
         // Outside Linux this fails, and new connections are served and closed like the others.

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
+use super::policy::RoutingPolicy;
 use crate::core::compat;
 use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
@@ -113,9 +114,7 @@ enum Attempt {
 pub(super) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
-    /// True if any owner may execute any operation: a conditional write goes to the nearest, and
-    /// another owner stands in while this node lacks a dependency.
-    pub(super) accepts_any_owner: bool,
+    pub(super) policy: RoutingPolicy,
 }
 
 impl Forwarder {
@@ -123,7 +122,7 @@ impl Forwarder {
         Self {
             handle,
             transport,
-            accepts_any_owner: false,
+            policy: RoutingPolicy::OWN_METADATA,
         }
     }
 
@@ -313,8 +312,7 @@ impl Forwarder {
         wait: Wait,
         topology: &Topology,
     ) -> Option<ForwardResponse> {
-        // The batches of HTTP travel as calls.
-        if !self.accepts_any_owner && !matches!(operation, ForwardedOperation::Kvs(_)) {
+        if !self.policy.may_use_link(operation) {
             return None;
         }
         let request = LinkRequest {

@@ -27,7 +27,8 @@ use crate::core::wire::link::VersionRange;
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientRequest, DismissLosses, ExportSnapshot, PinTime, RaiseLevel,
-    ReadBacklog, ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    ReadBacklog, ReadCatchUp, ReadDigest, ReadHealth, ReadMemberProgress, ReadRepair, ReadStatus,
+    ReadWaiver,
 };
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -58,6 +59,7 @@ pub(crate) struct HandleEdges {
     pub(crate) raise_level: Edge<RaiseLevel>,
     pub(crate) dismiss_losses: Edge<DismissLosses>,
     pub(crate) read_catch_up: Edge<ReadCatchUp>,
+    pub(crate) read_health: Edge<ReadHealth>,
     pub(crate) read_waiver: Edge<ReadWaiver>,
     pub(crate) read_backlog: Edge<ReadBacklog>,
     pub(crate) pin_time: Edge<PinTime>,

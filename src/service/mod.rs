@@ -17,6 +17,7 @@
 //! | `waiver` | the dependencies that a request skips |
 //! | `write_run` | executes writes of a batch on this node |
 //! | `local` | get, put, delete, read a part, count and open a feed on this node |
+//! | `policy` | the two ways of choosing an owner |
 //! | `forward` | chooses an owner of a shard, and retries on the others |
 //! | [`export`] | snapshots, and surveys of the members' writes |
 //! | `scatter` | runs an operation at one owner of a shard, or of every shard |
@@ -54,6 +55,7 @@ mod last_probe;
 mod local;
 mod log_limit;
 pub mod peer;
+mod policy;
 mod probe;
 mod replicas;
 mod retries;
@@ -80,6 +82,8 @@ pub(crate) use self::shared_metadata::SharedMetadata;
 pub use self::snapshot::{KeyCount, RequestContext};
 pub use self::status::SharedPoll;
 pub use self::watch::{Watch, WatchRequest};
+pub(crate) use crate::messages::peers::RelayOpened;
+pub(crate) use crate::messages::shared_value::SharedValue;
 pub use crate::status::capacity::Shortfall;
 
 #[cfg(test)]
@@ -258,6 +262,7 @@ mod tests {
             }),
             dismiss_losses: stub(actors, |_, _| {}),
             read_catch_up: stub(actors, |_, _| {}),
+            read_health: stub(actors, |_, _| {}),
             read_waiver: stub(actors, |_, _| {}),
             read_backlog: stub(actors, |_, _| {}),
             pin_time: stub(actors, |_, _| {}),

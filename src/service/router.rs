@@ -17,6 +17,7 @@ use crate::core::compat;
 use crate::core::id::{Key, ShardId};
 use crate::core::replica::survey::Survey;
 use crate::core::request::ClientRefusal;
+use crate::core::sharding::routing::OwnerChoice;
 use crate::core::snapshot::Snapshot;
 use crate::core::store::{KeyOrder, ListQuery, Selection};
 use crate::core::wire::ServingStatus;
@@ -199,7 +200,7 @@ impl Router {
         }
         let operation = ForwardedOperation::Kvs(request);
         let outdated = || compat::outdated_owners(&operation, &self.handle.topology());
-        let result = if operation.is_conditional() {
+        let result = if self.forwarder.policy.owner_for(&operation) == OwnerChoice::First {
             let wait = || match deadline.remaining() {
                 Wait::Stated(default_ms) if !has_stated_wait => {
                     Wait::Stated(default_ms.max(self.conditional_wait_ms()))

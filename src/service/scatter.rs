@@ -13,6 +13,7 @@ use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
 use crate::core::request::ClientRefusal;
 use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::routing::OwnerChoice;
 use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Wait};
 
 /// The pause before a request tries a shard again, if none of the shard's owners was serving.
@@ -66,14 +67,14 @@ pub(super) async fn at_one_owner(
         let is_owner = shard.is_some_and(|shard| topology.owns(shard));
         if is_owner {
             let mut wait = deadline.remaining();
-            if forwarder.accepts_any_owner {
+            if forwarder.policy.uses_stand_ins {
                 // Another owner may already have the writes that are not on their way.
                 wait = Wait::Short(wait.limit_ms());
             }
             match local::respond(handle, operation.with_wait(wait)).await {
                 Err(ServiceError::Refused(ClientRefusal::Starting)) => {}
                 Err(unmet @ ServiceError::Refused(ClientRefusal::UnmetDependencies { .. }))
-                    if forwarder.accepts_any_owner =>
+                    if forwarder.policy.uses_stand_ins =>
                 {
                     return match Box::pin(forwarder.to_any_owner_now(operation)).await {
                         Ok(ForwardResponse::Failed(_)) | Err(ServiceError::NoOwnerAvailable) => {
@@ -87,14 +88,13 @@ pub(super) async fn at_one_owner(
         }
         if topology.map.is_sharded() || !is_owner {
             let outdated = compat::outdated_owners(operation, &topology);
-            let needs_first = operation.is_conditional() && !forwarder.accepts_any_owner;
-            let result = match (needs_first, outdated.is_empty()) {
-                (false, _) => forwarder.to_any_owner(operation, deadline).await,
-                (true, true) => {
+            let result = match (forwarder.policy.owner_for(operation), outdated.is_empty()) {
+                (OwnerChoice::Nearest, _) => forwarder.to_any_owner(operation, deadline).await,
+                (OwnerChoice::First, true) => {
                     (forwarder.to_first_owner(operation, || deadline.remaining())).await
                 }
                 // Competing conditional writes may go to the outdated owner.
-                (true, false) => Err(ServiceError::NoOwnerAvailable),
+                (OwnerChoice::First, false) => Err(ServiceError::NoOwnerAvailable),
             };
             match result {
                 Ok(failed @ ForwardResponse::Failed(_)) => return Err(into_error(failed)),

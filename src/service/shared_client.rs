@@ -8,6 +8,7 @@
 //! - No request waits for the repair of a shard whose nearest owners are all far behind.
 //! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
 //!   that are still missing, and further requests do not wait for those writers again.
+//! - A site's decision skips the write of an earlier decision only by the first rule.
 //!
 //! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
 //! includes a response before the caller gets that response.
@@ -18,6 +19,7 @@ use super::batch::Batch;
 use super::error::ServiceError;
 use super::forward::{Deadline, into_error};
 use super::handle::NodeHandle;
+use super::policy::RoutingPolicy;
 use super::replicas::ReplicaCount;
 use super::retries::{ATTEMPT_WAIT_MS, Retries, is_transient};
 use super::router::Router;
@@ -28,6 +30,7 @@ use super::waiver::{Served, are_writers_up, waiver};
 use super::{admin, examination, local, scatter};
 use crate::core::clock::Clock;
 use crate::core::id::Key;
+use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::metadata::Metadata;
@@ -50,12 +53,28 @@ pub(crate) struct Caller {
     pub(crate) pin: Option<TimePin>,
     /// The caller's last write at each writer.
     pub(crate) written: Clock,
+    /// The scope of the running command, if that is a decision at its home.
+    pub(crate) decides: Option<Scope>,
     unconfirmed: Unconfirmed,
+}
+
+/// The part of a [`Caller`] that applies to each attempt of its request.
+#[derive(Debug, Clone, Copy)]
+struct Terms {
+    as_of: Option<Timestamp>,
+    decides: Option<Scope>,
 }
 
 impl Caller {
     pub(crate) fn as_of(&self) -> Option<Timestamp> {
         self.pin.as_ref().map(TimePin::time)
+    }
+
+    fn terms(&self) -> Terms {
+        Terms {
+            as_of: self.as_of(),
+            decides: self.decides,
+        }
     }
 }
 
@@ -71,7 +90,7 @@ pub(crate) struct SharedClient {
 
 impl SharedClient {
     pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
-        router.forwarder.accepts_any_owner = true;
+        router.forwarder.policy = RoutingPolicy::SHARED_METADATA;
         Self {
             router,
             shared,
@@ -84,6 +103,10 @@ impl SharedClient {
     /// retried, so a caller whose own client has given up meanwhile must drop its request.
     pub(crate) fn pause_refusals(&self) -> u64 {
         self.pause_refusals.get()
+    }
+
+    pub(crate) fn count_pause_refusal(&self) {
+        self.pause_refusals.update(|count| count + 1);
     }
 
     pub(crate) fn handle(&self) -> &NodeHandle {
@@ -158,7 +181,11 @@ impl SharedClient {
 
     fn record_write(&self, id: WriteId, caller: &mut Caller) {
         caller.written.raise(id.writer, id.timestamp);
-        self.shared.lock().written.raise(id.writer, id.timestamp);
+        let mut history = self.shared.lock();
+        history.written.raise(id.writer, id.timestamp);
+        if let Some(scope) = caller.decides {
+            history.add_decided(scope, [(id.writer, id.timestamp)]);
+        }
     }
 
     async fn execute(
@@ -193,7 +220,7 @@ impl SharedClient {
             }
         }
         let attempt = async |context| self.kvs_at_any_owner(operation, context, wait_ms).await;
-        Box::pin(self.retry(caller.as_of(), attempt)).await
+        Box::pin(self.retry(caller.terms(), attempt)).await
     }
 
     fn is_local_without_waiver(&self, operation: &KvsOperation, metadata: &Metadata) -> bool {
@@ -266,7 +293,7 @@ impl SharedClient {
     /// Returns the sizes of the Redis databases.
     pub(crate) async fn databases(&self, caller: &Caller) -> Result<DatabaseSizes, ServiceError> {
         let attempt = async |context| examination::databases(&self.router, context).await;
-        self.retry(caller.as_of(), attempt).await
+        self.retry(caller.terms(), attempt).await
     }
 
     /// Like [`Router::snapshot`].
@@ -311,7 +338,7 @@ impl SharedClient {
         caller: &Caller,
         attempt: impl AsyncFn(&RequestContext) -> Result<Served<Snapshot>, ServiceError>,
     ) -> Result<Snapshot, ServiceError> {
-        self.retry(caller.as_of(), async |context| {
+        self.retry(caller.terms(), async |context| {
             let Served { response, missing } = attempt(&context).await?;
             self.observe(
                 &context.metadata,
@@ -330,7 +357,7 @@ impl SharedClient {
         query: &ListQuery,
         caller: &Caller,
     ) -> Result<KeyCount, ServiceError> {
-        self.retry(caller.as_of(), async |context| {
+        self.retry(caller.terms(), async |context| {
             let served = self.router.count(query, &context).await?;
             let count = served.response;
             self.observe(
@@ -357,7 +384,7 @@ impl SharedClient {
             is_ordered: false,
             write_concern: self.router.write_concern(None, None),
         };
-        self.retry(caller.as_of(), async |context| {
+        self.retry(caller.terms(), async |context| {
             let results = self.write_batch(&batch, context, caller).await?;
             results.iter().flatten().for_each(|it| on_written(*it));
             let mut each = results.iter();
@@ -384,7 +411,7 @@ impl SharedClient {
             write_concern: self.router.write_concern(None, None),
         };
         let Ok(context) = self
-            .context(caller.as_of(), &Retries::default(), &WriterCaps::new())
+            .context(caller.terms(), &Retries::default(), &WriterCaps::new())
             .await
         else {
             return Vec::new();
@@ -465,18 +492,18 @@ impl SharedClient {
     /// Runs `attempt` with the present metadata and its waiver, and again after a transient refusal.
     async fn retry<T>(
         &self,
-        as_of: Option<Timestamp>,
+        terms: Terms,
         mut attempt: impl AsyncFnMut(RequestContext) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
         let mut retries = Retries::default();
         let mut given_up = WriterCaps::new();
         loop {
-            let result = match self.context(as_of, &retries, &given_up).await {
+            let result = match self.context(terms, &retries, &given_up).await {
                 Ok(context) => attempt(context).await,
                 Err(error) => Err(error),
             };
             if matches!(result, Err(ServiceError::Refused(ClientRefusal::Paused))) {
-                self.pause_refusals.update(|count| count + 1);
+                self.count_pause_refusal();
             }
             match result {
                 Err(ServiceError::Refused(ClientRefusal::UnmetDependencies {
@@ -491,7 +518,7 @@ impl SharedClient {
     /// Returns the metadata and the waiver for the next attempt.
     async fn context(
         &self,
-        as_of: Option<Timestamp>,
+        terms: Terms,
         retries: &Retries,
         given_up: &WriterCaps,
     ) -> Result<RequestContext, ServiceError> {
@@ -505,7 +532,7 @@ impl SharedClient {
             self.shared.lock().set_backlog(backlog, now);
         }
         let metadata = Metadata {
-            as_of,
+            as_of: terms.as_of,
             ..self.metadata()
         };
         // Only a refusal shows that the metadata's base needs a waiver.
@@ -514,10 +541,11 @@ impl SharedClient {
         } else {
             waiver(self.handle(), &metadata).await?
         };
-        waiver.skip(given_up, &metadata.deps);
         let mut history = self.shared.lock();
+        let given_up = history.sparing_decisions(terms.decides, given_up.clone());
+        waiver.skip(&given_up, &metadata.deps);
         history.give_up(&waiver.missing, now);
-        let mut skipped = history.caps();
+        let mut skipped = history.sparing_decisions(terms.decides, history.caps());
         skipped.extend(given_up);
         waiver.skip(&skipped, &metadata.deps);
         Ok(RequestContext {

@@ -1,8 +1,13 @@
-//! The state that the threads of a node's shared client have in common.
+//! The state that the threads of a node's shared client have in common, and its exchange with the
+//! other nodes of a site.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::core::clock::Clock;
+use crate::core::id::Scope;
+use crate::core::metadata::Metadata;
 use crate::core::metadata::history::ClientHistory;
+use crate::core::wire::relay::RelayedHistory;
 
 /// Clones refer to the same state.
 #[derive(Debug, Clone, Default)]
@@ -11,5 +16,45 @@ pub(crate) struct SharedMetadata(Arc<Mutex<ClientHistory>>);
 impl SharedMetadata {
     pub(super) fn lock(&self) -> MutexGuard<'_, ClientHistory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the history for a home, with the earlier decisions if it `decides` in a scope.
+    pub(crate) fn export(&self, decides: Option<Scope>) -> RelayedHistory {
+        let history = self.lock();
+        RelayedHistory {
+            metadata: history.metadata.clone(),
+            decided: decides.map_or_else(Clock::default, |it| history.decided(it).clone()),
+        }
+    }
+
+    /// Makes this node's callers depend on all that those of a peer do.
+    pub(crate) fn import(&self, scope: Scope, theirs: &RelayedHistory) {
+        let mut history = self.lock();
+        if history.metadata != theirs.metadata {
+            history.metadata.merge(&theirs.metadata);
+        }
+        history.add_decided(scope, theirs.decided.iter());
+    }
+
+    /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.
+    pub(crate) fn advance(
+        &self,
+        sent: &Metadata,
+        response: &Metadata,
+        written: &Clock,
+        decides: Option<Scope>,
+    ) {
+        let mut history = self.lock();
+        history.metadata.advance(sent, response);
+        if let Some(scope) = decides {
+            history.add_decided(scope, written.iter());
+        }
+    }
+
+    /// Counts writes of the site's home as this node's own, which no backlog may hide.
+    pub(crate) fn add_written(&self, written: &Clock) {
+        if !written.is_empty() {
+            self.lock().written.merge(written);
+        }
     }
 }

@@ -5,6 +5,7 @@ mod forwarding;
 mod level;
 mod link_state;
 mod pushes;
+mod relay;
 mod repairs;
 mod secrets;
 
@@ -31,7 +32,8 @@ use causet::messages::causality::{
 };
 use causet::messages::mailbox::Reply;
 use causet::messages::peers::{
-    HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, SetRole,
+    HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, RelayOpened,
+    SetRole,
 };
 use causet::messages::store::ReadsShared;
 use causet::messages::view::ReceiveHeartbeat;
@@ -97,6 +99,7 @@ struct Fixture {
     idle: Received<LinkIdle>,
     reads: Received<ReadsShared>,
     executions: Received<Execution>,
+    relays: tokio::sync::mpsc::UnboundedReceiver<RelayOpened>,
     metrics: Metrics,
 }
 
@@ -125,7 +128,9 @@ impl Fixture {
             started.borrow_mut().push((from, request, reply));
             async { response.await.unwrap_or(ForwardResponse::Abandoned) }
         });
+        let (relay_opened, relays) = tokio::sync::mpsc::unbounded_channel();
         let parts = PeerLinkParts {
+            relay_opened,
             versions: VersionRange::SUPPORTED,
             executor,
             config: CONFIG,
@@ -163,6 +168,7 @@ impl Fixture {
             idle,
             reads,
             executions,
+            relays,
             metrics,
         }
     }

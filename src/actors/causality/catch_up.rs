@@ -1,9 +1,9 @@
-//! Tells the readiness probe whether the node has caught up since its start.
+//! Tells the readiness probe and the Redis port whether the node has caught up.
 
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::messages::causality::ReadCatchUp;
+use crate::messages::causality::{ReadCatchUp, ReadHealth};
 use crate::messages::mailbox::Mail;
 
 impl Handler<Mail<ReadCatchUp>> for Causality {
@@ -14,5 +14,14 @@ impl Handler<Mail<ReadCatchUp>> for Causality {
             .open()
             .reply
             .send(self.replica.catch_up_status().clone());
+    }
+}
+
+impl Handler<Mail<ReadHealth>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadHealth>, _: &mut Context<Self>) {
+        let ReadHealth { reply } = mail.open();
+        let _ = reply.send(self.replica.health(self.parts.wall.now_ms(), self.now()));
     }
 }

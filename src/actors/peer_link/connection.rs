@@ -17,6 +17,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::carrier::Carrier;
 use super::forwarding::PendingForwards;
+use super::relay::RelayChannels;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::link::Link;
 use crate::core::link::session::{LinkSession, Reception};
@@ -55,6 +56,8 @@ pub(super) struct LinkConnection {
     pub(super) session: LinkSession,
     pub(super) carrier: Carrier,
     pub(super) forwards: PendingForwards,
+    /// `None` at a node without a site.
+    pub(super) relay: Option<RelayChannels>,
     /// The responses to the peer's pushes that are still awaited, oldest first.
     responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
@@ -63,11 +66,16 @@ pub(super) struct LinkConnection {
 }
 
 impl LinkConnection {
-    pub(super) fn new(session: LinkSession, carrier: Carrier) -> Self {
+    pub(super) fn new(
+        session: LinkSession,
+        carrier: Carrier,
+        relay: Option<RelayChannels>,
+    ) -> Self {
         Self {
             session,
             carrier,
             forwards: PendingForwards::default(),
+            relay,
             responses: VecDeque::new(),
             fetches: FuturesUnordered::new(),
             hold: None,
@@ -145,6 +153,9 @@ impl LinkConnection {
         self.session.send_acknowledgements();
         loop {
             self.session.send_pushes();
+            if let Some(relay) = &mut self.relay {
+                relay.poll(&mut self.session, context);
+            }
             let output = self.session.output();
             if output.is_empty() {
                 break;

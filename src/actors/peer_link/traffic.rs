@@ -100,6 +100,11 @@ impl PeerLink {
                 (connection.forwards).receive(frame, peer, &self.parts.executor);
             }
             LinkEffect::Reads(hashes) => _ = edges.reads_shared.offer(ReadsShared { hashes }),
+            LinkEffect::Relay(frame) => {
+                if let Some(relay) = &connection.relay {
+                    relay.deliver(frame);
+                }
+            }
             LinkEffect::Goodbye => return Err(Ending::Goodbye),
         }
         Ok(())

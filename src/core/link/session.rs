@@ -27,8 +27,10 @@ use crate::core::wire::link::{
     Acknowledgement, CONFIRMATION, ClusterTable, EncodedHeartbeat, FRAME_MAX_BYTES, ForwardFrame,
     Frame, FrameDecoder, HeartbeatFrame, LinkRequest, RequestId, SLOW_STRIDE,
 };
+use crate::core::wire::relay::RelayFrame;
 use crate::core::wire::{
-    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, WireError, WriteBatch,
+    ArrivingWrites, ForwardResponse, Heartbeat, MEMORY_VERSION, PushRefusal, STRINGS_VERSION,
+    WireError, WriteBatch,
 };
 use crate::core::write::PushedWrite;
 
@@ -83,6 +85,8 @@ pub enum LinkEffect {
     Forward(ForwardFrame),
     /// Tell the store of the keys that the peer has read.
     Reads(Arc<[u32]>),
+    /// Pass the frame to the Redis port.
+    Relay(RelayFrame),
     /// The peer is shutting down. Close the connection.
     Goodbye,
 }
@@ -99,6 +103,8 @@ pub struct LinkSession {
     forwards: Forwards,
     decoder: FrameDecoder,
     output: Vec<u8>,
+    /// The length of the output up to which frames of the Redis port are added.
+    relay_limit: usize,
     effects: VecDeque<LinkEffect>,
     /// The cluster state and the report that the peer has been sent last.
     announced: Option<(ClusterTable, Arc<LivenessReport>)>,
@@ -124,6 +130,7 @@ impl LinkSession {
             forwards: Forwards::new(version),
             decoder: FrameDecoder::default(),
             output: has_dialled.then_some(CONFIRMATION).into_iter().collect(),
+            relay_limit: 0,
             effects: VecDeque::new(),
             announced: None,
             peer_table: None,
@@ -195,12 +202,29 @@ impl LinkSession {
         }
     }
 
+    /// True if the output has room for a frame of the Redis port. These come after the pushes, on
+    /// which they often depend, and have room beyond theirs, so that neither kind starves the other.
+    pub fn takes_relay(&self) -> bool {
+        self.output.len() < self.relay_limit
+    }
+
+    /// Sends a frame of the Redis port, if the peer understands it.
+    pub fn send_relay(&mut self, frame: RelayFrame) {
+        if self.version >= STRINGS_VERSION {
+            self.send(&Frame::Relay(frame));
+        }
+    }
+
     /// Sends as many queued writes as the window and the output allow.
     pub fn send_pushes(&mut self) {
+        let had_room = !self.is_congested();
         while !self.is_congested()
             && let Some(frame) = self.outbox.next_frame()
         {
             self.send(&compat::push_in(self.version, frame));
+        }
+        if had_room {
+            self.relay_limit = self.output.len() + CONGESTED_BYTES / 2;
         }
     }
 
@@ -262,6 +286,7 @@ impl LinkSession {
     /// Records that the first `count` bytes of the output have been written.
     pub fn consume_output(&mut self, count: usize) {
         self.output.drain(..count);
+        self.relay_limit = self.relay_limit.saturating_sub(count);
     }
 
     // --- receiving ---
@@ -312,6 +337,7 @@ impl LinkSession {
                 return Err(WireError::Inconsistent("too many reads"));
             }
             Frame::Reads(hashes) => self.effects.push_back(LinkEffect::Reads(hashes)),
+            Frame::Relay(frame) => self.effects.push_back(LinkEffect::Relay(frame)),
             Frame::LargeWrite(announced) => {
                 self.check_arriving(announced)?;
                 match reception.refusal {

@@ -2,6 +2,7 @@
 
 use crate::core::Millis;
 use crate::core::clock::Clock;
+use crate::core::id::Scope;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::metadata::Metadata;
@@ -19,6 +20,8 @@ pub(crate) struct ClientHistory {
     /// The client's own writes, apart from those that it has given up.
     pub(crate) written: Clock,
     pub(crate) overdue: OverdueWriters,
+    /// The writes of the decisions in each scope, apart from most stable ones.
+    decided: [Clock; 2],
     backlog: WriterCaps,
     backlog_valid_until: Millis,
 }
@@ -31,6 +34,37 @@ impl ClientHistory {
             self.written
                 .retain(|writer, own| missing.clock.get(writer) < own);
         }
+    }
+
+    /// Records writes of decisions. The metadata must already include them.
+    pub(crate) fn add_decided(
+        &mut self,
+        scope: Scope,
+        writes: impl IntoIterator<Item = (Writer, Timestamp)>,
+    ) {
+        let decided = &mut self.decided[scope as usize];
+        for (writer, timestamp) in writes {
+            decided.raise(writer, timestamp);
+        }
+        decided.retain(|writer, _| self.metadata.deps.clock.get(writer) > Timestamp::ZERO);
+    }
+
+    pub(crate) fn decided(&self, scope: Scope) -> &Clock {
+        &self.decided[scope as usize]
+    }
+
+    /// Raises `caps`, so that a decision in `scope` waits for the earlier ones.
+    pub(crate) fn sparing_decisions(
+        &self,
+        scope: Option<Scope>,
+        mut caps: WriterCaps,
+    ) -> WriterCaps {
+        if let Some(scope) = scope {
+            for (writer, cap) in &mut caps {
+                *cap = self.decided(scope).get(writer).max(*cap);
+            }
+        }
+        caps
     }
 
     /// True if the latest report named a shard that is far behind.

@@ -265,6 +265,10 @@ impl PersistSchedule {
         }
     }
 
+    pub(super) fn waited_ms(&self) -> Millis {
+        self.waited_ms
+    }
+
     /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
     /// room, and its node already refuses values.
     pub(super) fn is_hung(&self) -> bool {

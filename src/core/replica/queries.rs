@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::admission::{Admission, AdmitError, AwaitedWrite, DependencyCheck, RequestScope};
 use super::buffer::CausalBuffer;
 use super::catch_up::CatchUpStatus;
+use super::health::ReplicaHealth;
 use super::member_progress::{ClusterCondition, MemberProgress};
 use super::persistence::PersistSchedule;
 use super::short_wait::ShortWait;
@@ -195,6 +196,19 @@ impl Replica {
     /// Returns whether the node has caught up since its start, as of the last tick.
     pub fn catch_up_status(&self) -> &CatchUpStatus {
         self.catch_up.status()
+    }
+
+    /// Returns the facts that decide whether the node is fit to be a home.
+    pub fn health(&self, wall_ms: u64, now: Millis) -> ReplicaHealth {
+        let is_steady = |peer| self.link(peer).contact == Contact::Steady;
+        ReplicaHealth {
+            wall_ms,
+            has_caught_up: *self.catch_up_status() == CatchUpStatus::CaughtUp,
+            is_isolated: self.peers.others().next().is_some()
+                && !self.peers.others().any(is_steady),
+            lag_ms: self.backlogs.own_lag_ms(&self.peers, &self.slots, now),
+            disk_wait_ms: self.disk.as_ref().map_or(0, PersistSchedule::waited_ms),
+        }
     }
 
     /// True while the checkpoint in progress is overdue.

@@ -23,6 +23,7 @@ pub use self::forwarding::{
 pub use self::heartbeat::{ClusterTable, EncodedHeartbeat};
 pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE};
 use super::detached::DetachedBatch;
+use super::relay::RelayFrame;
 pub use super::version::VersionRange;
 use super::{ArrivingWrites, PushResponse, WireError, WriteBatch, decode_exactly};
 use crate::core::id::writer::Writer;
@@ -78,6 +79,8 @@ pub enum Frame {
     Reads(Arc<[u32]>),
     /// Replaces [`Frame::Push`] from protocol 11 on.
     CompactPush(#[serde(with = "compact")] WriteBatch),
+    /// A message between two Redis ports. A node without a site ignores it.
+    Relay(RelayFrame),
 }
 
 /// The contents of a [`Frame::Heartbeat`].

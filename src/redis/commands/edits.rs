@@ -79,11 +79,7 @@ impl<'a> NamedParts<'a> {
         if self.len() > PARTS_MAX || self.call.request.size() > self.limit {
             return Ok(None);
         }
-        Ok(Some(self.edit(0..self.len())?).filter(|it| self.fits(it)))
-    }
-
-    fn fits(self, edit: &Edit) -> bool {
-        edit.bytes() <= self.limit + edit.part_count() * FIXED_BYTES
+        Ok(Some(self.edit(0..self.len())?).filter(|it| fits(it, self.limit)))
     }
 
     fn pieces(self) -> impl Iterator<Item = Range<usize>> {
@@ -133,7 +129,7 @@ impl<'a> NamedParts<'a> {
     async fn write_in_pieces(self, context: &mut Context<'_>) -> CommandResult<u64> {
         for piece in self.pieces() {
             let edit = self.edit(piece)?;
-            if !self.fits(&edit) {
+            if !fits(&edit, self.limit) {
                 return Err(CommandError::too_large(self.limit));
             }
             context.pace.spend(edit.bytes()).await;
@@ -214,6 +210,28 @@ pub(in crate::redis) async fn remove_range(
     }
     context.out.integer(progress.count);
     Ok(())
+}
+
+/// Makes an edit that a read has decided. If that read has found a part, and the key has gone since,
+/// as by an eviction, the command starts again.
+pub(super) async fn write_after_read(
+    context: &mut Context<'_>,
+    key: &Key,
+    edit: Edit,
+    was_found: bool,
+) -> CommandResult {
+    let limit = context.port.limits.body_max_bytes;
+    if !fits(&edit, limit) {
+        return Err(CommandError::too_large(limit));
+    }
+    match write(context, key, edit, was_found).await? {
+        KeyOutcome::Absent => Err(CommandError::Changed),
+        _ => Ok(()),
+    }
+}
+
+fn fits(edit: &Edit, limit: usize) -> bool {
+    edit.bytes() <= limit + edit.part_count() * FIXED_BYTES
 }
 
 async fn write(

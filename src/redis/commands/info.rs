@@ -82,13 +82,23 @@ fn server(context: &Context, text: &mut InfoText) {
     let uptime_s = context.port.uptime.now() / 1_000;
     let port = &context.store.handle().metrics().redis_port;
     text.field("redis_version", REDIS_VERSION);
-    text.field("redis_mode", "standalone");
+    text.field("redis_mode", mode(context));
     text.field("server_name", "causet");
     text.field("causet_version", env!("CARGO_PKG_VERSION"));
     text.field("process_id", std::process::id());
     text.field("tcp_port", port.with_label_values::<&str>(&[]).get());
     text.field("uptime_in_seconds", uptime_s);
     text.field("uptime_in_days", uptime_s / 86_400);
+}
+
+/// StackExchange.Redis requires one mode of a sentinel, and the other of its master. It lists the
+/// masters on both connections, but gives only that to the master a name.
+fn mode(context: &Context) -> &'static str {
+    if context.client.has_listed_masters && context.client.name.is_empty() {
+        "sentinel"
+    } else {
+        "standalone"
+    }
 }
 
 fn clients(context: &Context, text: &mut InfoText) {

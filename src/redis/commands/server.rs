@@ -120,7 +120,7 @@ fn describe(out: &mut Output, signature: &Signature) -> CommandResult {
     out.begin(Aggregate::Set, 1);
     out.status(match signature.usage {
         Usage::Login => "no_auth",
-        Usage::Nothing => "fast",
+        Usage::Nothing | Usage::History => "fast",
         Usage::Read | Usage::Combine => "readonly",
         _ => "write",
     });

@@ -2,8 +2,11 @@
 
 use std::fmt;
 
-/// One right. No grant implies another, except that `Admin` implies `Monitor`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+use serde::{Deserialize, Serialize};
+
+/// One right. No grant implies another, except that `Admin` implies `Monitor`. Nodes relay
+/// grants to each other, so a new variant must come last.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grant {
     /// Read and list the keys that start with this prefix, which must not be empty.
     Read(String),
@@ -20,7 +23,7 @@ pub enum Grant {
 }
 
 /// The rights of one token, in the order in which they were given.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants(Vec<Grant>);
 
 impl Grants {

@@ -1,8 +1,8 @@
-//! The status behind `GET /ready?caught-up`.
+//! The status behind `GET /ready?caught-up`, and the health of a home.
 
 use causet::core::membership::liveness::Contact;
 use causet::core::replica::CatchUpStatus;
-use causet::messages::causality::ReadCatchUp;
+use causet::messages::causality::{ReadCatchUp, ReadHealth};
 
 use super::fixtures::{id, member, write};
 use super::harness::Harness;
@@ -31,5 +31,26 @@ fn a_node_has_caught_up_once_it_has_the_writes_of_its_peers() {
         // The node was not asked in time, and must have noticed by itself.
         report_link(&node, 2, Contact::Absent, 0).await;
         assert_eq!(status(&node).await, CatchUpStatus::CaughtUp);
+    });
+}
+
+#[test]
+fn the_health_shows_a_lack_of_steady_links_and_of_reported_writes() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let health = async || node.actor.ask(|reply| ReadHealth { reply }).await;
+        report_link(&node, 2, Contact::Settling, 0).await;
+        report_link(&node, 3, Contact::Absent, 0).await;
+        assert!(health().await.is_isolated);
+
+        report_link(&node, 2, Contact::Steady, 0).await;
+        for _ in 0..40 {
+            node.hear(2, &[id(2, 1)]).await;
+            pass(250).await;
+        }
+        assert!(!health().await.is_isolated);
+        assert_eq!(health().await.lag_ms, None);
+        node.push(write(id(2, 1), &[])).await;
+        assert!(health().await.lag_ms.is_some());
     });
 }

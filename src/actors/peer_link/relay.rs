@@ -1,0 +1,49 @@
+//! Passes frames between one connection and the node's Redis port.
+
+use std::task::{Context, Poll};
+
+use tokio::sync::mpsc;
+
+use crate::core::id::Address;
+use crate::core::link::session::LinkSession;
+use crate::core::wire::relay::RelayFrame;
+use crate::messages::peers::RelayOpened;
+
+/// Beyond so many unsent frames, the port's commands wait.
+const QUEUED_FRAMES_MAX: usize = 64;
+
+/// The link's ends of the channels in a [`RelayOpened`].
+#[derive(Debug)]
+pub(super) struct RelayChannels {
+    outgoing: mpsc::Receiver<RelayFrame>,
+    incoming: mpsc::UnboundedSender<RelayFrame>,
+}
+
+impl RelayChannels {
+    /// Returns `None` if nothing receives from `port`.
+    pub(super) fn open(peer: Address, port: &mpsc::UnboundedSender<RelayOpened>) -> Option<Self> {
+        let (sender, outgoing) = mpsc::channel(QUEUED_FRAMES_MAX);
+        let (incoming, receiver) = mpsc::unbounded_channel();
+        let opened = RelayOpened {
+            peer,
+            outgoing: sender,
+            incoming: receiver,
+        };
+        port.send(opened).ok()?;
+        Some(Self { outgoing, incoming })
+    }
+
+    pub(super) fn deliver(&self, frame: RelayFrame) {
+        // The port ends before the links do.
+        let _ = self.incoming.send(frame);
+    }
+
+    /// Gives `session` as many frames as it takes.
+    pub(super) fn poll(&mut self, session: &mut LinkSession, context: &mut Context<'_>) {
+        while session.takes_relay()
+            && let Poll::Ready(Some(frame)) = self.outgoing.poll_recv(context)
+        {
+            session.send_relay(frame);
+        }
+    }
+}

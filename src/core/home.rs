@@ -1,0 +1,406 @@
+//! Chooses the node that runs the Redis commands of a site or of the global keys (protocol §27).
+//!
+//! Each node takes the most senior of itself and its linked peers for the *home*. Nodes that hear
+//! the same reports agree, so there is no election. A node that recovers becomes the most junior,
+//! so there is no failback.
+//!
+//! Invariant: a node runs decisions only after each linked peer has confirmed that it runs none, or
+//! has failed to do so for [`HANDOVER_MS`]. Two linked nodes thus never decide at once.
+
+mod health;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::health::HealthTracker;
+use crate::core::Millis;
+use crate::core::id::Address;
+pub use crate::core::id::Scope;
+use crate::core::replica::ReplicaHealth;
+use crate::core::wire::relay::{Condition, HomeRole, Seniority, SiteMember, SiteReport};
+
+/// The interval of [`Homes::tick`].
+pub const TICK_MS: Millis = 100;
+/// Decisions wait this long for a handover, and so do plain commands in a planned stop.
+pub const HANDOVER_MS: Millis = 4_000;
+/// Plain commands otherwise wait this long for a home that is not ready.
+const PATIENCE_MS: Millis = 1_000;
+/// After a start or a pause, a node waits this long for its peers before it chooses itself.
+const SEEK_MS: Millis = 2_000;
+/// A started node that hears none of its peers makes no decision for this long. A new pod's network
+/// and name lookups can take seconds to work.
+const FIRST_CONTACT_MS: Millis = 10_000;
+/// Plain commands avoid a home for this long after it has failed them.
+const AVOID_MS: Millis = 3_000;
+/// A home stays for this long without a connection, because a reset one is replaced at once.
+const RECONNECT_MS: Millis = 250;
+/// A peer that sends no report for this long after a handshake has no site.
+const REPORT_MS: Millis = 1_000;
+
+/// The way that a command must take now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// This node is the home.
+    Here,
+    /// This node is about to be the home. The command waits.
+    HereSoon,
+    /// The command goes to this peer.
+    To(Address),
+    /// No home is ready. The command waits.
+    Unknown,
+    /// The command runs here, although this node is not the home. No decision does.
+    Fallback,
+}
+
+/// Numbers the periods in which a node keeps one choice of a home.
+pub type Tenure = u64;
+
+#[derive(Debug, Default)]
+struct SitePeer {
+    /// `None` for a node without a site.
+    report: Option<SiteReport>,
+    /// True if the report stems from the present connection.
+    is_linked: bool,
+    unlinked_at: Millis,
+    /// `None` without a connection.
+    connected_at: Option<Millis>,
+    /// For each scope, the last of this node's tenures for which the peer has handed over.
+    handed_over: [Tenure; 2],
+}
+
+#[derive(Debug, Default)]
+struct HomeChoice {
+    /// `None` while the node seeks a home.
+    home: Option<Address>,
+    tenure: Tenure,
+    began_at: Millis,
+    /// The last time at which the home was chosen or ready.
+    trusted_at: Millis,
+    /// A home that plain commands avoid, and the end of that.
+    avoided: Option<(Address, Millis)>,
+}
+
+/// One node's view of the homes.
+#[derive(Debug)]
+pub struct Homes {
+    own: Address,
+    report: SiteReport,
+    health: HealthTracker,
+    /// The other members of the cluster, also those that are down.
+    members: BTreeSet<Address>,
+    peers: BTreeMap<Address, SitePeer>,
+    choices: [HomeChoice; 2],
+    /// The time of the first [observation](Self::observe), before which there is no home.
+    started_at: Option<Millis>,
+    /// The end of the latest pause.
+    woke_at: Option<Millis>,
+    ticked_at: Millis,
+    /// A longer gap between two ticks is a pause.
+    pause_ms: Millis,
+    /// The wall time at which the monotonic clock read zero.
+    epoch_ms: u64,
+}
+
+/// Events.
+impl Homes {
+    /// Returns the view of a node whose links break after a silence of `link_break_ms`.
+    pub fn new(own: Address, member: SiteMember, link_break_ms: Millis) -> Self {
+        let report = SiteReport {
+            member,
+            seniority: Seniority {
+                condition: Condition::Starting,
+                since_ms: 0,
+            },
+            roles: [HomeRole::Sender; 2],
+        };
+        Self {
+            own,
+            report,
+            health: HealthTracker::default(),
+            members: BTreeSet::new(),
+            peers: BTreeMap::new(),
+            choices: Default::default(),
+            started_at: None,
+            woke_at: None,
+            ticked_at: 0,
+            pause_ms: link_break_ms + TICK_MS,
+            epoch_ms: 0,
+        }
+    }
+
+    /// Records the state of the node's replica, and the other members of its cluster.
+    pub fn observe(&mut self, health: ReplicaHealth, members: BTreeSet<Address>, now: Millis) {
+        self.epoch_ms = health.wall_ms.saturating_sub(now);
+        self.peers
+            .retain(|address, it| it.connected_at.is_some() || members.contains(address));
+        self.members = members;
+        if self.started_at.is_none() {
+            self.started_at = Some(now);
+            self.ticked_at = now;
+            self.enter(Condition::Starting, now);
+        }
+        let is_home = self.home(Scope::Site) == Some(self.own);
+        let condition = self.health.observe(health, is_home, now);
+        if let Some(condition) = condition.filter(|it| *it != self.report.seniority.condition) {
+            self.enter(condition, now);
+        }
+        self.review(now);
+    }
+
+    /// Passes on the time.
+    pub fn tick(&mut self, now: Millis) {
+        self.ticked_at = now;
+        self.review(now);
+    }
+
+    /// Returns true once if the process has been paused. It must precede each other call, because a
+    /// command can come before the first tick.
+    pub fn detect_pause(&mut self, now: Millis) -> bool {
+        let was_paused = self.started_at.is_some() && now > self.ticked_at + self.pause_ms;
+        if was_paused {
+            self.woke_at = Some(now);
+            self.health.fall_behind(now);
+            self.enter(self.report.seniority.condition.max(Condition::Behind), now);
+            self.tick(now);
+        }
+        was_paused
+    }
+
+    /// Gives the node's homes up for good, unless no other node can take them.
+    pub fn stop(&mut self, now: Millis) {
+        self.enter(Condition::Stopping, now);
+        self.review(now);
+    }
+
+    /// Records a new connection to `peer`, which counts as a link once it has brought a report.
+    pub fn connect(&mut self, peer: Address, now: Millis) {
+        self.disconnect(peer, now);
+        self.peers.entry(peer).or_default().connected_at = Some(now);
+    }
+
+    /// Records the end of the connection to `peer`.
+    pub fn disconnect(&mut self, peer: Address, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer) {
+            if std::mem::take(&mut entry.is_linked) {
+                entry.unlinked_at = now;
+            }
+            entry.connected_at = None;
+            entry.handed_over = [0; 2];
+        }
+        self.review(now);
+    }
+
+    /// Records a report from the present connection to `peer`.
+    pub fn receive(&mut self, peer: Address, report: SiteReport, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer) {
+            entry.report = Some(report);
+            entry.is_linked = true;
+        }
+        self.review(now);
+    }
+
+    /// Records that `peer` has answered the request that [`Homes::due_handover`] asked for.
+    pub fn finish_handover(&mut self, scope: Scope, peer: Address, tenure: Tenure, now: Millis) {
+        if let Some(entry) = self.peers.get_mut(&peer) {
+            entry.handed_over[scope as usize] = tenure;
+        }
+        self.review(now);
+    }
+
+    /// Keeps plain commands from `home` for a while.
+    pub fn avoid(&mut self, scope: Scope, home: Address, now: Millis) {
+        self.choices[scope as usize].avoided = Some((home, now + AVOID_MS));
+    }
+
+    /// Makes the node the most junior one in `condition`, whatever the clocks of the others say.
+    fn enter(&mut self, condition: Condition, now: Millis) {
+        let reports = self.peers.values().filter_map(|it| it.report.as_ref());
+        let times = reports.map(|it| it.seniority.since_ms.saturating_add(1));
+        if self.report.seniority.condition != Condition::Stopping {
+            self.report.seniority = Seniority {
+                condition,
+                since_ms: times.fold(self.epoch_ms + now, u64::max),
+            };
+        }
+    }
+
+    fn review(&mut self, now: Millis) {
+        for scope in Scope::ALL {
+            let home = self.most_senior(scope, now);
+            if home != self.home(scope) {
+                self.change_home(scope, home, now);
+            }
+            if self.role(scope) == HomeRole::Successor && self.may_take_over(scope, now) {
+                self.report.roles[scope as usize] = HomeRole::Home;
+            }
+            if self.role_of_home(scope) != HomeRole::Sender {
+                self.choices[scope as usize].trusted_at = now;
+            }
+        }
+    }
+
+    fn change_home(&mut self, scope: Scope, home: Option<Address>, now: Millis) {
+        // After a pause, the fault is this node's own.
+        if let Some(former) = self.home(scope)
+            && self.peers.get(&former).is_some_and(|it| !it.is_linked)
+            && !self.is_waking(now)
+        {
+            self.avoid(scope, former, now);
+        }
+        let choice = &mut self.choices[scope as usize];
+        choice.home = home;
+        choice.tenure += 1;
+        choice.began_at = now;
+        choice.trusted_at = now;
+        self.report.roles[scope as usize] = if home == Some(self.own) {
+            HomeRole::Successor
+        } else {
+            HomeRole::Sender
+        };
+    }
+}
+
+/// Queries.
+impl Homes {
+    /// Returns the way of a decision or of a plain command.
+    pub fn route(&self, scope: Scope, is_decision: bool, now: Millis) -> Route {
+        match self.role(scope) {
+            HomeRole::Successor if is_decision || self.holds_plain(scope, now) => Route::HereSoon,
+            HomeRole::Successor | HomeRole::Home => Route::Here,
+            HomeRole::Sender => self.route_to_peer(scope, is_decision, now),
+        }
+    }
+
+    fn route_to_peer(&self, scope: Scope, is_decision: bool, now: Millis) -> Route {
+        let choice = &self.choices[scope as usize];
+        let Some(home) = choice.home else {
+            return Route::Unknown;
+        };
+        let is_ready = self.role_of_home(scope) != HomeRole::Sender;
+        let is_avoided = choice.avoided.is_some_and(|it| it.0 == home && now < it.1);
+        let is_overdue = !is_ready && now >= choice.trusted_at + PATIENCE_MS;
+        if !is_decision && (is_avoided || is_overdue) {
+            Route::Fallback
+        } else if is_ready {
+            Route::To(home)
+        } else {
+            Route::Unknown
+        }
+    }
+
+    /// Returns the node that this one takes for the home.
+    pub fn home(&self, scope: Scope) -> Option<Address> {
+        self.choices[scope as usize].home
+    }
+
+    /// Returns this node's own role.
+    pub fn role(&self, scope: Scope) -> HomeRole {
+        self.report.roles[scope as usize]
+    }
+
+    /// Returns the role that the home reports; `Sender` unless it is a linked peer.
+    pub fn role_of_home(&self, scope: Scope) -> HomeRole {
+        let peer = self.home(scope).and_then(|it| self.peers.get(&it));
+        let report = peer.and_then(|it| it.report.as_ref().filter(|_| it.is_linked));
+        report.map_or(HomeRole::Sender, |it| it.roles[scope as usize])
+    }
+
+    /// Returns the report for the peers.
+    pub fn report(&self) -> &SiteReport {
+        &self.report
+    }
+
+    /// Returns the peers that share `scope` with this node, and are or just were linked.
+    pub fn peers_in(
+        &self,
+        scope: Scope,
+        now: Millis,
+    ) -> impl Iterator<Item = (Address, &SiteReport)> {
+        let members = self.members.iter();
+        members
+            .filter_map(move |it| Some((*it, self.peers.get(it)?.current_report(now)?)))
+            .filter(move |(_, report)| self.shares(scope, report))
+    }
+
+    /// Returns this node's tenure as the home, if it has yet to get the handover of `peer`.
+    pub fn due_handover(&self, scope: Scope, peer: Address) -> Option<Tenure> {
+        let entry = self.peers.get(&peer)?;
+        let tenure = self.choices[scope as usize].tenure;
+        let is_due = self.role(scope) != HomeRole::Sender
+            && self.shares(scope, entry.report.as_ref()?)
+            && entry.handed_over[scope as usize] != tenure;
+        is_due.then_some(tenure)
+    }
+
+    /// True from the first observation on.
+    pub fn has_started(&self) -> bool {
+        self.started_at.is_some()
+    }
+
+    /// Returns the end of the latest pause.
+    pub fn woke_at(&self) -> Option<Millis> {
+        self.woke_at
+    }
+
+    /// True shortly after a pause.
+    pub fn is_waking(&self, now: Millis) -> bool {
+        self.woke_at.is_some_and(|it| now < it + SEEK_MS)
+    }
+
+    fn shares(&self, scope: Scope, peer: &SiteReport) -> bool {
+        let own = &self.report.member;
+        match scope {
+            Scope::Site => own.site == peer.member.site,
+            Scope::Global => own.has_global_keys && peer.member.has_global_keys,
+        }
+    }
+
+    fn most_senior(&self, scope: Scope, now: Millis) -> Option<Address> {
+        let is_seeking = now < self.woke_at.or(self.started_at)? + SEEK_MS;
+        let own = self.shares(scope, &self.report).then_some(self.own)?;
+        let peers = self.peers_in(scope, now);
+        let (_, home) = peers
+            .map(|(address, it)| (it.seniority, address))
+            .fold((self.report.seniority, own), Ord::min);
+        (home != own || !is_seeking || self.hears_all(scope, now)).then_some(home)
+    }
+
+    /// True if each member has reported on its present connection, or is outside `scope`.
+    fn hears_all(&self, scope: Scope, now: Millis) -> bool {
+        let is_known = |peer: &SitePeer| match &peer.report {
+            Some(report) => peer.is_linked || !self.shares(scope, report),
+            None => peer.connected_at.is_some_and(|it| now >= it + REPORT_MS),
+        };
+        let mut members = self.members.iter();
+        members.all(|it| self.peers.get(it).is_some_and(is_known))
+    }
+
+    fn awaited(&self, scope: Scope, now: Millis) -> impl Iterator<Item = &SiteReport> {
+        let peers = self.peers_in(scope, now);
+        peers.filter_map(move |(peer, report)| self.due_handover(scope, peer).map(|_| report))
+    }
+
+    fn may_take_over(&self, scope: Scope, now: Millis) -> bool {
+        let mut reports = self.peers.values().filter_map(|it| it.report.as_ref());
+        let has_had_contact = reports.any(|it| self.shares(scope, it))
+            || self.hears_all(scope, now)
+            || now >= self.started_at.unwrap_or(now) + FIRST_CONTACT_MS;
+        let is_overdue = now >= self.choices[scope as usize].began_at + HANDOVER_MS;
+        has_had_contact && (is_overdue || self.awaited(scope, now).next().is_none())
+    }
+
+    /// True while plain commands wait for the handover too.
+    fn holds_plain(&self, scope: Scope, now: Millis) -> bool {
+        let is_recent = now < self.choices[scope as usize].began_at + PATIENCE_MS;
+        self.awaited(scope, now)
+            .any(|it| is_recent || it.seniority.condition == Condition::Stopping)
+    }
+}
+
+impl SitePeer {
+    fn current_report(&self, now: Millis) -> Option<&SiteReport> {
+        let is_current = self.is_linked || now < self.unlinked_at + RECONNECT_MS;
+        self.report.as_ref().filter(|_| is_current)
+    }
+}

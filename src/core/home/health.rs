@@ -1,0 +1,52 @@
+//! Follows a node's own [`Condition`].
+
+use crate::core::Millis;
+use crate::core::replica::ReplicaHealth;
+use crate::core::wire::relay::Condition;
+
+/// A disk is slow once a checkpoint has taken this long.
+const SLOW_DISK_MS: Millis = 1_000;
+
+/// A node that is no home recovers this much later. Of nodes that recover together, as after a
+/// start or a heal, the home then keeps its place.
+const DEFERENCE_MS: Millis = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct HealthTracker {
+    /// The last time at which the node may have missed writes; `None` once it has caught up.
+    behind_at: Option<Millis>,
+    /// The last time at which the node had a defect.
+    unfit_at: Millis,
+}
+
+impl HealthTracker {
+    pub(super) fn fall_behind(&mut self, now: Millis) {
+        self.behind_at = Some(now);
+        self.unfit_at = now;
+    }
+
+    /// Returns the node's condition, or `None` if it keeps its present one.
+    pub(super) fn observe(
+        &mut self,
+        health: ReplicaHealth,
+        is_home: bool,
+        now: Millis,
+    ) -> Option<Condition> {
+        if health.is_isolated {
+            self.fall_behind(now);
+        }
+        self.behind_at
+            .take_if(|at| health.lag_ms.is_some_and(|lag| *at + lag < now));
+        let defect = if !health.has_caught_up {
+            Condition::Starting
+        } else if health.disk_wait_ms >= SLOW_DISK_MS {
+            Condition::SlowDisk
+        } else if self.behind_at.is_some() {
+            Condition::Behind
+        } else {
+            return (is_home || now >= self.unfit_at + DEFERENCE_MS).then_some(Condition::Healthy);
+        };
+        self.unfit_at = now;
+        Some(defect)
+    }
+}

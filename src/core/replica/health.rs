@@ -1,0 +1,19 @@
+//! The facts from which a node judges its fitness to be a home (protocol §27).
+
+use crate::core::Millis;
+
+/// The state of a replica at one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaHealth {
+    /// The node's own wall time.
+    pub wall_ms: u64,
+    /// True once the node has caught up since its start.
+    pub has_caught_up: bool,
+    /// True if the node has peers, and a steady link to none.
+    pub is_isolated: bool,
+    /// The replica has all writes that its peers had reported so long ago. `None` stands for over
+    /// five seconds.
+    pub lag_ms: Option<Millis>,
+    /// The time that the checkpoint in progress has taken so far.
+    pub disk_wait_ms: Millis,
+}

@@ -1,0 +1,206 @@
+//! The messages between the Redis ports of nodes with a site (protocol §27), from protocol 11 on.
+//!
+//! A request or a response is a head in postcard format, followed by commands or replies in RESP.
+//! It travels in [`Chunk`]s, so that no heartbeat waits behind a large value.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::core::clock::Clock;
+use crate::core::id::{Key, Scope, Zone};
+use crate::core::metadata::Metadata;
+use crate::core::metadata::binary::MetadataFields;
+
+/// The most bytes of a message that one frame carries.
+pub const CHUNK_BYTES: usize = 16 << 10;
+
+/// The number of a request. Each end of a connection numbers its own requests.
+pub type RelayId = u64;
+
+/// A node's fitness to be a home, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Condition {
+    /// None of the others applies.
+    Healthy,
+    /// The node has not caught up since a pause, or since a time without any steady link.
+    Behind,
+    /// A checkpoint is overdue.
+    SlowDisk,
+    /// The node has not caught up since its start.
+    Starting,
+    /// The node is shutting down.
+    Stopping,
+}
+
+/// A node's place among the candidates for a home. The least comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Seniority {
+    /// The node's present condition.
+    pub condition: Condition,
+    /// The wall time at which that began, raised above the times of all known peers.
+    pub since_ms: u64,
+}
+
+/// A node's part in one scope.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HomeRole {
+    /// The node does not take itself for the home.
+    Sender,
+    /// The node takes itself for the home, and waits for the handover.
+    Successor,
+    /// The node runs the scope's commands.
+    Home,
+}
+
+/// The settings by which a node takes part in a site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteMember {
+    /// The name of the site.
+    pub site: Zone,
+    /// True if the node has a global prefix.
+    pub has_global_keys: bool,
+    /// The host and the port at which Redis clients reach the node.
+    pub endpoint: (String, u16),
+}
+
+/// A node's state. It is sent on each connection, and again whenever it has changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteReport {
+    /// The node's settings.
+    pub member: SiteMember,
+    /// Its place among the candidates.
+    pub seniority: Seniority,
+    /// Its role in each scope.
+    pub roles: [HomeRole; 2],
+}
+
+/// One frame. Each request ends with a response, `Busy` or `Abandoned`, or with its connection.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RelayFrame {
+    /// The sender's state.
+    Report(Box<SiteReport>),
+    /// A part of a [`RelayRequest`] and its commands.
+    Request(Chunk),
+    /// Asks for the receiver's [`RelayedHistory`], once it has ceased to act as this home.
+    Handover(RelayId, Scope),
+    /// A part of a [`RelayResponse`] and its replies, or of the response to a handover.
+    Response(Chunk),
+    /// The receiver of the request had no room for it, and has run nothing.
+    Busy(RelayId),
+    /// The receiver has given the request up. Its commands may have run.
+    Abandoned(RelayId),
+}
+
+/// Consecutive bytes of a message. The chunks of different messages may alternate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chunk {
+    /// The request.
+    pub id: RelayId,
+    /// The number of the message's bytes in earlier chunks.
+    pub offset: usize,
+    /// The number of its bytes in later chunks.
+    pub rest: usize,
+    /// At most [`CHUNK_BYTES`].
+    pub bytes: Bytes,
+}
+
+impl Chunk {
+    /// Divides a message, which must not be empty.
+    pub fn split(id: RelayId, message: Bytes) -> impl Iterator<Item = Self> {
+        (0..message.len()).step_by(CHUNK_BYTES).map(move |offset| {
+            let end = message.len().min(offset + CHUNK_BYTES);
+            Self {
+                id,
+                offset,
+                rest: message.len() - end,
+                bytes: message.slice(offset..end),
+            }
+        })
+    }
+}
+
+/// The writes on which a node's Redis clients depend.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RelayedHistory {
+    /// All that they have observed.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// The writes of the scope's decisions, which no later decision may skip.
+    pub decided: Clock,
+}
+
+/// The state of a key at a WATCH.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchedKey {
+    /// The stored key.
+    pub key: Key,
+    /// A hash of its version and its deadline.
+    pub token: u64,
+}
+
+/// The connection from which relayed commands stem.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayedClient {
+    /// The reply to CLIENT ID.
+    pub id: u64,
+    /// The client's address, for the log.
+    pub address: SocketAddr,
+    /// The selected database.
+    pub database: u8,
+    /// The connection's name; empty if it has none.
+    pub name: Vec<u8>,
+    /// True after HELLO 3.
+    pub is_resp3: bool,
+    /// The grants of its token in postcard format; `None` if its node needs no token.
+    pub grants: Option<Bytes>,
+}
+
+/// The head of commands that the receiver runs in order, for as long as it is their home.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayRequest {
+    /// The scope for whose home the sender takes the receiver.
+    pub scope: Scope,
+    /// The client.
+    pub client: RelayedClient,
+    /// The writes that the commands must see.
+    pub history: RelayedHistory,
+    /// The watched keys, if the commands are a transaction without its MULTI.
+    pub transaction: Option<Vec<WatchedKey>>,
+}
+
+/// The head of the replies to the first commands of a request. The others have had no effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayResponse {
+    /// The number of replies. A transaction has one.
+    pub answered: usize,
+    /// The code and the text of the error with which the home has refused the next command.
+    pub refusal: Option<(String, String)>,
+    /// The home's metadata afterwards, which includes that of the request.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// The writes of the commands.
+    pub written: Clock,
+    /// The keys that the commands have begun to watch.
+    pub watched: Vec<WatchedKey>,
+    /// The connection's database, which a transaction can change.
+    pub database: u8,
+    /// The connection's name, likewise.
+    pub name: Vec<u8>,
+}
+
+/// Begins a message, with room for `body_bytes` more.
+///
+/// # Panics
+/// If the head cannot be serialized, which never happens.
+pub fn encode_head(head: &impl Serialize, body_bytes: usize) -> Vec<u8> {
+    let message = Vec::with_capacity(256 + body_bytes);
+    postcard::to_extend(head, message).expect("heads are always serializable")
+}
+
+/// Returns the head and the body of a message, unless it is malformed.
+pub fn decode_head<H: DeserializeOwned>(message: &[u8]) -> Option<(H, &[u8])> {
+    postcard::take_from_bytes(message).ok()
+}

@@ -1,0 +1,105 @@
+//! The port on the actors' thread and over streams in memory, for the simulator.
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::io::{DuplexStream, duplex};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_local};
+
+use super::connection::{ClientStream, SEND_BYTES, Worker};
+use super::peering::join_site;
+use super::port::Port;
+use crate::budget::{BodyBudget, ResponseBudget};
+use crate::config::Settings;
+use crate::core::id::{Address, Scope};
+use crate::security::Security;
+use crate::service::{RelayOpened, Router};
+
+impl ClientStream for DuplexStream {
+    fn cork(&self) {}
+
+    fn has_hung_up(&self) -> bool {
+        false
+    }
+}
+
+/// The Redis port of a node without sockets.
+pub struct EmbeddedPort {
+    port: Arc<Port>,
+    worker: Rc<Worker>,
+    new_router: Box<dyn Fn() -> Router>,
+    tasks: RefCell<Vec<JoinHandle<()>>>,
+    is_open: Cell<bool>,
+}
+
+impl fmt::Debug for EmbeddedPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EmbeddedPort").finish_non_exhaustive()
+    }
+}
+
+impl EmbeddedPort {
+    pub(crate) fn start(
+        settings: &Settings,
+        new_router: impl Fn() -> Router + Clone + 'static,
+        connections: Option<UnboundedReceiver<RelayOpened>>,
+    ) -> Self {
+        let limit = settings.limits.bodies_max_bytes;
+        let bodies = BodyBudget::with_limit(limit);
+        let responses = ResponseBudget::with_limit(limit);
+        let port = Arc::new(Port::new(settings, Security::default(), bodies, responses));
+        let site = connections.map(|it| spawn_local(join_site(port.clone(), new_router(), it)));
+        Self {
+            new_router: Box::new(new_router.clone()),
+            worker: Rc::new(Worker::new(port.clone(), move || Some(new_router()))),
+            port,
+            tasks: RefCell::new(Vec::from_iter(site)),
+            is_open: Cell::new(true),
+        }
+    }
+
+    /// Opens a connection, unless the port refuses new ones.
+    pub fn connect(&self) -> Option<DuplexStream> {
+        let (client, mut server) = self.is_open.get().then(|| duplex(SEND_BYTES))?;
+        let worker = self.worker.clone();
+        let login_time = self.port.client_timeout();
+        let mut tasks = self.tasks.borrow_mut();
+        tasks.retain(|it| !it.is_finished());
+        tasks.push(spawn_local(async move {
+            let (close, closing) = oneshot::channel();
+            let signal = async {
+                worker.closing().await;
+                drop(close);
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                () = worker.serve(&mut server, ([127, 0, 0, 1], 0).into(), login_time, closing) => {}
+                () = signal => {}
+            }
+        }));
+        Some(client)
+    }
+
+    /// Stops as in a planned shutdown. The node must stop only afterwards.
+    pub async fn stop(&self) {
+        self.port
+            .stop((self.new_router)(), || self.is_open.set(false))
+            .await;
+    }
+
+    /// Ends all connections at once, as a crash would.
+    pub fn halt(&self) {
+        self.is_open.set(false);
+        self.tasks.take().iter().for_each(JoinHandle::abort);
+    }
+
+    /// Returns the node that this one takes for the home.
+    pub fn home(&self, scope: Scope) -> Option<Address> {
+        self.port.site.as_ref()?.read(|homes, _| homes.home(scope))
+    }
+}

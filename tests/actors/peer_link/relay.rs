@@ -1,0 +1,61 @@
+//! The frames of the Redis port.
+
+use causet::core::wire::link::{Frame, Hello, VersionRange};
+use causet::core::wire::relay::RelayFrame;
+
+use super::Fixture;
+use crate::builders::identity;
+use crate::fake_link::hello;
+use crate::support::{in_virtual_time, pass};
+
+#[test]
+fn each_connection_has_its_own_channels_which_work_while_the_link_settles() {
+    in_virtual_time(async {
+        let mut link = Fixture::healed_after(2_000).await;
+        let former = link.relays.try_recv().unwrap();
+        assert!(former.outgoing.is_closed() && former.incoming.is_closed());
+
+        let mut present = link.relays.try_recv().unwrap();
+        link.remote().take_frames();
+        present.outgoing.try_send(RelayFrame::Busy(1)).unwrap();
+        link.send(Frame::Relay(RelayFrame::Busy(2))).await;
+        assert_eq!(
+            link.remote().take_frames(),
+            [Frame::Relay(RelayFrame::Busy(1))]
+        );
+        assert_eq!(present.incoming.try_recv(), Ok(RelayFrame::Busy(2)));
+    });
+}
+
+#[test]
+fn an_earlier_release_gets_no_frame() {
+    in_virtual_time(async {
+        let mut link = Fixture::dialling().await;
+        let versions = VersionRange {
+            oldest: 7,
+            latest: 10,
+        };
+        link.answer_dial_with(Hello {
+            versions,
+            ..hello(identity(2))
+        })
+        .await;
+        link.remote().take_frames();
+        let opened = link.relays.try_recv().unwrap();
+        opened.outgoing.try_send(RelayFrame::Busy(1)).unwrap();
+        pass(1).await;
+        assert_eq!(link.remote().take_frames(), []);
+    });
+}
+
+#[test]
+fn a_node_without_a_site_ignores_the_frames() {
+    in_virtual_time(async {
+        let mut link = Fixture::dialling().await;
+        link.relays.close();
+        link.answer_dial(identity(2)).await;
+        link.send(Frame::Relay(RelayFrame::Busy(1))).await;
+        link.remote().take_frames();
+        assert!(!link.remote().is_closed());
+    });
+}
