@@ -58,6 +58,14 @@ pub struct Settings {
     pub redis_port: Option<u16>,
     /// The keys for which Redis clients may use commands that each replica decides by itself.
     pub redis_local: KeyPrefixes,
+    /// The site whose nodes relay their Redis commands to one of them, the home. It has no effect
+    /// without `redis_port`.
+    pub redis_site: Option<Zone>,
+    /// The keys that have one home for all sites. Empty without `redis_site`.
+    pub redis_global: KeyPrefixes,
+    /// The host, without brackets, and the port at which Sentinel clients reach this node. `None`
+    /// means the host of `address`, and `redis_port`.
+    pub redis_announce: Option<(String, u16)>,
     /// The settings of persistence.
     pub storage: StorageSettings,
     /// The files with the secret, the certificate and the tokens.
@@ -91,6 +99,9 @@ impl Settings {
             evict: KeyPrefixes::default(),
             redis_port: None,
             redis_local: KeyPrefixes::default(),
+            redis_site: None,
+            redis_global: KeyPrefixes::default(),
+            redis_announce: None,
             storage: StorageSettings::default(),
             security: SecuritySettings::default(),
             allowed_origins: Vec::new(),
@@ -412,6 +423,7 @@ mod tests {
     mod eviction;
     mod limits;
     mod obsolete;
+    mod sites;
     mod zone;
 
     const ADDRESS: (&str, &str) = ("SOCKET_ADDRESS", "10.10.0.2:8090");

@@ -10,6 +10,7 @@
 //! | `poll` | collects the reports, and again while they disagree |
 //! | `snapshot` | combines them into one description |
 //! | `finding`, `evidence`, `outages`, `security`, `zones` | problems and warnings, with advice |
+//! | `sites` | the homes of the Redis port, and their warnings |
 //! | `diagnosis` | the remaining checks, and the verdict |
 //! | `level` | the level, and when to suggest raising it |
 //! | `capacity` | whether the data fits into fewer shards |
@@ -18,7 +19,6 @@
 pub(crate) mod capacity;
 pub(crate) mod diagnosis;
 pub(crate) mod digest;
-mod eviction;
 mod evidence;
 pub(crate) mod finding;
 pub(crate) mod gauges;
@@ -27,10 +27,12 @@ pub(crate) mod level;
 pub(crate) mod links;
 mod outages;
 pub(crate) mod poll;
+mod prefixes;
 mod redis;
 pub(crate) mod report;
 mod samples;
 pub(crate) mod security;
+pub(crate) mod sites;
 pub(crate) mod slot_clocks;
 pub(crate) mod snapshot;
 mod zones;
@@ -42,6 +44,7 @@ mod tests {
     mod eviction;
     mod evidence;
     mod outages;
+    mod sites;
 
     use std::collections::BTreeMap;
     use std::convert::Infallible;

@@ -131,9 +131,17 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
     if settings.redis_port.is_none() && !settings.redis_local.is_empty() {
         warn!("--redis-local has no effect without --redis-port");
     }
+    if settings.redis_site.is_some() {
+        if settings.redis_port.is_none() {
+            warn!("--redis-site has no effect without --redis-port");
+        } else if !settings.redis_local.is_empty() {
+            warn!("--redis-local has no effect with --redis-site");
+        }
+    }
     for (flag, prefixes) in [
         ("evict", &settings.evict),
         ("redis-local", &settings.redis_local),
+        ("redis-global", &settings.redis_global),
     ] {
         // No other database's number is the start of a longer one.
         if prefixes.iter().any(|it| it == "redis/1") {

@@ -71,7 +71,9 @@ impl FromArgMatches for SettingsArgs {
 
 fn argument(setting: &'static Setting) -> Arg {
     let action = match setting.kind {
-        SettingKind::Prefixes | SettingKind::RedisPrefixes => ArgAction::Append,
+        SettingKind::Prefixes | SettingKind::RedisPrefixes | SettingKind::RedisGlobal => {
+            ArgAction::Append
+        }
         _ => ArgAction::Set,
     };
     Arg::new(setting.flag)
@@ -105,14 +107,15 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::View => "HOST:PORT,…",
         SettingKind::Listen => "IP",
         SettingKind::Origins => "ORIGIN,…",
-        SettingKind::Prefixes | SettingKind::RedisPrefixes => "PREFIX",
+        SettingKind::Prefixes | SettingKind::RedisPrefixes | SettingKind::RedisGlobal => "PREFIX",
+        SettingKind::RedisAnnounce => "HOST[:PORT]",
         SettingKind::RedisPort => "PORT",
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
         SettingKind::Directory => "DIR",
         SettingKind::File(_) => "FILE",
         SettingKind::PlainHttp => "refuse|allow",
-        SettingKind::Zone | SettingKind::ClusterName => "NAME",
+        SettingKind::Zone | SettingKind::RedisSite | SettingKind::ClusterName => "NAME",
         SettingKind::Sync => "always|interval|never",
         SettingKind::ShardCount => "SHARDS",
         SettingKind::Number(_) | SettingKind::Obsolete(..) => "NUMBER",

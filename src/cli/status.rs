@@ -123,6 +123,7 @@ mod tests {
     mod level;
     mod links;
     mod security;
+    mod sites;
     mod zones;
 
     use super::render::{LinkDetail, as_text};

@@ -43,6 +43,12 @@ pub enum SettingKind {
     RedisPort,
     /// Like [`Prefixes`](Self::Prefixes), for keys of the Redis port.
     RedisPrefixes,
+    /// The name of a site. A blank value means no site.
+    RedisSite,
+    /// Like [`RedisPrefixes`](Self::RedisPrefixes), for global keys. A blank value means none.
+    RedisGlobal,
+    /// A host with an optional port. A blank value means the default.
+    RedisAnnounce,
     /// A log filter.
     Log,
     /// The name of a [`LogFormat`](super::LogFormat).
@@ -149,11 +155,14 @@ impl Setting {
             | SettingKind::Origins
             | SettingKind::Prefixes
             | SettingKind::RedisPrefixes
+            | SettingKind::RedisSite
+            | SettingKind::RedisGlobal
             | SettingKind::ClusterName
             | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
             SettingKind::RedisPort => "off".to_owned(),
+            SettingKind::RedisAnnounce => "host of SOCKET_ADDRESS, and the Redis port".to_owned(),
             SettingKind::LogFormat => "text".to_owned(),
             SettingKind::PlainHttp => "refuse".to_owned(),
             SettingKind::Sync => "interval".to_owned(),
@@ -243,7 +252,10 @@ pub static SETTINGS: &[Setting] = &[
     number!("level", "LEVEL", Count("levels"), 1..=4, U64 level, "Least level of the cluster, which cannot be lowered; 2 allows PATCH, 3 touches, and 4 compact Redis strings. A node raises it once all members are up and upgraded, or if it starts empty and reaches no older node"),
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("redis-port", "CAUSET_REDIS_PORT", RedisPort, "Port for the Redis clients of sessions, caches and counters, such as 6379; it raises the defaults of --level to 3 and of --key-max-chars to 1024"),
-    text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),
+    text!("redis-site", "CAUSET_REDIS_SITE", RedisSite, "Name that the nodes of one region share, such as east; they run all Redis commands at one of them, which allows any load balancer, Sentinel clients and locks"),
+    text!("redis-global", "CAUSET_REDIS_GLOBAL", RedisGlobal, "Prefixes of the keys, such as redis/0/global:, whose commands run at one node for all sites; comma-separated, or repeat the flag"),
+    text!("redis-announce", "CAUSET_REDIS_ANNOUNCE", RedisAnnounce, "Address at which Sentinel clients reach this node's Redis port, if it is behind NAT"),
+    text!("redis-local", "CAUSET_REDIS_LOCAL", RedisPrefixes, "Prefixes of the keys, such as redis/1/, that take SET with NX or GET, SETNX, GETSET and GETDEL without a site; each replica decides these by its own copy, so they are no locks; comma-separated, or repeat the flag"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),
     text!("log-format", "CAUSET_LOG_FORMAT", LogFormat, "Form of the log on standard error: text, or json for one object on each line"),

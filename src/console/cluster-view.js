@@ -1,4 +1,5 @@
-// The cluster view: the verdict, the traffic, a reshard's progress, and the nodes by shard.
+// The cluster view: the verdict, the traffic, a reshard's progress, the Redis homes, and the nodes
+// by shard.
 
 import { isCopying, linkTone, replicaTone, ring, trafficChart } from "./charts.js";
 import { h, redraw } from "./dom.js";
@@ -70,6 +71,15 @@ function reshardProgress({ description, nodes, ready }) {
     h("p.muted", {}, sentence(description)));
 }
 
+/** @param {Status} status */
+function redisHomes({ "redis-homes": groups = [] }) {
+  return groups.length > 0 && h("section.card.homes", { id: "homes" },
+    h("h2", {}, "Redis homes"),
+    h("dl.figures", {}, groups.map(({ site, homes }) =>
+      figure(site === null ? "Global keys" : `Site ${site}`,
+        homes.length > 0 ? homes.map(nodeName) : "None yet"))));
+}
+
 /** @param {import("./monitor.js").Link} link */
 function linkRow(link) {
   return h("tr", { key: link.peer },
@@ -132,6 +142,7 @@ function nodeCard(replica, status) {
   const [disk, free] = [replica["disk-bytes"], replica["disk-free-bytes"]];
   const notes = [
     zone,
+    replica["redis-site"] && `site ${replica["redis-site"]}`,
     version && `version ${version}`,
     level && `level ${level}`,
     disk !== null && `${bytes(disk)} on disk, ${bytes(free)} free`,
@@ -171,5 +182,6 @@ export function clusterView(status) {
   return h("div.view", { key: "cluster" },
     h("div.overview", {}, verdict(status), trafficChart(monitor.traffic), findings(status)),
     status.reshard && status.reshard.pending && reshardProgress(status.reshard),
+    redisHomes(status),
     shardsOf(status).map((shard) => shardSection(shard, status)));
 }

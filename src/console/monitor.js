@@ -19,12 +19,14 @@ import { onTabRank, tabRank } from "./tabs.js";
  *   "disk-free-bytes": number | null, requests: number | null, links: Link[],
  *   away: boolean, version: string | null, slots: number | null, "slots-copied": number | null,
  *   "store-max-bytes": number | null, "store-used-percent": number | null,
- *   level: number | null, clock: Clock | null}} Replica
+ *   level: number | null, clock: Clock | null, "redis-site"?: string | null}} Replica
+ * @typedef {{site: string | null, nodes: string[], homes: string[]}} HomeGroup
  * @typedef {{description: string, nodes: number, ready: number, copying: string[],
  *   pending: boolean}} Reshard
  * @typedef {{well: boolean, summary: string | null, problems: Finding[], warnings: Finding[],
  *   notes: Finding[], level: number, asked: string, "time-ms": number, "shard-count": number,
- *   "stable-age-seconds": number | null, reshard: Reshard | null, replicas: Replica[]}} Status
+ *   "stable-age-seconds": number | null, reshard: Reshard | null, replicas: Replica[],
+ *   "redis-homes"?: HomeGroup[]}} Status
  * @typedef {{id: string | null, replicas: Replica[]}} Shard
  */
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
-use super::{eviction, evidence, outages, redis, security};
+use super::{evidence, outages, prefixes, redis, security, sites};
 use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
@@ -55,7 +55,9 @@ impl Diagnosis {
         warnings.extend(outages::lost_data(cluster));
         warnings.extend(unassigned_nodes(cluster));
         warnings.extend(confined_shards(cluster));
-        warnings.extend(eviction::differing_prefixes(cluster));
+        warnings.extend(prefixes::differing_evictable(cluster));
+        warnings.extend(prefixes::differing_global(cluster));
+        warnings.extend(sites::warnings(cluster));
         warnings.extend(redis::refused_commands(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }

@@ -92,6 +92,13 @@ pub(crate) struct Gauges {
     pub(super) outdated_credentials: Vec<String>,
 
     pub(crate) redis_port: Option<u64>,
+    pub(crate) redis_site: Option<String>,
+    /// Sorted.
+    pub(super) redis_global_prefixes: Vec<String>,
+    /// The node that this one takes for its site's home. `None` also while it seeks one.
+    pub(super) redis_home: Option<Address>,
+    /// The same for the home of the global keys.
+    pub(super) redis_global_home: Option<Address>,
     /// The Unix time, in seconds, at which the Redis port last refused each command.
     pub(super) redis_refused_s: BTreeMap<String, u64>,
     /// The same state for readers of version 0.1.
@@ -188,6 +195,10 @@ impl Gauges {
             certificate_expiry_s: count("causet_certificate_expiry_timestamp_seconds"),
             outdated_credentials: samples.labels("causet_credentials_outdated", "kind"),
             redis_port: count("causet_redis_port"),
+            redis_site: info("causet_redis_site", "site"),
+            redis_global_prefixes: samples.labels("causet_redis_global_prefix", "prefix"),
+            redis_home: redis_home(samples, "site"),
+            redis_global_home: redis_home(samples, "global"),
             redis_refused_s: by_label(samples, "causet_redis_refused_timestamp_seconds", "command"),
             text,
         }
@@ -241,6 +252,12 @@ fn key_requests(samples: &Samples<'_>) -> u64 {
     let series = samples.raised(REQUESTS).filter(is_for_keys);
     let series = series.chain(samples.raised("causet_redis_commands_total"));
     series.filter_map(Series::integer::<u64>).sum()
+}
+
+fn redis_home(samples: &Samples<'_>, scope: &str) -> Option<Address> {
+    let mut homes = samples.raised("causet_redis_home");
+    let series = homes.find(|it| it.label::<String>("scope").as_deref() == Some(scope))?;
+    series.label("home")
 }
 
 fn missed_since_s(samples: &Samples<'_>) -> BTreeMap<Address, u64> {

@@ -9,6 +9,7 @@ use super::gauges::Gauges;
 use super::level;
 use super::links::Link;
 use super::report::CopyProgress;
+use super::sites::{self, HomeScope};
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
 type Figure = fn(&Gauges) -> Option<u64>;
@@ -51,6 +52,7 @@ pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value
         "shard-count": cluster.shard_count,
         "settled": cluster.copy_progress.is_none(),
         "stable-age-seconds": cluster.stable_age_s,
+        "redis-homes": homes_json(cluster),
         "replicas": replicas,
     })
 }
@@ -86,6 +88,8 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "behind": lag.map(|lag| &lag.writers),
         "zone": replica.zone,
         "redis-port": replica.gauges.redis_port,
+        "redis-site": replica.gauges.redis_site,
+        "redis-global": replica.gauges.redis_global_prefixes,
         "evict": replica.gauges.evictable_prefixes,
         "links": replica.gauges.links.iter().map(link_json).collect::<Value>(),
     });
@@ -93,6 +97,18 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         value[name] = json!(figure(&replica.gauges));
     }
     value
+}
+
+fn homes_json(cluster: &ClusterSnapshot) -> Value {
+    let groups = sites::groups(cluster).into_iter().map(|(scope, group)| {
+        let site = match scope {
+            HomeScope::Site(name) => Some(name),
+            HomeScope::Global => None,
+        };
+        let homes: Vec<_> = group.homes.keys().collect();
+        json!({"site": site, "nodes": group.nodes, "homes": homes})
+    });
+    groups.collect()
 }
 
 fn link_json(link: &Link) -> Value {

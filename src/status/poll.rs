@@ -13,6 +13,7 @@ use super::digest::{Digest, Lag};
 use super::gauges::Gauges;
 use super::links::{allowance, longest_round_trip};
 use super::report::{ClusterStatus, CredentialFailure, NodeReport};
+use super::sites::{self, HomeGroup};
 use crate::core::id::Address;
 
 /// A member that takes longer than this to respond is treated as not responding. A query takes a
@@ -245,12 +246,20 @@ impl ClusterResponses {
     }
 
     /// True if every replica that serves clients has sent its digest, no replica misses a write,
-    /// and replicas with the same writes hold the same values.
+    /// replicas with the same writes hold the same values, and no Redis home is disputed.
     fn all_agree(&self) -> bool {
         let mut members = self.members.values();
         let diverges = |one| self.digests().any(|other| other.diverges_from(one));
         members.all(|member| member.lag.is_none() && !member.report.lacks_digest())
             && !self.digests().any(diverges)
+            && !self.has_disputed_home()
+    }
+
+    /// True if nodes that should share a home name different ones, as they do during a handover.
+    fn has_disputed_home(&self) -> bool {
+        let members = self.members.iter();
+        let gauges = members.map(|(address, it)| (*address, &it.report.gauges));
+        sites::groups_of(gauges).values().any(HomeGroup::is_split)
     }
 
     fn digests(&self) -> impl Iterator<Item = &Digest> {

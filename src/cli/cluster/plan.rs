@@ -10,15 +10,17 @@ use super::secure;
 use crate::cli::settings::RawParser;
 use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
-use crate::core::id::Address;
+use crate::core::id::{Address, Zone};
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 use crate::core::store::KeyPrefixes;
 use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 10] = [
+const OVERRIDDEN_SETTINGS: [&str; 12] = [
     "redis-port",
+    "redis-site",
+    "redis-global",
     "redis-local",
     "evict",
     "socket-address",
@@ -54,7 +56,11 @@ pub(crate) struct ClusterArgs {
     evict: Vec<RawSetting>,
     #[arg(long, value_name = "PORT", value_parser = RawParser("redis-port"), help = "Redis port of the first replica, such as 6379; each further replica uses the next higher port [env: CAUSET_REDIS_PORT] [default: off]")]
     redis_port: Option<RawSetting>,
-    #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-local"), help = "Prefix of the keys, such as redis/1/, that take SETNX and similar commands; may be repeated [env: CAUSET_REDIS_LOCAL] [default: none]")]
+    #[arg(long, value_name = "NAME", value_parser = RawParser("redis-site"), help = "Site of all replicas, whose Redis ports then behave like one Redis [env: CAUSET_REDIS_SITE] [default: none]")]
+    redis_site: Option<RawSetting>,
+    #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-global"), help = "Prefix of the keys, such as redis/0/global:, whose commands run at one node for all sites; may be repeated [env: CAUSET_REDIS_GLOBAL] [default: none]")]
+    redis_global: Vec<RawSetting>,
+    #[arg(long, value_name = "PREFIX", value_parser = RawParser("redis-local"), help = "Prefix of the keys, such as redis/1/, that take SETNX and similar commands without a site; may be repeated [env: CAUSET_REDIS_LOCAL] [default: none]")]
     redis_local: Vec<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
     log: Option<RawSetting>,
@@ -71,6 +77,7 @@ impl ClusterArgs {
     /// Returns these arguments, with each missing flag taken from its environment variable.
     fn with_variables(&self, variables: &Variables) -> Self {
         let evict = RawSetting::joined(&self.evict);
+        let redis_global = RawSetting::joined(&self.redis_global);
         let redis_local = RawSetting::joined(&self.redis_local);
         Self {
             evict: Vec::from_iter(variables.flag_or(evict.as_ref(), "evict", "CAUSET_EVICT")),
@@ -79,6 +86,16 @@ impl ClusterArgs {
                 "redis-port",
                 "CAUSET_REDIS_PORT",
             ),
+            redis_site: variables.flag_or(
+                self.redis_site.as_ref(),
+                "redis-site",
+                "CAUSET_REDIS_SITE",
+            ),
+            redis_global: Vec::from_iter(variables.flag_or(
+                redis_global.as_ref(),
+                "redis-global",
+                "CAUSET_REDIS_GLOBAL",
+            )),
             redis_local: Vec::from_iter(variables.flag_or(
                 redis_local.as_ref(),
                 "redis-local",
@@ -157,6 +174,10 @@ pub(super) struct ClusterPlan {
     pub(super) evictable: KeyPrefixes,
     /// The Redis port of each replica; empty if they have none.
     pub(super) redis_ports: Vec<u16>,
+    /// The site of all replicas.
+    pub(super) redis_site: Option<Zone>,
+    /// The replicas' `redis-global` setting.
+    pub(super) redis_global: KeyPrefixes,
     /// The replicas' `redis-local` setting.
     pub(super) redis_local: KeyPrefixes,
     /// The replicas' log filter, or `None` for the default.
@@ -238,6 +259,8 @@ impl ClusterPlan {
             data_dir: None,
             evictable: KeyPrefixes::default(),
             redis_ports: Vec::new(),
+            redis_site: None,
+            redis_global: KeyPrefixes::default(),
             redis_local: KeyPrefixes::default(),
             log: args.log.as_ref().map(|raw| raw.text.clone()),
             log_format: LogFormat::Text,
@@ -252,6 +275,8 @@ impl ClusterPlan {
         }
         plan.log_format = settings.log_format;
         plan.evictable = settings.evict.clone();
+        plan.redis_site.clone_from(&settings.redis_site);
+        plan.redis_global = settings.redis_global.clone();
         plan.redis_local = settings.redis_local.clone();
         if let Some((raw, first)) = args.redis_port.as_ref().zip(settings.redis_port) {
             plan.redis_ports = redis_ports(raw, first, &args.ports()?)?;
@@ -280,6 +305,8 @@ impl ClusterPlan {
                 data_dir: None,
                 evictable: KeyPrefixes::default(),
                 redis_ports: Vec::new(),
+                redis_site: None,
+                redis_global: KeyPrefixes::default(),
                 redis_local: KeyPrefixes::default(),
                 log: Some("error".to_owned()),
                 log_format: LogFormat::Text,
@@ -313,6 +340,8 @@ impl ClusterPlan {
         raw.extend(args.data_dir.clone());
         raw.extend(args.evict.clone());
         raw.extend(args.redis_port.clone());
+        raw.extend(args.redis_site.clone());
+        raw.extend(args.redis_global.clone());
         raw.extend(args.redis_local.clone());
         raw.extend(shards);
         raw.extend(

@@ -135,6 +135,15 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     } else {
         command.env_remove("CAUSET_REDIS_PORT");
     }
+    // A blank flag must override the variable too.
+    command.env_remove("CAUSET_REDIS_SITE");
+    command.env_remove("CAUSET_REDIS_GLOBAL");
+    if let Some(site) = &plan.redis_site {
+        command.args(["--redis-site", &site.to_string()]);
+    }
+    for prefix in plan.redis_global.names() {
+        command.args(["--redis-global", prefix]);
+    }
     for prefix in plan.redis_local.names() {
         command.args(["--redis-local", prefix]);
     }

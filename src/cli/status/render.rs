@@ -5,12 +5,13 @@ mod links;
 use std::fmt::Write;
 
 use crate::cli::output::{Colours, Table, Tone};
-use crate::prose::{format_bytes, format_duration};
+use crate::prose::{and_list, format_bytes, format_duration};
 use crate::status::diagnosis::Diagnosis;
 use crate::status::finding::Finding;
 use crate::status::json::FIGURES;
 use crate::status::level;
 use crate::status::security::has_encrypted_link;
+use crate::status::sites;
 use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::terminal::escape;
 
@@ -22,7 +23,8 @@ pub(super) enum LinkDetail {
 }
 
 /// Returns the text output. The first line says whether the cluster is healthy. Any further
-/// problems, the warnings, a table of the replicas, the links, and a note on the level follow.
+/// problems, the warnings, a table of the replicas, the Redis homes, the links, and a note on the
+/// level follow.
 pub(super) fn as_text(
     cluster: &ClusterSnapshot,
     diagnosis: &Diagnosis,
@@ -47,6 +49,10 @@ pub(super) fn as_text(
     }
     text.push('\n');
     text += &table(cluster).text(colours);
+    let homes = home_lines(cluster);
+    if !homes.is_empty() {
+        let _ = writeln!(text, "\n{}", homes.join("\n"));
+    }
     let links = match detail {
         LinkDetail::Unsteady => links::unsteady_lines(cluster),
         LinkDetail::All => links::table(cluster).text(colours),
@@ -76,11 +82,23 @@ fn sentence(finding: &Finding) -> String {
     escape::line(&format!("{}; {}", finding.what, finding.next))
 }
 
+fn home_lines(cluster: &ClusterSnapshot) -> Vec<String> {
+    let lines = sites::groups(cluster).into_iter().map(|(scope, group)| {
+        let homes = if group.homes.is_empty() {
+            "none yet".to_owned()
+        } else {
+            and_list(group.homes.keys())
+        };
+        escape::line(&format!("Redis home of {scope}: {homes}"))
+    });
+    lines.collect()
+}
+
 fn table(cluster: &ClusterSnapshot) -> Table {
     let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND", "COPIED"];
     names.extend(FIGURES.map(|(name, ..)| name));
     names.extend(links::WORST_COLUMNS);
-    names.extend(["ENCRYPTED", "ZONE", "VERSION", "LEVEL", "REDIS"]);
+    names.extend(["ENCRYPTED", "ZONE", "VERSION", "LEVEL", "REDIS", "SITE"]);
     let has_zones = cluster.replicas.iter().any(|it| it.zone.is_some());
     let shows_encryption = has_encrypted_link(cluster);
     let mut table = Table::new(&names);
@@ -130,6 +148,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
         row.push((level.unwrap_or_default(), Tone::Plain));
         let redis_port = replica.gauges.redis_port.map(|port| port.to_string());
         row.push((redis_port.unwrap_or_default(), Tone::Plain));
+        let site = replica.gauges.redis_site.clone();
+        row.push((site.unwrap_or_default(), Tone::Plain));
         table.row(row);
     }
     table

@@ -1,8 +1,10 @@
 //! Checks the settings of the Redis port.
 
+use std::net::{IpAddr, Ipv6Addr};
+
 use super::{RawSetting, find};
 use crate::config::{REDIS_KEY_ROOT, SettingSource, Settings, SettingsError};
-use crate::core::id::Key;
+use crate::core::id::{Key, Zone};
 use crate::core::store::KeyPrefixes;
 
 /// Sessions need touches.
@@ -37,6 +39,88 @@ pub(super) fn prefixes(given: &RawSetting) -> Result<KeyPrefixes, SettingsError>
         return Err(given.invalid(prefix, "matches no key of the Redis port", expected));
     }
     Ok(prefixes)
+}
+
+pub(super) fn site(given: &RawSetting) -> Result<Option<Zone>, SettingsError> {
+    const EXPECTED: &str = "up to 63 ASCII letters, digits, '-', '_' or '.', such as east";
+    let text = &given.text;
+    let site = (!text.is_empty()).then(|| text.parse()).transpose();
+    site.map_err(|_| given.invalid(text, "is not a site name", EXPECTED))
+}
+
+pub(super) fn global(
+    given: &RawSetting,
+    settings: &Settings,
+) -> Result<KeyPrefixes, SettingsError> {
+    if given.text.is_empty() {
+        return Ok(KeyPrefixes::default());
+    }
+    let prefixes = prefixes(given)?;
+    require_site(given, settings, "only the nodes of sites share a home")?;
+    Ok(prefixes)
+}
+
+/// Parses `HOST` or `HOST:PORT`. The port defaults to the Redis port.
+pub(super) fn announce(
+    given: &RawSetting,
+    settings: &Settings,
+) -> Result<Option<(String, u16)>, SettingsError> {
+    const EXPECTED: &str = "HOST or HOST:PORT at which clients reach the Redis port, such as \
+                            203.0.113.7:6379";
+    let text = &given.text;
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let (host, port) =
+        host_and_port(text).ok_or_else(|| given.invalid(text, "is not an address", EXPECTED))?;
+    if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+        return Err(given.invalid(text, "names no machine", EXPECTED));
+    }
+    require_site(given, settings, "only the nodes of sites answer SENTINEL")?;
+    let port = port.or(settings.redis_port);
+    Ok(port.map(|port| (host.to_owned(), port)))
+}
+
+/// Splits an address, and removes the brackets of an IPv6 host. They are optional without a port.
+fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
+    let is_ipv6 = |host: &str| host.parse::<Ipv6Addr>().is_ok();
+    if is_ipv6(text) {
+        return Some((text, None));
+    }
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port > 0)?)),
+        None => (text, None),
+    };
+    let host = match host.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']').filter(|host| is_ipv6(host)),
+        None => is_name_or_ipv4(host).then_some(host),
+    };
+    Some((host?, port))
+}
+
+fn is_name_or_ipv4(host: &str) -> bool {
+    const NAME_BYTES_MAX: usize = 253;
+    // This refuses a port without a host, which would pass as a name.
+    if host.chars().all(|c| c.is_ascii_digit() || c == '.') {
+        return host.parse::<IpAddr>().is_ok();
+    }
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    host.len() <= NAME_BYTES_MAX && !host.starts_with(['-', '.']) && host.chars().all(is_allowed)
+}
+
+fn require_site(
+    given: &RawSetting,
+    settings: &Settings,
+    reason: &'static str,
+) -> Result<(), SettingsError> {
+    if settings.redis_site.is_some() {
+        return Ok(());
+    }
+    Err(SettingsError::Incomplete {
+        from: given.source,
+        needed: "redis-site",
+        reason,
+    })
 }
 
 /// Gives a node with a Redis port the level and the key length that its clients need.

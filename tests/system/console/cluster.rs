@@ -4,7 +4,7 @@ use super::{node, six_nodes};
 use crate::rigs::browser::Browser;
 use crate::support::directories::upgraded_cluster_in;
 use crate::support::files::temp_dir;
-use crate::support::{Cluster, Request};
+use crate::support::{Cluster, Request, redis, secured_mode};
 
 #[test]
 fn the_views_follow_a_frozen_node_a_killed_node_and_a_reshard() {
@@ -59,6 +59,26 @@ fn the_cluster_view_suggests_the_level_until_it_is_raised() {
     cluster[0].cli(&["level", "4"]).expect_code(0);
     browser.await_text(&card, "level 4");
     browser.await_texts(".findings .idle span", &[]);
+}
+
+#[test]
+fn the_cluster_view_shows_the_redis_homes() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    secured_mode::without_security();
+    let cluster = Cluster::spawn(vec![
+        redis::node(&[("redis-site", "east")]),
+        redis::node(&[("redis-site", "west"), ("redis-global", "redis/2/")]),
+    ]);
+    cluster.await_connected();
+    let [east, west] = [0, 1].map(|index| cluster[index].name());
+    browser.open(&cluster[0].url());
+    browser.await_texts("#homes dt", &["Site east", "Site west", "Global keys"]);
+    browser.await_texts("#homes dd", &[&east, &west, &west]);
+    browser.await_text(&node(&west), "site west");
+    browser.await_text(".findings", "different global prefixes");
+    browser.expect_no_errors(&[]);
 }
 
 fn a_frozen_replica_falls_behind_and_catches_up(browser: &Browser, cluster: &Cluster) {

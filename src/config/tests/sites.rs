@@ -1,0 +1,74 @@
+//! Parsing of `--redis-site`, `--redis-global` and `--redis-announce`.
+
+use super::*;
+
+const PORT: (&str, &str) = ("--redis-port", "6379");
+const SITE: (&str, &str) = ("--redis-site", "East");
+
+#[test]
+fn a_site_has_a_name_in_lower_case_and_global_prefixes() {
+    let global = ("CAUSET_REDIS_GLOBAL", "redis/0/job:, redis/2/");
+    let settings = validated(&[ADDRESS, PORT, SITE, global]).unwrap();
+    assert_eq!(settings.redis_site.unwrap().to_string(), "east");
+    let expected = KeyPrefixes::new(["redis/0/job:", "redis/2/"]);
+    assert_eq!(settings.redis_global, expected);
+    assert_eq!(settings.redis_announce, None);
+}
+
+#[test]
+fn blank_values_are_unset() {
+    let unset = validated(&[ADDRESS, PORT]);
+    for flag in ["--redis-site", "--redis-global", "--redis-announce"] {
+        assert_eq!(validated(&[ADDRESS, PORT, (flag, " ''")]), unset, "{flag}");
+    }
+}
+
+#[test]
+fn global_prefixes_and_an_announced_address_need_a_site() {
+    for (name, text) in [
+        ("--redis-global", "redis/0/job:"),
+        ("CAUSET_REDIS_ANNOUNCE", "example.org"),
+    ] {
+        let error = refusal(&[PORT, (name, text)]);
+        let start = format!("{name} needs --redis-site: ");
+        assert!(error.starts_with(&start), "{error}");
+    }
+}
+
+#[test]
+fn a_site_is_accepted_beside_a_service_link_of_kubernetes() {
+    let link = ("CAUSET_REDIS_PORT", "tcp://10.96.0.7:6379");
+    let announce = ("--redis-announce", "example.org");
+    let settings = validated(&[ADDRESS, link, SITE, announce]).unwrap();
+    assert_eq!(settings.redis_port, None);
+}
+
+#[test]
+fn an_announced_address_has_no_brackets_and_defaults_to_the_redis_port() {
+    for (text, host, port) in [
+        ("east-1.example.org", "east-1.example.org", 6379),
+        ("203.0.113.7:7000", "203.0.113.7", 7000),
+        ("2001:db8::7", "2001:db8::7", 6379),
+        ("[2001:db8::7]", "2001:db8::7", 6379),
+        ("[::1]:7000", "::1", 7000),
+    ] {
+        let settings = validated(&[ADDRESS, PORT, SITE, ("--redis-announce", text)]).unwrap();
+        assert_eq!(settings.redis_announce, Some((host.to_owned(), port)));
+    }
+}
+
+#[test]
+fn bad_values_are_quoted_with_their_fault() {
+    let assert_refused = |flag, text, problem: &str| {
+        let error = refusal(&[PORT, (flag, text), SITE]);
+        let start = format!("{flag}: {text:?} {problem}");
+        assert!(error.starts_with(&start), "{error}");
+    };
+    assert_refused("--redis-site", "east,west", "is not a site name");
+    assert_refused("--redis-global", "job:", "matches no key");
+    assert_refused("--redis-global", "redis/0/job:*", "has a wildcard");
+    assert_refused("--redis-announce", "0.0.0.0:6379", "names no machine");
+    for text in "6379 :6379 a: a:0 a:65536 a,b [a]:1 [::1 1.2.3 redis://a:1 $HOST".split(' ') {
+        assert_refused("--redis-announce", text, "is not an address");
+    }
+}

@@ -1,0 +1,143 @@
+//! The homes of the Redis port, as the nodes report them.
+//!
+//! Each node chooses its homes itself, so the nodes of a site can disagree. That is a warning and
+//! no problem, because commands are still served and the data still converges. A node that sends
+//! no report appears in no site.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use super::finding::Finding;
+use super::gauges::Gauges;
+use super::links::LinkState;
+use super::snapshot::ClusterSnapshot;
+use crate::core::id::Address;
+use crate::prose::short_list;
+
+/// Nodes are distant from this round trip on, which is twice the noise that routing allows for on
+/// a loaded local network.
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(20);
+
+/// The commands that one home runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HomeScope<'a> {
+    Site(&'a str),
+    Global,
+}
+
+impl fmt::Display for HomeScope<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Site(name) => write!(f, "site {name}"),
+            Self::Global => f.write_str("the global keys"),
+        }
+    }
+}
+
+/// The nodes that should share a home.
+#[derive(Debug, Default)]
+pub(crate) struct HomeGroup {
+    pub(super) nodes: Vec<Address>,
+    /// Each home, with the nodes that have chosen it. Empty while all nodes seek one.
+    pub(crate) homes: BTreeMap<Address, Vec<Address>>,
+}
+
+impl HomeGroup {
+    fn add(&mut self, node: Address, home: Option<Address>) {
+        self.nodes.push(node);
+        if let Some(home) = home {
+            self.homes.entry(home).or_default().push(node);
+        }
+    }
+
+    pub(super) fn is_split(&self) -> bool {
+        self.homes.len() > 1
+    }
+}
+
+/// Returns the group of each site, and last that of the global keys, if a node has any.
+pub(crate) fn groups(cluster: &ClusterSnapshot) -> BTreeMap<HomeScope<'_>, HomeGroup> {
+    groups_of(cluster.replicas.iter().map(|it| (it.address, &it.gauges)))
+}
+
+pub(super) fn groups_of<'a>(
+    nodes: impl Iterator<Item = (Address, &'a Gauges)>,
+) -> BTreeMap<HomeScope<'a>, HomeGroup> {
+    let mut groups: BTreeMap<_, HomeGroup> = BTreeMap::new();
+    for (node, gauges) in nodes {
+        if let Some(site) = &gauges.redis_site {
+            let group = groups.entry(HomeScope::Site(site)).or_default();
+            group.add(node, gauges.redis_home);
+        }
+        if !gauges.redis_global_prefixes.is_empty() {
+            let group = groups.entry(HomeScope::Global).or_default();
+            group.add(node, gauges.redis_global_home);
+        }
+    }
+    groups
+}
+
+pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let mut warnings = Vec::new();
+    for (scope, group) in groups(cluster) {
+        warnings.extend(group.is_split().then(|| several_homes(scope, &group)));
+        if let HomeScope::Site(site) = scope {
+            warnings.extend(distant_nodes(cluster, site, &group.nodes));
+        }
+    }
+    warnings
+}
+
+fn several_homes(scope: HomeScope<'_>, group: &HomeGroup) -> Finding {
+    let homes = group.homes.iter();
+    let choices = homes.map(|(home, nodes)| format!("{home} for {}", short_list(nodes)));
+    let choices = choices.collect::<Vec<_>>().join("; ");
+    let count = group.homes.len();
+    Finding::new(
+        format!("there are {count} Redis homes for {scope} ({choices})"),
+        "check the links between these nodes with causet status --links; until they agree, a lock \
+         can have several holders",
+    )
+}
+
+/// Reports the two nodes of a site that are furthest apart, if they are distant.
+fn distant_nodes(cluster: &ClusterSnapshot, site: &str, nodes: &[Address]) -> Option<Finding> {
+    let pairs = nodes.iter().flat_map(|&one| {
+        let others = nodes.iter().filter(move |other| one < **other);
+        others.filter_map(move |&other| Some((distance(cluster, one, other)?, one, other)))
+    });
+    let (round_trip, one, other) = pairs.max()?;
+    let ms = round_trip.as_millis();
+    (round_trip >= DISTANT_ROUND_TRIP).then(|| {
+        Finding::new(
+            format!("site {site} spans distant nodes ({ms} ms between {one} and {other})"),
+            "unless they are overloaded, give each region its own --redis-site, because every \
+             Redis command travels to the site's home",
+        )
+    })
+}
+
+/// Returns the shortest round trip between two nodes, directly or by way of a third one. Load only
+/// ever lengthens a measurement, so the shortest is the best estimate of the distance.
+fn distance(cluster: &ClusterSnapshot, one: Address, other: Address) -> Option<Duration> {
+    let direct = round_trip(cluster, one, other)?;
+    if direct < DISTANT_ROUND_TRIP {
+        return Some(direct);
+    }
+    let detours = cluster.replicas.iter().filter_map(|third| {
+        let first = round_trip(cluster, one, third.address)?;
+        first.checked_add(round_trip(cluster, third.address, other)?)
+    });
+    detours.chain([direct]).min()
+}
+
+/// Returns the shorter of the round trips that the two ends of a steady link have measured.
+fn round_trip(cluster: &ClusterSnapshot, one: Address, other: Address) -> Option<Duration> {
+    let measured = |from: Address, to: Address| {
+        let replica = cluster.replicas.iter().find(|it| it.address == from)?;
+        let link = replica.gauges.links.iter().find(|it| it.peer == to)?;
+        link.round_trip.filter(|_| link.state == LinkState::Steady)
+    };
+    Some(measured(one, other)?.min(measured(other, one)?))
+}
