@@ -24,6 +24,8 @@ services:
       CAUSET_DATA_DIR: &data /data
       CAUSET_EVICT: &evict ${CAUSET_EVICT:-}
       CAUSET_REDIS_PORT: &redis-port ${CAUSET_REDIS_PORT:-}
+      CAUSET_REDIS_SITE: &redis-site ${CAUSET_REDIS_SITE:-}
+      CAUSET_REDIS_GLOBAL: &redis-global ${CAUSET_REDIS_GLOBAL:-}
       CAUSET_REDIS_LOCAL: &redis-local ${CAUSET_REDIS_LOCAL:-}
     ports: ["127.0.0.1:8082:8090"]
     volumes: ["alice:/data"]
@@ -36,6 +38,8 @@ services:
       CAUSET_DATA_DIR: *data
       CAUSET_EVICT: *evict
       CAUSET_REDIS_PORT: *redis-port
+      CAUSET_REDIS_SITE: *redis-site
+      CAUSET_REDIS_GLOBAL: *redis-global
       CAUSET_REDIS_LOCAL: *redis-local
     ports: ["127.0.0.1:8083:8090"]
     volumes: ["bob:/data"]
@@ -48,6 +52,8 @@ services:
       CAUSET_DATA_DIR: *data
       CAUSET_EVICT: *evict
       CAUSET_REDIS_PORT: *redis-port
+      CAUSET_REDIS_SITE: *redis-site
+      CAUSET_REDIS_GLOBAL: *redis-global
       CAUSET_REDIS_LOCAL: *redis-local
     ports: ["127.0.0.1:8084:8090"]
     volumes: ["carol:/data"]

@@ -1,16 +1,19 @@
-# Like redis.yaml, and makes database 1 a cache: its keys are evicted for room, and it takes SET NX.
-# Keep sessions and counters in database 0.
+# Like redis.yaml, but the three ports form one site, which behaves like one Redis, and database 1
+# is a cache, whose keys are evicted for room. Keep sessions, counters and locks in database 0.
 #
 #   docker compose -f compose.yaml -f deploy/compose/redis-cache.yaml up
 #
 # It also goes with compose.secure.yaml.
+#
+# SENTINEL names addresses such as alice:6379, which other containers reach. For Sentinel clients on
+# the host, set each service's CAUSET_REDIS_ANNOUNCE to its published address.
 
 services:
   alice:
     environment: &redis
       CAUSET_REDIS_PORT: "6379"
       CAUSET_EVICT: redis/1/
-      CAUSET_REDIS_LOCAL: redis/1/
+      CAUSET_REDIS_SITE: main
     ports: ["127.0.0.1:6379:6379"]
   bob:
     environment: *redis

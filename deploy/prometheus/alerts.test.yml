@@ -368,3 +368,31 @@ tests:
       - expr: *firing
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CausetSlowSteps",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_redis_site{job="causet-well",instance="a",site="east"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-well",instance="a",scope="site",home="a"}', values: 1x30}
+      - {series: 'causet_redis_site{job="causet-well",instance="b",site="east"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-well",instance="b",scope="site",home="a"}', values: 1x30}
+      - {series: 'causet_redis_site{job="causet-well",instance="c",site="west"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-well",instance="c",scope="site",home="c"}', values: 1x30}
+      - {series: 'causet_redis_site{job="causet-ill",instance="a",site="east"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-ill",instance="a",scope="site",home="a"}', values: 1x30}
+      - {series: 'causet_redis_site{job="causet-ill",instance="b",site="east"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-ill",instance="b",scope="site",home="b"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetRedisSiteSplit",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_redis_home{job="causet-well",instance="a",scope="global",home="a"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-well",instance="b",scope="global",home="a"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-ill",instance="a",scope="global",home="a"}', values: 1x30}
+      - {series: 'causet_redis_home{job="causet-ill",instance="b",scope="global",home="b"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetRedisGlobalKeysSplit",job="causet-ill"}', value: 1}]

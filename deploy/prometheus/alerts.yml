@@ -191,6 +191,27 @@ groups:
             {{ $labels.instance }} cannot finish a merge of returning data. Start or forget the
             member that is down.
 
+      - alert: CausetRedisSiteSplit
+        expr: >-
+          count by (job, site) (count by (job, site, home) (
+            causet_redis_home{scope="site"} * on (job, instance) group_left (site) causet_redis_site
+          )) > 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The nodes of site {{ $labels.site }} use different Redis homes, so a lock can have
+            several holders. Run `causet status --links`.
+
+      - alert: CausetRedisGlobalKeysSplit
+        expr: count by (job) (count by (job, home) (causet_redis_home{scope="global"})) > 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The nodes of {{ $labels.job }} use different homes for global Redis keys, so a job can
+            run in several regions. Run `causet status --links`.
+
   - name: causet-configuration
     rules:
       - alert: CausetClockWrong

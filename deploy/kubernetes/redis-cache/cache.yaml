@@ -9,4 +9,5 @@ spec:
         - name: causet
           env:
             - {name: CAUSET_EVICT, value: redis/1/}
-            - {name: CAUSET_REDIS_LOCAL, value: redis/1/}
+            # All pods behind one Service must share a site. Give each further region its own name.
+            - {name: CAUSET_REDIS_SITE, value: main}

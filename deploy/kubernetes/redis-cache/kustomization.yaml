@@ -1,4 +1,5 @@
-# Like ../redis, and makes database 1 a cache: its keys are evicted for room, and it takes SET NX.
+# Like ../redis, but the pods form one site, which behaves like one Redis, and database 1 is a
+# cache, whose keys are evicted for room.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

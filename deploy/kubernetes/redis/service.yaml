@@ -3,7 +3,7 @@ kind: Service
 metadata:
   name: causet-redis
 spec:
-  # A pool reads its own writes only if all its connections lead to one node.
+  # Without a site, a pool reads its own writes only if all its connections lead to one node.
   sessionAffinity: ClientIP
   sessionAffinityConfig:
     clientIP: {timeoutSeconds: 86400}

@@ -99,7 +99,7 @@ fn the_redis_service_leads_to_the_port_that_the_pods_open() {
 }
 
 #[test]
-fn only_the_overlays_with_a_cache_make_keys_evictable() {
+fn only_the_overlays_with_a_cache_make_keys_evictable_and_form_a_site() {
     for (variant, compose) in [
         (
             Variant::Redis,
@@ -117,7 +117,8 @@ fn only_the_overlays_with_a_cache_make_keys_evictable() {
         for (name, expected) in [
             ("CAUSET_REDIS_PORT", Some("6379")),
             ("CAUSET_EVICT", cache),
-            ("CAUSET_REDIS_LOCAL", cache),
+            ("CAUSET_REDIS_SITE", cache.and(Some("main"))),
+            ("CAUSET_REDIS_LOCAL", None),
         ] {
             let mut variables = manifests::items(&pod["spec"]["containers"][0]["env"]);
             let in_pod = variables.find(|it| it["name"] == name && it["value"] != "");

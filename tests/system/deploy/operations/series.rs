@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::queries::{self, Query};
 use crate::support::files::{path_in, temp_dir};
-use crate::support::metrics;
 use crate::support::{
     Cluster, Credentials, Replica, ReplicaBuilder, TIMEOUT, eventually, secured_mode,
 };
+use crate::support::{metrics, redis};
 
 /// Prometheus adds these labels to every series.
 const TARGET_LABELS: [&str; 2] = ["job", "instance"];
@@ -123,10 +123,13 @@ fn every_metric_and_label_of_the_rules_and_the_dashboard_exists() {
     assert!(include_str!("../../../../src/metrics.rs").contains(INCOMPATIBLE.1));
     exported.insert(INCOMPATIBLE.0.to_owned());
 
+    let in_site = redis::node(&[("redis-site", "east"), ("redis-global", "redis/2/")]).start();
+
     let mut queries = queries::of_rules();
     queries.extend(queries::of_dashboard());
     eventually(TIMEOUT, "every name has a series", || {
         exported.extend(metrics::series(&cluster[0]));
+        exported.extend(metrics::series(&in_site));
         let all: Vec<_> = exported.iter().map(|it| Series::parse(it)).collect();
         let unknown = queries.iter().map(|it| (&it.name, unknown_names(it, &all)));
         let unknown: Vec<_> = unknown.filter(|(_, names)| !names.is_empty()).collect();
