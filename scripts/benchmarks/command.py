@@ -2,6 +2,7 @@
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis
+  sites       CPU time at a site's home and at a relaying node, beside a cluster without a site; one run
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis; one run
   collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis; one run
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
@@ -56,6 +57,7 @@ from . import (
     redis_port,
     results,
     scale_out,
+    sites,
     small_keys,
     strings,
     visibility,
@@ -67,6 +69,7 @@ from .summaries import HEADLINE_SECTIONS
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "redis-port": redis_port.measure,
+    "sites": sites.measure,
     "strings": strings.measure,
     "collections": collection_costs.measure,
     "batches": batches.measure,

@@ -33,7 +33,7 @@ class Setup(TypedDict):
 class Section(TypedDict):
     """Two runs that share no server process. `units` is indexed by column.
 
-    A section of maxima has only one run, with a scenario in place of each subject. `strings` and
+    A section of maxima has only one run, with a scenario in place of each subject. `sites`, `strings` and
     `collections` have one run too, in which a subject may lack some columns.
     """
 
@@ -45,7 +45,7 @@ class Section(TypedDict):
 Results = dict[str, Section]
 
 SECTIONS = (
-    "costs", "redis-port", "strings", "collections", "batches", "patches", "large", "scale-out", "visibility", "footprint",
+    "costs", "redis-port", "sites", "strings", "collections", "batches", "patches", "large", "scale-out", "visibility", "footprint",
     "memory", "small-keys", "pauses", "eviction", "python", "django",
 )
 

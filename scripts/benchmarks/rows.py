@@ -1,4 +1,4 @@
-"""Selects, measures and records the rows of the sections `strings` and `collections`."""
+"""Selects, measures and records the rows of the sections `sites`, `strings` and `collections`."""
 
 import fnmatch
 import shutil

@@ -69,10 +69,7 @@ class CausetServers:
     @contextlib.contextmanager
     def under_callgrind(self) -> Iterator[tuple[Servers, Path]]:
         """Also yields the directory of the dumps."""
-        cluster = with_cache(instructions.under_callgrind(self.program))
-        for replica in cluster.replicas:
-            # At callgrind's pace, the usual heartbeats would be a large and varying share of the count.
-            replica.environment["CAUSET_HEARTBEAT_MS"] = "2000"
+        cluster = with_cache(for_counting(self.program))
         with with_port(cluster) as servers:
             yield servers, Path(cluster.directory.name)
 
@@ -83,6 +80,14 @@ Subjects = Mapping[str, RedisServers | CausetServers]
 def beside_redis(plan: Plan) -> Subjects:
     peer: Subjects = {"Redis": RedisServers()} if plan.has_redis() else {}
     return {**peer, "causet": CausetServers(plan.causet)}
+
+
+def for_counting(program: Path) -> Cluster:
+    cluster = instructions.under_callgrind(program)
+    for replica in cluster.replicas:
+        # At callgrind's pace, the usual heartbeats would be a large and varying share of the count.
+        replica.environment["CAUSET_HEARTBEAT_MS"] = "2000"
+    return cluster
 
 
 def with_cache(cluster: Cluster) -> Cluster:

@@ -1,6 +1,7 @@
 //! The drill: a web site on 2 + 2 containers of 256 MiB, with disks and TLS, goes through cuts, the
 //! loss of each region and restarts. The load and the oracle are those of the simulator's sites.
-//! One of the sites uses the Redis port.
+//! One of the sites uses the Redis port. There, each region has a `--redis-site` and a plain
+//! balancer, and further clients take [`locks`].
 //!
 //! The short form has small stores. The long form has the default ones, and lasts at least
 //! the given time:
@@ -10,6 +11,8 @@
 //! ```
 
 mod connections;
+mod faults;
+mod locks;
 mod machines;
 mod redis;
 
@@ -26,6 +29,7 @@ use causet_simulator::site::{
 use causet_simulator::violation::Violation;
 use futures::executor::block_on;
 
+use self::locks::{GLOBAL_PREFIX, Lock};
 use self::machines::Containers;
 use super::{chosen_memory_mib, number_from};
 use crate::support::{TIMEOUT, until};
@@ -89,7 +93,15 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
         form.load,
         form.sites,
     )];
+    let faults = machines.faults.clone();
+    faults.anywhere.set_faulty(true);
+    let locks = &[
+        (Lock::new("east:", faults.kills(East)), [East, East]),
+        (Lock::new("west:", faults.kills(West)), [West, West]),
+        (Lock::new(GLOBAL_PREFIX, &faults.anywhere), [East, West]),
+    ];
     let mut drill = Drill {
+        locks,
         operator: Operator {
             machines,
             situation,
@@ -99,7 +111,7 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
         megabits: form.megabits,
     };
     if chosen_memory_mib().is_some() {
-        drill.perform(&[Settle]);
+        expect(drill.operator.settle());
         drill.operator.machines.fill_cache();
     }
     thread::scope(|scope| {
@@ -111,12 +123,29 @@ fn a_site_in_two_regions_outlasts_cuts_losses_and_restarts() {
         }
         serve(scope, &mut sites, situation);
         serve(scope, &mut redis_site, situation);
+        for (lock, regions) in locks {
+            for region in regions {
+                let pool = drill.operator.machines.redis_connections();
+                scope.spawn(move || {
+                    let _guard = EndOnDrop(situation);
+                    lock.work(pool, *region, situation);
+                });
+            }
+        }
         drill.perform(&[Settle]);
         drill.run_incidents();
+        if minutes.is_some() {
+            // Unlike the earlier restarts, these also judge the global lock.
+            drill.perform(&[Settle]);
+            drill.perform(&[Roll(East), Roll(West)]);
+        }
         let rest_ms = duration_ms.saturating_sub(drill.operator.machines.now_ms());
         drill.perform(&[Wait(rest_ms)]);
     });
     expect(drill.operator.settle());
+    for (lock, _) in locks {
+        lock.print_grants();
+    }
     audit(&mut sites);
     audit(&mut redis_site);
     drill.operator.machines.assert_alive();
@@ -150,6 +179,8 @@ fn audit(sites: &mut [Site<impl Connections>]) {
 }
 
 struct Drill<'a> {
+    /// Each lock has the regions of its two workers.
+    locks: &'a [(Lock<'a>, [Region; 2])],
     operator: Operator<'a, Containers>,
     /// The time for which a region runs alone, after it has forgotten the other.
     alone_ms: u64,
@@ -173,9 +204,7 @@ impl Drill<'_> {
         let machines = &self.operator.machines;
         for region in Region::BOTH {
             let entries = 40 * self.megabits as usize;
-            machines
-                .redis_connections()
-                .write_backlog(region.nodes()[0], entries);
+            machines.redis_connections().write_backlog(region, entries);
         }
         machines.set_bandwidth(Some(self.megabits));
         self.perform(&[Heal, Settle]);
@@ -210,6 +239,12 @@ impl Drill<'_> {
         );
         expect(self.operator.perform(incidents));
         self.operator.machines.assert_alive();
+        if matches!(incidents.last(), Some(Settle)) && !self.operator.situation.is_over() {
+            self.operator.machines.faults.anywhere.set_faulty(false);
+        }
+        for (lock, _) in self.locks {
+            lock.await_grants(self.operator.situation);
+        }
     }
 }
 

@@ -1,67 +1,39 @@
-//! The guide's recipe for failover keeps a site's users at a node that has their data.
+//! The guide's recipe for nodes without a site keeps the users at a node that has their data.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::{env, fs, io, thread};
+use std::{io, thread};
 
+use crate::rigs::haproxy::{self, Haproxy};
 use crate::rigs::wan::{Path, Wan};
-use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::redis::{self, Client, Reply};
+use crate::support::redis::{Client, Reply};
 use crate::support::waiting::{SetOnDrop, pause};
-use crate::support::{Cluster, Process, TIMEOUT, eventually, ports, tools, until};
-
-const GUIDE: &str = include_str!("../../../docs/guides/redis.md");
+use crate::support::{Cluster, TIMEOUT, eventually, ports, until};
 
 /// The proxy and its clients have a namespace of their own, beside those of the two nodes.
 const WEB: usize = 2;
 
 struct Site {
-    proxy: Process,
+    proxy: Haproxy,
     cluster: Cluster,
     wan: Wan,
-    _dir: TempDir,
 }
 
 impl Site {
     fn start() -> Option<Self> {
-        tools::require_program("haproxy", &["-v"])?;
+        haproxy::require()?;
         let path = Path::round_trip_ms(0);
         let wan = Wan::new(&[(0, 1, path), (0, WEB, path), (1, WEB, path)])?;
         let cluster = Cluster::spawn(vec![wan.redis_node(0), wan.redis_node(1)]);
         cluster.await_connected();
-        let mut blocks = GUIDE
-            .split("```")
-            .filter_map(|it| it.strip_prefix("text\n"));
-        let mut recipe = blocks
-            .find(|it| it.contains("listen causet"))
-            .unwrap()
-            .to_owned();
-        for (name, node) in ["east-1:6379", "east-2:6379"].iter().zip(cluster.iter()) {
-            let server = format!(
-                "{} port {}",
-                redis::endpoint(node).address,
-                node.address().port()
-            );
-            recipe = recipe.replace(name, &server);
-            until(TIMEOUT, "the node has caught up", || {
-                node.fetch("/ready?caught-up").status == 200
-            });
-        }
-        let dir = temp_dir();
-        let file = path_in(&dir, "haproxy.cfg");
-        fs::write(&file, recipe).unwrap();
-        let mut command = Command::new("haproxy");
-        command.args(["-db", "-f", &file]);
-        command.env("PATH", env::var_os("PATH").unwrap_or_default());
-        let proxy = Process::spawn(wan.launch(WEB, command));
+        let recipe = haproxy::recipe("stick-table", &cluster);
+        let proxy = Haproxy::spawn(&recipe, |command| wan.launch(WEB, command));
         let site = Self {
             proxy,
             cluster,
             wan,
-            _dir: dir,
         };
         eventually(TIMEOUT, "the proxy serves", || {
-            site.call("PING").map_err(|_| site.proxy.stderr())
+            site.call("PING").map_err(|_| site.proxy.process.stderr())
         });
         Some(site)
     }
@@ -86,13 +58,13 @@ fn a_node_that_returns_to_the_network_does_not_get_the_users_back() {
     site.call("SETEX ended 900 ada").unwrap();
     site.cluster.await_convergence(TIMEOUT);
     site.wan.partition(0);
-    site.proxy.await_stderr_line("first is DOWN");
+    site.proxy.process.await_stderr_line("first is DOWN");
     site.cluster.await_separation();
     let mut pooled = site.connect().unwrap();
     pooled.run_all(["DEL ended", "SETEX new 900 bob"]);
 
     site.wan.heal();
-    site.proxy.await_stderr_line("first is UP");
+    site.proxy.process.await_stderr_line("first is UP");
     let visit = || {
         for _ in 0..25 {
             site.connect()
@@ -134,7 +106,7 @@ fn a_planned_stop_costs_each_client_one_reconnect_and_no_write() {
         }
         until(TIMEOUT, "all clients count", || started.load(SeqCst) == 4);
         site.cluster[0].terminate();
-        site.proxy.await_stderr_line("first is DOWN");
+        site.proxy.process.await_stderr_line("first is DOWN");
         until(TIMEOUT, "all clients have moved", || {
             moved.load(SeqCst) == 4
         });

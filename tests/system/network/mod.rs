@@ -6,5 +6,6 @@ mod deletes;
 mod distance;
 mod haproxy;
 mod redis_heal;
+mod redis_sites;
 mod status;
 mod two_sites;

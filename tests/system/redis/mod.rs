@@ -1,8 +1,11 @@
 //! Real libraries use the Redis port at two sites, through a cut.
 //!
-//! Each driver in this folder reads lines `HOST:PORT VERB ARGUMENT`, and prints one line for each.
+//! Each site's driver reads lines `HOST:PORT VERB ARGUMENT`, and prints one line for each.
 //! It keeps sessions for an hour in database 0, its cache in 1, and its counters in 2.
 //! `scripts/redis-libraries` also runs the ignored tests.
+
+mod locked_sessions;
+mod sentinel;
 
 use std::process::Command;
 use std::time::Duration;

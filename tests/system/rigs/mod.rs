@@ -1,6 +1,7 @@
-//! The environments that only system tests use: a browser, a proxy, file systems and networks.
+//! The environments that only system tests use: a browser, proxies, file systems and networks.
 
 pub(crate) mod browser;
+pub(crate) mod haproxy;
 pub(crate) mod nginx;
 pub(crate) mod volume;
 #[cfg(target_os = "linux")]

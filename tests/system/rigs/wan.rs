@@ -70,7 +70,7 @@ impl Wan {
             devices.insert(address, device);
         }
         regions.truncate(observer);
-        let relay = Relay::start(devices, paths, ip(observer));
+        let relay = Relay::start(devices, paths);
         Some(Self { regions, relay })
     }
 
@@ -115,8 +115,14 @@ impl Wan {
 
     /// Like [`Wan::partition`], for several regions that still reach each other.
     pub(crate) fn partition_group(&self, regions: &[usize]) {
-        self.relay
-            .isolate(regions.iter().copied().map(ip).collect());
+        let others = (0..self.regions.len()).filter(|it| !regions.contains(it));
+        let pairs = others.flat_map(|other| regions.iter().map(move |&it| [ip(it), ip(other)]));
+        self.relay.cut(pairs.collect());
+    }
+
+    /// Like [`Wan::partition`], for only the path between two regions.
+    pub(crate) fn break_path(&self, one: usize, other: usize) {
+        self.relay.cut(vec![[ip(one), ip(other)]]);
     }
 
     pub(crate) fn heal(&self) {

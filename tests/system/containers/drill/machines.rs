@@ -1,8 +1,8 @@
-//! The drill's four containers, and the network between them.
+//! The drill's four containers, their balancers, and the network between them.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,10 @@ use super::super::memory::Loader;
 use super::super::project::Project;
 use super::super::{docker, memory_options};
 use super::connections::{CONNECT_TIMEOUT, Https};
-use super::redis::{self, Crashes, Resp};
+use super::faults::Faults;
+use super::locks::GLOBAL_PREFIX;
+use super::redis::{self, Resp};
+use crate::rigs::haproxy::{self, Haproxy};
 use crate::support::waiting::{now, sleep};
 use crate::support::{Endpoint, Request, TIMEOUT, http, until};
 
@@ -20,17 +23,23 @@ const SERVICES: [&str; 4] = ["east-1", "east-2", "west-1", "west-2"];
 /// No interface has this hardware address, so frames for it vanish without an error.
 const NOWHERE: &str = "02:00:00:00:00:01";
 
+pub(super) fn region_of(node: usize) -> Region {
+    Region::BOTH[node / 2]
+}
+
 pub(super) struct Containers {
+    balancers: [(Haproxy, SocketAddr); 2],
     project: Project,
     ips: [Ipv4Addr; 4],
     endpoints: [Endpoint; 4],
     should_run: [bool; 4],
-    crashes: Crashes,
+    pub(super) faults: Arc<Faults>,
     started: Instant,
 }
 
 impl Containers {
     pub(super) fn launch(variables: &[(&str, &str)]) -> Option<Self> {
+        haproxy::require()?;
         let project = Project::create("drill", &SERVICES)?;
         let ips = [11, 12, 21, 22].map(|host| Ipv4Addr::new(10, 231, project.subnet, host));
         let hosts = ips.map(|ip| ip.to_string()).join(",");
@@ -49,6 +58,8 @@ impl Containers {
                     &format!("{CACHE_PREFIX},redis/0/{CACHE_PREFIX}"),
                 ),
                 ("CAUSET_REDIS_PORT", &redis::PORT.to_string()),
+                ("CAUSET_REDIS_SITE", &service[..4]),
+                ("CAUSET_REDIS_GLOBAL", &format!("redis/0/{GLOBAL_PREFIX}")),
             ]);
             flags.extend(docker::env_flags(variables));
             flags.extend(memory_options());
@@ -64,11 +75,13 @@ impl Containers {
                 .with_token(&token)
         };
         Some(Self {
+            balancers: Region::BOTH
+                .map(|it| redis::start_balancer(it.nodes().map(|node| ips[node]))),
             project,
             ips,
             endpoints: ips.map(endpoint),
             should_run: [true; 4],
-            crashes: Crashes::default(),
+            faults: Arc::default(),
             started: now(),
         })
     }
@@ -82,7 +95,12 @@ impl Containers {
     }
 
     pub(super) fn redis_connections(&self) -> Resp {
-        Resp::new(self.endpoints.clone(), self.crashes.clone(), self.started)
+        let balancers = self.balancers.each_ref().map(|(_, address)| {
+            let mut endpoint = self.endpoints[0].clone();
+            endpoint.address = *address;
+            endpoint
+        });
+        Resp::new(balancers, self.faults.clone(), self.started)
     }
 
     /// Asserts that no node has ended by itself, or was killed for its memory.
@@ -167,6 +185,7 @@ impl Timer for Containers {
 
 impl Machines for Containers {
     fn set_cut(&mut self, is_cut: bool) {
+        self.faults.anywhere.set_faulty(true);
         for region in Region::BOTH {
             for node in region.nodes() {
                 self.set_blocked(node, region.other(), is_cut);
@@ -175,7 +194,8 @@ impl Machines for Containers {
     }
 
     fn kill(&mut self, node: usize) {
-        self.crashes[node].fetch_add(1, SeqCst);
+        self.faults.anywhere.set_faulty(true);
+        self.faults.kills(region_of(node)).set_faulty(true);
         // The command fails if the node has ended before.
         docker::run(&["kill", &self.container(node)]);
         self.should_run[node] = false;
@@ -190,12 +210,14 @@ impl Machines for Containers {
     fn start(&mut self, node: usize) {
         docker::run(&["start", &self.container(node)]);
         self.should_run[node] = true;
-        if self.crashes[node].load(SeqCst) % 2 == 1 {
+        let region = region_of(node);
+        let kills = self.faults.kills(region);
+        if kills.get() % 2 == 1 {
             let port = SocketAddr::from((self.ips[node], redis::PORT));
             until(TIMEOUT, "the node listens", || {
                 TcpStream::connect_timeout(&port, CONNECT_TIMEOUT).is_ok()
             });
-            self.crashes[node].fetch_add(1, SeqCst);
+            kills.set_faulty(region.nodes().iter().any(|it| !self.should_run[*it]));
         }
     }
 

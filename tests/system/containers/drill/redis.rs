@@ -1,69 +1,107 @@
-//! A site's requests through the Redis port. Its users carry tokens, because they change nodes.
+//! A site's requests through each region's balancer, to the Redis ports of its nodes. Its users
+//! carry tokens, because they change regions.
 //!
 //! Like a common Redis client, it retries no error, and reconnects once if its connection has
 //! ended. Any other failure ends the drill, unless the region's nodes were killed.
 
+use std::convert::identity;
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use causet::core::metadata::Metadata;
-use causet_simulator::site::{Action, Answer, CACHE_PREFIX, Call, Connections, Failure, Timer};
+use causet_simulator::site::{
+    Action, Answer, CACHE_PREFIX, Call, Connections, Failure, Region, Timer,
+};
 
 use super::connections::CONNECT_TIMEOUT;
+use super::faults::Faults;
+use super::machines::region_of;
+use crate::rigs::haproxy::Haproxy;
 use crate::support::redis::{COMPRESSED_MIN_BYTES, Client, Reply, encode, incompressible};
 use crate::support::waiting::sleep;
-use crate::support::{Endpoint, TIMEOUT};
+use crate::support::{Endpoint, TIMEOUT, eventually, ports};
 
 pub(super) const PORT: u16 = 6379;
 
-/// For each node, a count that is odd from its kill until it listens again.
-pub(super) type Crashes = Arc<[AtomicU64; 4]>;
+/// A pool replaces a connection after this many uses, so that a restarted node gets clients again.
+const USES_MAX: u32 = 100;
 
-/// One persistent connection to each node.
+/// Starts a round-robin balancer. It has no health check, so a node gets clients once it listens.
+pub(super) fn start_balancer([first, second]: [Ipv4Addr; 2]) -> (Haproxy, SocketAddr) {
+    let address = ports::loopback(ports::take());
+    let configuration = format!(
+        "global
+            maxconn 100
+        listen causet
+            bind {address}
+            timeout connect {}ms
+            timeout client 1h
+            timeout server 1h
+            balance roundrobin
+            option redispatch 1
+            server first {first}:{PORT}
+            server second {second}:{PORT}\n",
+        CONNECT_TIMEOUT.as_millis()
+    );
+    let proxy = Haproxy::spawn(&configuration, identity);
+    eventually(TIMEOUT, "the balancer listens", || {
+        TcpStream::connect(address)
+    });
+    (proxy, address)
+}
+
+/// A pool of two connections to each region's balancer, which it uses in turn.
 pub(super) struct Resp {
-    endpoints: [Endpoint; 4],
-    open: [Option<Client>; 4],
-    crashes: Crashes,
+    balancers: [Endpoint; 2],
+    /// Each connection has the number of its uses.
+    open: [[Option<(Client, u32)>; 2]; 2],
+    faults: Arc<Faults>,
     started: Instant,
 }
 
 impl Resp {
-    pub(super) fn new(mut endpoints: [Endpoint; 4], crashes: Crashes, started: Instant) -> Self {
-        for endpoint in &mut endpoints {
-            endpoint.address.set_port(PORT);
-        }
+    pub(super) fn new(balancers: [Endpoint; 2], faults: Arc<Faults>, started: Instant) -> Self {
         Self {
-            endpoints,
+            balancers,
             open: Default::default(),
-            crashes,
+            faults,
             started,
         }
     }
 
     /// Writes cache entries, which the other region must fetch after a cut.
-    pub(super) fn write_backlog(&self, node: usize, entries: usize) {
-        let mut client = Client::open(&self.endpoints[node], TIMEOUT).unwrap();
-        client.fill(&format!("{CACHE_PREFIX}backlog{node}:"), entries, 20_000);
+    pub(super) fn write_backlog(&self, region: Region, entries: usize) {
+        let mut client = self.connect(region).unwrap();
+        client.fill(
+            &format!("{CACHE_PREFIX}backlog{region:?}:"),
+            entries,
+            20_000,
+        );
     }
 
-    fn crashes_near(&self, node: usize) -> [u64; 2] {
-        [node, sibling(node)].map(|it| self.crashes[it].load(SeqCst))
+    /// Runs one command. Fails if the reply is an error, or a kill has prevented it.
+    pub(super) fn call(&mut self, region: Region, command: &str) -> Result<Reply, String> {
+        match self.run(region, &[command.to_owned()]).as_deref() {
+            Ok([reply]) if reply.code().is_none() => Ok(reply.clone()),
+            failure => Err(format!("{command}: {failure:?}")),
+        }
     }
 
-    /// Like a load balancer, takes the region's other node if `node` accepts no connection.
-    fn connect(&self, node: usize) -> io::Result<(usize, Client)> {
-        let open = |at: usize| Ok((at, Client::open(&self.endpoints[at], CONNECT_TIMEOUT)?));
-        open(node).or_else(|_: io::Error| open(sibling(node)))
+    fn connect(&self, region: Region) -> io::Result<Client> {
+        Client::open(&self.balancers[region as usize], TIMEOUT)
     }
 
     /// Sends the commands as one pipeline.
-    fn exchange(&mut self, node: usize, commands: &[String]) -> io::Result<Vec<Reply>> {
-        let pooled = self.open[node]
+    fn exchange(&mut self, region: Region, commands: &[String]) -> io::Result<Vec<Reply>> {
+        let pooled = self.open[region as usize][0]
             .take()
-            .and_then(|mut it| (!it.has_input()).then_some((node, it)));
-        let (node, mut client) = pooled.map_or_else(|| self.connect(node), Ok)?;
+            .and_then(|(mut it, uses)| (uses < USES_MAX && !it.has_input()).then_some((it, uses)));
+        let (mut client, uses) = match pooled {
+            Some(pooled) => pooled,
+            None => (self.connect(region)?, 0),
+        };
         let requests = commands
             .iter()
             .flat_map(|it| encode(&it.split(' ').collect::<Vec<_>>()));
@@ -72,29 +110,33 @@ impl Resp {
             .iter()
             .map(|_| client.receive())
             .collect::<io::Result<_>>()?;
-        self.open[node] = Some(client);
+        self.open[region as usize][0] = Some((client, uses + 1));
         Ok(replies)
     }
 
-    fn run(&mut self, node: usize, commands: &[String]) -> Result<Vec<Reply>, Failure> {
-        let before = self.crashes_near(node);
+    fn run(&mut self, region: Region, commands: &[String]) -> Result<Vec<Reply>, Failure> {
+        let epoch = self.faults.kills(region).get();
+        self.open[region as usize].reverse();
         for _ in 0..2 {
-            match self.exchange(node, commands) {
-                Ok(replies) => return Ok(replies),
-                Err(error)
-                    if self.crashes_near(node) != before || before.iter().any(|it| it % 2 == 1) =>
+            let result = self.exchange(region, commands);
+            let was_killed = !self.faults.kills(region).is_calm_since(epoch);
+            match result {
+                // A relaying node may outlive its home for a moment.
+                Ok(replies)
+                    if was_killed && replies.iter().any(|it| it.code() == Some("INDOUBT")) =>
                 {
-                    return Err(Failure::Unknown(error.to_string()));
+                    return Err(Failure::Unknown(format!("{replies:?}")));
                 }
+                Ok(replies) => return Ok(replies),
+                Err(error) if was_killed => return Err(Failure::Unknown(error.to_string())),
                 Err(error) => println!("{} ms: reconnecting after {error}", self.now_ms()),
             }
         }
-        panic!("one reconnect was not enough for {:.100}", commands[1]);
+        panic!(
+            "one reconnect was not enough for {:.500}",
+            commands.join("; ")
+        );
     }
-}
-
-fn sibling(node: usize) -> usize {
-    node ^ 1
 }
 
 impl Timer for Resp {
@@ -128,7 +170,7 @@ impl Connections for Resp {
             commands.push(format!("PEXPIRE {key} {ms} NX"));
         }
         commands.push("CAUSET.TOKEN".to_owned());
-        let replies = self.run(node, &commands)?;
+        let replies = self.run(region_of(node), &commands)?;
         let is_flagged =
             replies[0].code() == Some("LOST") || replies[0].to_string().contains("dependencies");
         let error = replies[is_flagged.into()..]

@@ -27,19 +27,17 @@ type Routes = BTreeMap<Ipv4Addr, (Direction, mpsc::UnboundedSender<InFlight>)>;
 /// A running relay. Dropping it ends the thread and removes the devices.
 #[derive(Debug)]
 pub(super) struct Relay {
-    isolated: watch::Sender<Vec<Ipv4Addr>>,
+    cuts: watch::Sender<Vec<[Ipv4Addr; 2]>>,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
 impl Relay {
-    /// Starts to relay along `paths`, which are keyed by source and destination. Partitions do not
-    /// affect the paths from and to `observer`.
+    /// Starts to relay along `paths`, which are keyed by source and destination.
     pub(super) fn start(
         devices: BTreeMap<Ipv4Addr, Tun>,
         paths: BTreeMap<(Ipv4Addr, Ipv4Addr), Path>,
-        observer: Ipv4Addr,
     ) -> Self {
-        let (isolated, isolation) = watch::channel(Vec::new());
+        let (cuts, current_cuts) = watch::channel(Vec::new());
         let (stop, stopped) = oneshot::channel();
         let thread = thread::spawn(move || {
             // A relay that waits for a core would add delay. On Linux this affects only the thread.
@@ -47,23 +45,23 @@ impl Relay {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build().expect("a runtime");
             LocalSet::new().block_on(&runtime, async {
-                let is_cut = move |ends: [Ipv4Addr; 2]| {
-                    let [from, to] = ends.map(|end| isolation.borrow().contains(&end));
-                    !ends.contains(&observer) && from != to
+                let is_cut = move |[from, to]: [Ipv4Addr; 2]| {
+                    let cuts = current_cuts.borrow();
+                    cuts.contains(&[from, to]) || cuts.contains(&[to, from])
                 };
                 spawn_tasks(devices, &paths, &is_cut);
                 let _ = stopped.await;
             });
         });
         Self {
-            isolated,
+            cuts,
             running: Some((stop, thread)),
         }
     }
 
-    /// Cuts the regions with these addresses off from the others. An empty list ends the partition.
-    pub(super) fn isolate(&self, addresses: Vec<Ipv4Addr>) {
-        self.isolated.send_replace(addresses);
+    /// Cuts the paths between these pairs of addresses in both directions, and restores all others.
+    pub(super) fn cut(&self, pairs: Vec<[Ipv4Addr; 2]>) {
+        self.cuts.send_replace(pairs);
     }
 }
 
