@@ -19,6 +19,7 @@ pub use validate::{RawSetting, trim_value};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+pub(crate) use self::memory::SiteMemory;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::replica::persistence::SyncPolicy;

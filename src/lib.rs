@@ -15,6 +15,7 @@
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
 //! | `budget` | limits on the memory of requests and responses |
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
+//! | `lua` | the sandbox and the threads for Redis scripts |
 //! | [`redis`] | the Redis port: a second interface to the service |
 //! | [`server`] | sockets, TLS and threads below both interfaces |
 //! | [`node`] | assembles and runs one node |
@@ -38,6 +39,7 @@ pub mod core;
 pub mod disk;
 mod encoding;
 pub mod http;
+mod lua;
 pub mod messages;
 pub mod metrics;
 pub mod node;

@@ -147,6 +147,14 @@ families! {
     redis_fallbacks: IntCounterVec("causet_redis_fallbacks_total", &[]);
     /// Messages with commands of other nodes that this node is running.
     redis_relays_running: IntGaugeVec("causet_redis_relays_running", &[]);
+    /// Redis scripts that have a thread.
+    redis_scripts_running: IntGaugeVec("causet_redis_scripts_running", &[]);
+    /// Redis connections with a subscription.
+    redis_subscribers: IntGaugeVec("causet_redis_subscribers", &[]);
+    /// Subscribers that the node has closed, by cause: slow, or missed for a lost message.
+    redis_subscribers_closed: IntCounterVec("causet_redis_subscribers_closed_total", &["cause"]);
+    /// Memory of scripts and messages, by use: lua, sources, subscriptions, deliveries or transit.
+    redis_site_bytes: IntGaugeVec("causet_redis_site_bytes", &["use"]);
     /// Seconds that a request spends in the queues of the node, sampled once in 128 requests.
     queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
     /// CPU seconds for which an actor held the actors' thread at a time, by actor.

@@ -79,6 +79,10 @@ struct GrantArgs {
     /// Allow changing the view and the shards, and exporting all data; includes --monitor
     #[arg(long)]
     admin: bool,
+    /// Allow running Redis scripts on the granted keys; nodes before 0.5.0 cannot read this grant
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    script: bool,
 }
 
 const AFTER_HELP: &str = "\
@@ -150,6 +154,7 @@ impl GrantArgs {
             self.write_all.then_some(Grant::WriteAll),
             self.monitor.then_some(Grant::Monitor),
             self.admin.then_some(Grant::Admin),
+            self.script.then_some(Grant::Script),
         ];
         let read = self.read.iter().cloned().map(Grant::Read);
         let write = self.write.iter().cloned().map(Grant::Write);
@@ -167,6 +172,7 @@ impl GrantArgs {
                 Grant::WriteAll => flags.write_all = true,
                 Grant::Monitor => flags.monitor = true,
                 Grant::Admin => flags.admin = true,
+                Grant::Script => flags.script = true,
             }
         }
         flags

@@ -25,7 +25,38 @@ impl Setting {
     }
 }
 
+/// The bytes that a node with a site may use for scripts and published messages.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SiteMemory {
+    /// All running scripts and their states.
+    pub(crate) lua: usize,
+    /// The sources of cached scripts.
+    pub(crate) sources: usize,
+    pub(crate) subscriptions: usize,
+    /// The messages that subscribers have not read.
+    pub(crate) deliveries: usize,
+    /// The messages that wait for a link, and again those that wait for their writes.
+    pub(crate) transit: usize,
+}
+
+impl SiteMemory {
+    fn total(self) -> usize {
+        self.lua + self.sources + self.subscriptions + self.deliveries + 2 * self.transit
+    }
+}
+
 impl Settings {
+    pub(crate) fn site_memory(&self) -> SiteMemory {
+        let bodies = self.limits.bodies_max_bytes.max(8 << 20);
+        SiteMemory {
+            lua: bodies.max(16 << 20),
+            sources: bodies / 16,
+            subscriptions: bodies / 8,
+            deliveries: bodies / 4,
+            transit: bodies / 8,
+        }
+    }
+
     /// Lowers each byte limit that the operator has not set, so that it takes at most a fixed
     /// fraction of `memory` bytes. The store's limit may also rise. Returns the flags and new
     /// values of the changed limits.
@@ -100,7 +131,9 @@ impl Settings {
     fn bytes_needed_outside_store(&self) -> u64 {
         /// The number of repair responses assumed to be in flight at once.
         const REPAIRS: u64 = 4;
+        let has_site = self.redis_port.is_some() && self.redis_site.is_some();
         BASELINE_BYTES
+            + u64::from(has_site) * self.site_memory().total() as u64
             + 4 * self.bytes("bodies-max-bytes")
             + self.bytes("buffer-max-bytes")
             + self.peer_count() * self.bytes("outbox-max-bytes")

@@ -37,6 +37,8 @@ const AVOID_MS: Millis = 3_000;
 const RECONNECT_MS: Millis = 250;
 /// A peer that sends no report for this long after a handshake has no site.
 const REPORT_MS: Millis = 1_000;
+/// Clients may give up during a stall of this length, even if the links outlast it.
+const STALL_MS: Millis = 1_000;
 
 /// The way that a command must take now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +97,8 @@ pub struct Homes {
     started_at: Option<Millis>,
     /// The end of the latest pause.
     woke_at: Option<Millis>,
+    /// The same, or the end of a later stall that was too short to break a link.
+    resumed_at: Option<Millis>,
     ticked_at: Millis,
     /// A longer gap between two ticks is a pause.
     pause_ms: Millis,
@@ -123,6 +127,7 @@ impl Homes {
             choices: Default::default(),
             started_at: None,
             woke_at: None,
+            resumed_at: None,
             ticked_at: 0,
             pause_ms: link_break_ms + TICK_MS,
             epoch_ms: 0,
@@ -158,6 +163,9 @@ impl Homes {
     /// command can come before the first tick.
     pub fn detect_pause(&mut self, now: Millis) -> bool {
         let was_paused = self.started_at.is_some() && now > self.ticked_at + self.pause_ms;
+        if was_paused || self.started_at.is_some() && now > self.ticked_at + STALL_MS {
+            self.resumed_at = Some(now);
+        }
         if was_paused {
             self.woke_at = Some(now);
             self.health.fall_behind(now);
@@ -306,6 +314,15 @@ impl Homes {
         report.map_or(HomeRole::Sender, |it| it.roles[scope as usize])
     }
 
+    /// Returns the report from the present connection to `peer`.
+    pub fn report_of(&self, peer: Address) -> Option<&SiteReport> {
+        self.peers
+            .get(&peer)
+            .filter(|it| it.is_linked)?
+            .report
+            .as_ref()
+    }
+
     /// Returns the report for the peers.
     pub fn report(&self) -> &SiteReport {
         &self.report
@@ -343,9 +360,9 @@ impl Homes {
         self.woke_at
     }
 
-    /// True shortly after a pause.
+    /// True shortly after a pause or a stall.
     pub fn is_waking(&self, now: Millis) -> bool {
-        self.woke_at.is_some_and(|it| now < it + SEEK_MS)
+        self.resumed_at.is_some_and(|it| now < it + SEEK_MS)
     }
 
     fn shares(&self, scope: Scope, peer: &SiteReport) -> bool {

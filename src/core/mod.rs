@@ -24,6 +24,7 @@
 //! - [`replica`]: the writes that this node has and owes: pushes, repairs and watermarks.
 //! - [`gate`]: a client's request, from its admission to its write ID.
 //! - [`home`]: the node that runs a site's Redis commands.
+//! - [`publications`]: the gaps in the messages that Redis clients publish.
 
 pub mod batch;
 pub mod clock;
@@ -36,6 +37,7 @@ pub mod link;
 pub mod membership;
 pub mod memory;
 pub mod metadata;
+pub mod publications;
 pub mod replica;
 pub mod request;
 pub mod sharding;

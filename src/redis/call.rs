@@ -1,13 +1,16 @@
 //! A running command: its arguments, its reply, and its access to the store.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::channels::Subscriber;
 use super::error::{CommandError, CommandResult, NOT_AN_INTEGER};
 use super::output::Output;
 use super::pace::Pace;
 use super::port::{ClientState, Port};
 use super::request::{Request, is_word};
 use super::signature::Signature;
+use super::site::Site;
 use super::stored;
 use super::watches::Watches;
 use crate::core::batch::BATCH_MAX;
@@ -67,6 +70,26 @@ pub(super) struct ReplicaWait {
     pub(super) limit: Duration,
 }
 
+/// The facts that a running script's commands share.
+#[derive(Debug, Default)]
+pub(super) struct ScriptState {
+    /// The latest keys that it has found absent.
+    absent: VecDeque<Key>,
+}
+
+impl ScriptState {
+    const ABSENT_MAX: usize = 64;
+
+    pub(super) fn has_found_absent(&self, key: &Key) -> bool {
+        self.absent.contains(key)
+    }
+
+    fn add_absent(&mut self, key: &Key) {
+        self.absent.push_front(key.clone());
+        self.absent.truncate(Self::ABSENT_MAX);
+    }
+}
+
 /// The part of a connection that its commands use.
 #[derive(Debug)]
 pub(super) struct Context<'a> {
@@ -88,12 +111,35 @@ pub(super) struct Context<'a> {
     pub(super) relayed_in: Option<Scope>,
     /// The error with which the relayed commands end.
     pub(super) refusal: Option<CommandError>,
+    /// `None` outside a script.
+    pub(super) script: Option<ScriptState>,
+    /// `None` without a subscription.
+    pub(super) subscriber: Option<Subscriber<'a>>,
+    pub(super) has_published: bool,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    pub(super) fn site(&self) -> CommandResult<&'a Site> {
+        let site = self.port.site.as_ref();
+        site.ok_or(CommandError::unsupported("the command needs --redis-site"))
+    }
+
+    /// True for a subscriber in RESP 2, which could not tell a reply from a message.
+    pub(super) fn only_listens(&self) -> bool {
+        self.subscriber.is_some() && !self.out.is_resp3
+    }
+
+    /// True if the commands of this session cannot be repeated.
+    pub(super) fn has_had_effect(&self) -> bool {
+        self.has_published || !self.caller.written.is_empty()
+    }
+
     /// Returns true if a relayed command goes back to its sender with `error`, and gets no reply.
     pub(super) fn hand_back(&mut self, error: &CommandError) -> bool {
-        let goes_back = self.relayed_in.is_some() && error.is_refusal();
+        // Only time can help a decision, because no other node may run it.
+        let has_remedy = error.is_transient()
+            || self.caller.decides.is_none() && !matches!(error, CommandError::NotGranted(_));
+        let goes_back = self.relayed_in.is_some() && error.is_refusal() && has_remedy;
         if goes_back {
             self.refusal = Some(error.clone());
         }
@@ -130,7 +176,10 @@ impl Context<'_> {
         })
     }
 
-    fn count_lookup(&self, is_hit: bool) {
+    fn record_lookup(&mut self, key: Option<&Key>, is_hit: bool) {
+        if let (Some(script), Some(key), false) = (&mut self.script, key, is_hit) {
+            script.add_absent(key);
+        }
         match (self.is_lookup, is_hit) {
             (true, true) => self.port.statistics.hits.increment(),
             (true, false) => self.port.statistics.misses.increment(),
@@ -156,7 +205,7 @@ impl Context<'_> {
         };
         self.hold(response.value.as_ref().map_or(0, |it| it.value.size()))
             .await?;
-        self.count_lookup(response.value.is_some());
+        self.record_lookup(operation.key(), response.value.is_some());
         Ok(KeyState {
             ttl_ms: response.value.as_ref().and_then(|it| it.ttl_ms),
             value: response.value.map(|it| it.value),
@@ -183,7 +232,7 @@ impl Context<'_> {
         self.hold(snapshot.entries.iter().map(PartEntry::value_bytes).sum())
             .await?;
         for key in keys {
-            self.count_lookup(snapshot.get(key).is_some());
+            self.record_lookup(Some(key), snapshot.get(key).is_some());
         }
         Ok(Some(snapshot))
     }

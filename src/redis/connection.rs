@@ -217,6 +217,13 @@ impl<S: ClientStream> Connection<'_, S> {
     async fn run(mut self) -> io::Result<()> {
         let _running = self.session.context.port.shutdown.delay();
         loop {
+            if self.session.mailbox().is_some() {
+                let bytes = self
+                    .session
+                    .take_messages()
+                    .ok_or(io::ErrorKind::ConnectionAborted)?;
+                self.session.context.pace.spend(bytes).await;
+            }
             self.answer_up_to(SEND_BYTES).await?;
             if self.session.context.port.shutdown.has_begun() || self.session.pipeline.has_failed()
             {
@@ -224,8 +231,11 @@ impl<S: ClientStream> Connection<'_, S> {
             }
             poll_fn(|task| Poll::Ready(self.finish_round(task))).await?;
             let has_request = self.session.has_request(&mut self.input);
-            let may_receive = !self.has_input_ended && !self.session.is_closing;
-            let has_work = has_request || self.session.context.out.owes_refusals();
+            let is_within_message = self.session.is_within_message();
+            let may_receive =
+                !self.has_input_ended && !self.session.is_closing && !is_within_message;
+            let has_work =
+                has_request || is_within_message || self.session.context.out.owes_refusals();
             match (self.is_sending(), has_work, may_receive) {
                 _ if self.input.lacks_room() => Box::pin(self.input.await_room()).await,
                 (false, true, _) => self.session.context.pace.spend(0).await,
@@ -417,10 +427,23 @@ impl<S: ClientStream> Connection<'_, S> {
         self.unsent() > 0 || self.is_unflushed
     }
 
-    /// Waits until some bytes have been sent or received, or the node begins to stop.
+    /// Waits until some bytes have been sent or received, a message is due, or the node stops.
     async fn transfer(&mut self, may_receive: bool) -> io::Result<()> {
         let deadline = self.deadline();
-        let progress = poll_fn(|task| self.poll_transfer(task, may_receive));
+        let progress = poll_fn(|task| {
+            let has_mail = self
+                .session
+                .mailbox()
+                .is_some_and(|it| it.poll(task, !self.is_sending()));
+            match self.poll_transfer(task, may_receive) {
+                Poll::Pending if has_mail => Poll::Ready(Ok(())),
+                Poll::Pending => {
+                    self.session.context.pace.rest();
+                    Poll::Pending
+                }
+                ready @ Poll::Ready(_) => ready,
+            }
+        });
         match deadline {
             Some(deadline) => timeout_at(deadline, progress).await?,
             None => progress.await,
@@ -438,7 +461,6 @@ impl<S: ClientStream> Connection<'_, S> {
         {
             return Poll::Ready(Ok(()));
         }
-        self.session.context.pace.rest();
         Poll::Pending
     }
 

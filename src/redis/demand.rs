@@ -35,9 +35,7 @@ impl Demand {
     /// Returns `None` for a command that its client's node answers.
     pub(super) fn of(request: &Request, database: Database, site: &Site) -> Option<Self> {
         let signature = &COMMANDS[table::find(request.argument(0))?].signature;
-        if matches!(signature.usage, Usage::Login | Usage::Nothing)
-            || !signature.takes(request.count())
-        {
+        if signature.usage.stays_at_node() || !signature.takes(request.count()) {
             return None;
         }
         let is_global = |name: &[u8]| {

@@ -56,6 +56,13 @@ pub(super) enum CommandError {
     NoHome,
     #[error("the command may have been applied: its home did not answer")]
     Unanswered,
+    #[error("No matching script. Please use EVAL.")]
+    NoScript,
+    /// The reason why a script has not begun.
+    #[error("{0}")]
+    NoThread(String),
+    #[error("the script does not stop; its commands so far stay applied")]
+    ScriptOverdue,
     /// The code and the text with which the home has refused a decision.
     #[error("{1}")]
     AtHome(&'static str, String),
@@ -81,7 +88,7 @@ pub(super) const INVALID_CURSOR: CommandError =
 
 impl CommandError {
     /// Every result of [`CommandError::code`].
-    pub(super) const CODES: [&str; 12] = [
+    pub(super) const CODES: [&str; 13] = [
         "ERR",
         "WRONGTYPE",
         "UNSUPPORTED",
@@ -89,6 +96,7 @@ impl CommandError {
         "WRONGPASS",
         "NOPERM",
         "NOPROTO",
+        "NOSCRIPT",
         "EXECABORT",
         "LOST",
         "OOM",
@@ -142,13 +150,15 @@ impl CommandError {
                 ClientRefusal::StoreFull | ClientRefusal::Evicting,
             )) => "OOM",
             Self::Service(error) if error.may_have_applied() => "INDOUBT",
-            Self::Partial(_) | Self::Unanswered => "INDOUBT",
+            Self::Partial(_) | Self::Unanswered | Self::ScriptOverdue => "INDOUBT",
+            Self::NoScript => "NOSCRIPT",
             Self::AtHome(code, _) => code,
             Self::Service(_)
             | Self::Changed
             | Self::NoRoom
             | Self::NoTurn
             | Self::NoHome
+            | Self::NoThread(_)
             | Self::BehindFailure
             | Self::EndlessScan => "TRYAGAIN",
         }
@@ -170,7 +180,10 @@ impl CommandError {
 
     /// True if Redis would have replied alike, and gone on with a transaction.
     pub(super) fn is_ordinary(&self) -> bool {
-        matches!(self, Self::Invalid(_) | Self::WrongType | Self::NoProtocol)
+        matches!(
+            self,
+            Self::Invalid(_) | Self::WrongType | Self::NoProtocol | Self::NoScript
+        )
     }
 }
 

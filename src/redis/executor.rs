@@ -1,6 +1,8 @@
 //! The steps around every command: its checks, its turn, its repetition, and the report of its
 //! error.
 
+mod evaluation;
+
 use std::time::Duration;
 
 use prometheus::IntCounter;
@@ -141,9 +143,14 @@ impl Executor {
                     Err(error) => Err(error),
                 },
                 Handler::Edit(command) => Box::pin(command.run(context, call)).await,
+                Handler::Evaluate(usage) => {
+                    let may_write = checked.usage.writes();
+                    Box::pin(evaluation::evaluate(self, context, call, usage, may_write)).await
+                }
                 Handler::Watch => Box::pin(watch::watch(context, call)).await,
                 Handler::Reset => {
                     context.client.reset();
+                    context.subscriber = None;
                     context.out.is_resp3 = false;
                     context.out.status("RESET");
                     Ok(())
@@ -197,6 +204,7 @@ pub(super) async fn check(
     }
     context.pace.spend(request.size()).await;
     let usage = signature.usage_in(request);
+    check_connection(context, signature)?;
     let names = signature.key_names(request);
     let mut keys = Vec::with_capacity(names.len());
     for name in names {
@@ -204,6 +212,7 @@ pub(super) async fn check(
         keys.push(check_key(context, database, name, usage)?);
     }
     if usage == Usage::GlobalUpdate
+        && context.script.is_none()
         && !port
             .site
             .as_ref()
@@ -212,6 +221,23 @@ pub(super) async fn check(
         return Err(CommandError::unsupported(refusals::find(name).1));
     }
     Ok(Checked { index, keys, usage })
+}
+
+/// Checks that the connection may send this kind of command.
+fn check_connection(context: &Context, signature: &Signature) -> CommandResult {
+    if context.only_listens()
+        && signature.usage != Usage::Subscription
+        && !matches!(signature.name, "PING" | "QUIT" | "RESET")
+    {
+        return Err(CommandError::invalid(format!(
+            "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+            signature.name.to_ascii_lowercase()
+        )));
+    }
+    if signature.usage.needs_script_grant() {
+        context.client.check_script_grant()?;
+    }
+    Ok(())
 }
 
 fn check_key(
@@ -226,7 +252,13 @@ fn check_key(
     if limit == Key::MAX_CHARS {
         names::abbreviate(&mut text, name);
     }
-    context.client.check_grants(usage, &text)?;
+    if usage.needs_script_grant() {
+        // A script holds the turn at its keys, even if it never uses them.
+        let check = |usage| context.client.check_grants(usage, &text);
+        check(Usage::Write).or_else(|_| check(Usage::Read))?;
+    } else {
+        context.client.check_grants(usage, &text)?;
+    }
     let key = Key::within(&text, limit).ok_or_else(|| {
         let prefix = database.prefix(b"");
         CommandError::unsupported(format!(

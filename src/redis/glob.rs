@@ -1,4 +1,5 @@
-//! The patterns of KEYS and the scans: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a literal byte.
+//! The patterns of KEYS, the scans and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]`, and `\`
+//! before a literal byte.
 //!
 //! A match returns only to the latest `*`, so it takes at most the product of both lengths. Its
 //! steps are limited all the same, because a member may have megabytes.
@@ -64,10 +65,18 @@ impl Pattern {
         self.0.iter().map_while(literal).collect()
     }
 
-    pub(super) fn compare(&self, mut name: &[u8]) -> CommandResult<Comparison> {
+    pub(super) fn compare(&self, name: &[u8]) -> CommandResult<Comparison> {
+        self.compare_within(name, STEPS_MAX)
+    }
+
+    pub(super) fn compare_within(
+        &self,
+        mut name: &[u8],
+        steps_max: usize,
+    ) -> CommandResult<Comparison> {
         let mut elements = &self.0[..];
         let mut after_star = None;
-        for steps in 1..STEPS_MAX {
+        for steps in 1..steps_max {
             (elements, name) = match (elements, name) {
                 ([], []) | ([Element::AnyBytes], _) => {
                     return Ok(Comparison {
@@ -91,7 +100,7 @@ impl Pattern {
             };
         }
         Err(CommandError::unsupported(format!(
-            "the pattern takes over {STEPS_MAX} steps for one name"
+            "the pattern takes over {steps_max} steps for one name"
         )))
     }
 }

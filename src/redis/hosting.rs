@@ -14,11 +14,13 @@ use super::connection::{SEND_BYTES, is_due};
 use super::executor::Executor;
 use super::input::{Input, READ_BYTES};
 use super::port::{ClientState, Port};
+use super::request::is_word;
 use super::session::Session;
 use super::site::Site;
 use super::site::assembly::RelayMessage;
 use super::site::channel::RelayChannel;
 use crate::budget::Charge;
+use crate::core::Millis;
 use crate::core::id::Scope;
 use crate::core::wire::relay::{HomeRole, RelayRequest, RelayResponse, decode_head, encode_head};
 
@@ -42,32 +44,19 @@ pub(super) async fn run(
         session: Session::new(port, executor, ClientState::of_relayed(request.client)?),
         input: Input::new(&port.bodies, &port.overdraft),
         answered: 0,
+        site,
+        channel,
+        woke_at: site.read(|homes, _| homes.woke_at()),
     };
     visit.session.context.out.is_resp3 = is_resp3;
     visit.session.context.relayed_in = Some(scope);
-    let is_transaction = request.transaction.is_some();
     if let Some(watched) = request.transaction {
         visit.session.context.watches.adopt(watched);
         visit.session.begin_transaction();
     }
-    // The client may since have written through another node, and a late command would undo that.
-    // A transaction outlasts its sender all the same, because half of one does more harm.
-    let woke_at = || site.read(|homes, _| homes.woke_at());
-    let began_after = woke_at();
-    let is_late = || woke_at() != began_after || channel.has_ended() && !is_transaction;
-    {
-        let mut work = pin!(visit.answer(commands));
-        poll_fn(|task| {
-            if is_late() {
-                Poll::Ready(None)
-            } else {
-                work.as_mut().poll(task).map(Some)
-            }
-        })
-        .await?;
-    }
+    visit.answer(commands).await?;
     visit.report_doubts();
-    visit.confirm(site, scope).await?;
+    visit.confirm(scope).await?;
     Some(visit.into_response())
 }
 
@@ -75,11 +64,15 @@ struct Visit<'a> {
     session: Session<'a>,
     input: Input<'a>,
     answered: usize,
+    site: &'a Site,
+    channel: &'a RelayChannel,
+    /// The end of the process' last pause before the visit.
+    woke_at: Option<Millis>,
 }
 
 impl Visit<'_> {
     /// Answers commands until their replies are large or due.
-    async fn answer(&mut self, commands: &[u8]) {
+    async fn answer(&mut self, commands: &[u8]) -> Option<()> {
         let mut reads = commands.chunks(READ_BYTES);
         let mut send_at = None;
         while !self.session.is_closing && self.session.context.refusal.is_none() {
@@ -88,18 +81,48 @@ impl Visit<'_> {
                     && !self.session.has_doubts()
                     && (!self.has_room() || is_due(&mut send_at))
                 {
-                    return;
+                    break;
                 }
-                self.answer_next().await;
+                self.answer_unless_late().await?;
             } else if self.input.lacks_room() {
                 Box::pin(self.input.await_room()).await;
             } else if let Some(bytes) = reads.next() {
                 self.input.receive(bytes);
                 self.session.context.pace.spend(bytes.len()).await;
             } else {
-                return;
+                break;
             }
         }
+        Some(())
+    }
+
+    /// Drops a command after a pause, or when its connection ends. Its client may since have written
+    /// through another node, and a late command would undo that. A transaction or script that has
+    /// begun outlasts its connection all the same, because half of one does more harm.
+    async fn answer_unless_late(&mut self) -> Option<()> {
+        let Self {
+            site,
+            channel,
+            woke_at,
+            ..
+        } = *self;
+        let next = self.input.ready().flatten().next();
+        let is_script = next
+            .and_then(|it| it.argument(0).get(..4))
+            .is_some_and(|it| is_word(it, "EVAL"));
+        let must_finish = (is_script || self.session.is_queueing()) && !channel.has_ended();
+        let is_late = || {
+            site.read(|homes, _| homes.woke_at()) != woke_at || !must_finish && channel.has_ended()
+        };
+        let mut work = pin!(self.answer_next());
+        poll_fn(|task| {
+            if is_late() {
+                Poll::Ready(None)
+            } else {
+                work.as_mut().poll(task).map(Some)
+            }
+        })
+        .await
     }
 
     /// Answers the commands that the global home may have run, or the sender would repeat them.
@@ -137,7 +160,8 @@ impl Visit<'_> {
         }
     }
 
-    async fn confirm(&mut self, site: &Site, scope: Scope) -> Option<()> {
+    async fn confirm(&mut self, scope: Scope) -> Option<()> {
+        let site = self.site;
         let context = &mut self.session.context;
         let is_overdue = async {
             site.until(|homes, _| (homes.role(scope) == HomeRole::Sender).then_some(()))

@@ -3,7 +3,8 @@
 //!
 //! It serves the commands that sessions, caches and counters need. Each behaves as in Redis 7.0,
 //! apart from the differences in `docs/guides/redis.md`. The nodes of a site run all commands at
-//! one of them, and can therefore offer locks too (ADR 48). Any other command is refused.
+//! one of them, and can therefore offer locks, scripts and channels too (ADR 48, ADR 49). Any other
+//! command is refused.
 //!
 //! Each module imports only those listed before it:
 //!
@@ -15,6 +16,7 @@
 //! | `names`, `stored` | the stored format of keys and values |
 //! | `glob`, `cursors`, `turns`, `pace` | patterns; SCAN's positions; the order for each key; yielding |
 //! | `pipeline`, `shutdown`, `statistics` | a failed pipeline; a planned stop; INFO's counts |
+//! | `channels` | subscriptions, and the messages for each subscriber |
 //! | `site`, `watches` | the homes and the connections to them; a connection's watched keys |
 //! | `signature`, `port` | a command's keys and grants; the state of the node and of a connection |
 //! | `call`, `commands`, `table` | a running command; one function for each; their list |
@@ -26,6 +28,7 @@
 //! | `embedded` | the port without sockets |
 
 mod call;
+mod channels;
 mod commands;
 mod connection;
 mod cursors;

@@ -45,13 +45,17 @@ impl Database {
 
     /// Returns a prefix of the stored keys of all names that begin with `start`.
     pub(super) fn prefix(self, start: &[u8]) -> String {
-        // The last bytes may be the start of a character, which a longer name completes.
-        let unfinished = start
-            .utf8_chunks()
-            .last()
-            .map_or(0, |it| it.invalid().len());
-        self.key_text(&start[..start.len() - unfinished])
+        self.key_text(without_unfinished_character(start))
     }
+}
+
+/// The last bytes of a prefix may be the start of a character, which a longer name completes.
+pub(super) fn without_unfinished_character(start: &[u8]) -> &[u8] {
+    let unfinished = start
+        .utf8_chunks()
+        .last()
+        .map_or(0, |it| it.invalid().len());
+    &start[..start.len() - unfinished]
 }
 
 /// Ends a text that is too long for a key with a hash of the whole `name`. Frameworks build cache

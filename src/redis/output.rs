@@ -29,6 +29,8 @@ pub(super) enum Aggregate {
     Map,
     /// Its length counts pairs, which are arrays of their own in RESP 3.
     Pairs,
+    /// It concerns a subscription.
+    Push,
 }
 
 /// A position in the buffer. It is valid until bytes are sent.
@@ -118,7 +120,7 @@ impl Output {
         self.charge_for(0);
     }
 
-    /// Adds replies from a home. They are in memory already, so the budget cannot refuse them.
+    /// Adds encoded replies. They are in memory already, so the budget cannot refuse them.
     pub(super) fn append(&mut self, replies: &[u8]) {
         self.bytes.extend_from_slice(replies);
         self.charge_for(0);
@@ -144,6 +146,13 @@ impl Output {
     pub(super) fn rewind(&mut self, mark: Mark) {
         self.bytes.truncate(mark.0);
         self.release();
+    }
+
+    /// Removes and returns all that follows `mark`.
+    pub(super) fn split_off(&mut self, mark: Mark) -> Vec<u8> {
+        let tail = self.bytes[mark.0..].to_vec();
+        self.rewind(mark);
+        tail
     }
 
     fn release(&mut self) {
@@ -275,6 +284,7 @@ impl Output {
     pub(super) fn begin(&mut self, aggregate: Aggregate, length: usize) {
         match (aggregate, self.is_resp3) {
             (Aggregate::Set, true) => self.number(b'~', length),
+            (Aggregate::Push, true) => self.number(b'>', length),
             (Aggregate::Map, true) => self.number(b'%', length),
             (Aggregate::Map | Aggregate::Pairs, false) => self.number(b'*', 2 * length),
             _ => self.number(b'*', length),

@@ -1,8 +1,9 @@
 //! The tasks by which a node takes part in its site. They run on the actors' thread.
 //!
 //! One task passes the time and the node's health to its [`Site`]. One for each connection sends
-//! reports, asks for handovers, and starts a task for each request of the peer.
+//! reports, scripts and messages, asks for handovers, and starts a task for each request of the peer.
 
+mod arrivals;
 mod gauges;
 
 use std::cell::Cell;
@@ -14,6 +15,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use self::arrivals::Arrivals;
 use self::gauges::SiteGauges;
 use super::connection::SEND_BYTES;
 use super::executor::Executor;
@@ -23,7 +25,7 @@ use super::site::Site;
 use super::site::assembly::{Assembly, Discarded, RelayMessage};
 use super::site::channel::{RelayChannel, RelayFailure};
 use crate::core::home::{Homes, Scope, TICK_MS};
-use crate::core::wire::relay::{RelayFrame, RelayId, decode_head, encode_head};
+use crate::core::wire::relay::{Condition, RelayFrame, RelayId, decode_head, encode_head};
 use crate::service::{RelayOpened, Router};
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
@@ -37,10 +39,11 @@ pub(crate) async fn join_site(
     router: Router,
     mut connections: UnboundedReceiver<RelayOpened>,
 ) {
-    if port.site.is_none() {
+    let Some(site) = &port.site else {
         return;
-    }
+    };
     let node = Rc::new(SiteNode {
+        arrivals: Arrivals::new(site.memory.transit),
         executor: Executor::new(&port, router),
         port,
         running: Cell::new(0),
@@ -58,6 +61,7 @@ pub(crate) async fn join_site(
         biased;
         () = node.tick() => {}
         () = node.follow_health() => {}
+        () = node.announce_homes() => {}
         () = accept => {}
     }
 }
@@ -66,6 +70,7 @@ struct SiteNode {
     port: Arc<Port>,
     executor: Executor,
     running: Cell<usize>,
+    arrivals: Arrivals,
 }
 
 impl SiteNode {
@@ -83,6 +88,7 @@ impl SiteNode {
         loop {
             self.site().update(Homes::tick);
             gauges.update(self.running.get());
+            gauges.update_memory(self.arrivals.budget.used());
             sleep(TICK).await;
         }
     }
@@ -103,9 +109,30 @@ impl SiteNode {
         }
     }
 
+    async fn announce_homes(&self) {
+        let site = self.site();
+        let mut home = site.until(|homes, _| homes.home(Scope::Site)).await;
+        let mut former = site.endpoints().home;
+        loop {
+            home = site
+                .until(|homes, _| homes.home(Scope::Site).filter(|it| *it != home))
+                .await;
+            let present = site.endpoints().home;
+            if present != former {
+                site.announce_switch(&former, &present);
+            }
+            former = present;
+        }
+    }
+
     /// Serves one connection until it ends.
     async fn serve(self: Rc<Self>, opened: RelayOpened) {
-        let channel = Arc::new(RelayChannel::new(opened.peer, opened.outgoing));
+        let scripts_at_start = self.site().scripting.cache().now();
+        let channel = Arc::new(RelayChannel::new(
+            opened.peer,
+            opened.outgoing,
+            scripts_at_start,
+        ));
         self.site().attach(&channel);
         // With a task of their own, these do not check the site's state at each frame.
         let duties = spawn_local({
@@ -114,6 +141,7 @@ impl SiteNode {
             async move {
                 futures::join!(
                     node.send_reports(&channel),
+                    node.send_scripts_and_messages(&channel),
                     node.ask_for_handovers(&channel, Scope::Site),
                     node.ask_for_handovers(&channel, Scope::Global),
                 );
@@ -121,6 +149,12 @@ impl SiteNode {
         });
         self.receive(&channel, opened.incoming).await;
         duties.abort();
+        let condition = self
+            .site()
+            .read(|homes, _| Some(homes.report_of(channel.peer)?.seniority.condition));
+        if condition == Some(Condition::Stopping) {
+            self.arrivals.counts.borrow_mut().end_run(channel.peer);
+        }
         self.site().detach(&channel);
     }
 
@@ -134,6 +168,23 @@ impl SiteNode {
                 |homes: &Homes, _| (*homes.report() != report).then(|| homes.report().clone());
             report = self.site().until(changed).await;
         }
+    }
+
+    /// Begins once the peer has shown that it has a site.
+    async fn send_scripts_and_messages(&self, channel: &Arc<RelayChannel>) {
+        let site = self.site();
+        let peer_site = site
+            .until(|homes, _| Some(homes.report_of(channel.peer)?.member.site.clone()))
+            .await;
+        let store = &self.executor.store;
+        let metadata = store
+            .available_part(store.metadata())
+            .await
+            .unwrap_or_else(|_| store.metadata());
+        futures::join!(
+            site.scripting.keep_sharing(channel),
+            site.publisher.feed(channel, &peer_site, metadata)
+        );
     }
 
     async fn ask_for_handovers(&self, channel: &Arc<RelayChannel>, scope: Scope) {
@@ -165,6 +216,9 @@ impl SiteNode {
         let mut requests = Assembly::new(&self.port.responses, 0, bytes_max);
         // A dropped response leaves its writes in doubt, so only one with a large reply is dropped.
         let mut responses = Assembly::new(&self.port.responses, 2 * SEND_BYTES, bytes_max);
+        // A peer sends one script and one published message at a time.
+        let [mut scripts, mut publications] = [site.memory.sources / 2, site.memory.transit]
+            .map(|it| Assembly::new(&self.port.responses, it, it));
         let mut frames = Vec::new();
         while incoming.recv_many(&mut frames, usize::MAX).await > 0 {
             for frame in frames.drain(..) {
@@ -186,6 +240,19 @@ impl SiteNode {
                         let id = chunk.id;
                         if let Some(message) = responses.add(chunk) {
                             channel.complete(id, message.or(Err(RelayFailure::Unanswered)));
+                        }
+                    }
+                    RelayFrame::Script(chunk) => {
+                        if let Some(Ok(message)) = scripts.add(chunk) {
+                            site.scripting.receive(&message.bytes);
+                        }
+                    }
+                    RelayFrame::FlushScripts => site.scripting.cache().flush(false),
+                    RelayFrame::Publication(chunk) => {
+                        let id = chunk.id;
+                        if let Some(message) = publications.add(chunk) {
+                            let bytes = message.map(|it| it.bytes).unwrap_or_default();
+                            arrivals::receive(self, channel, id, &bytes);
                         }
                     }
                     RelayFrame::Busy(id) => channel.complete(id, Err(RelayFailure::NotTaken)),
@@ -221,6 +288,7 @@ impl SiteNode {
 
     async fn hand_over(self: Rc<Self>, channel: Arc<RelayChannel>, id: RelayId, scope: Scope) {
         self.site().await_release(scope).await;
+        self.site().scripting.share(&channel).await;
         let history = self.port.metadata.export(Some(scope));
         channel.respond(id, encode_head(&history, 0).into()).await;
     }

@@ -93,6 +93,9 @@ impl Port {
         }
         let store = SharedClient::new(router, self.metadata.clone());
         self.shutdown.run(&store, refuse_connections).await;
+        if let Some(site) = &self.site {
+            site.publisher.drain().await;
+        }
     }
 
     pub(super) fn cursors(&self) -> MutexGuard<'_, Cursors> {
@@ -120,6 +123,7 @@ impl Port {
             database: Database::default(),
             name: Vec::new(),
             has_listed_masters: false,
+            has_new_token: false,
             login: Login::Anonymous,
         }
     }
@@ -135,6 +139,8 @@ pub(super) struct ClientState {
     pub(super) name: Vec<u8>,
     /// True once the client has sent SENTINEL MASTERS.
     pub(super) has_listed_masters: bool,
+    /// True if the token has changed since the subscriptions were last checked.
+    pub(super) has_new_token: bool,
     login: Login,
 }
 
@@ -160,6 +166,7 @@ impl ClientState {
             database: Database::new(client.database.into())?,
             name: client.name,
             has_listed_masters: false,
+            has_new_token: false,
             login: Login::Relayed(grants),
         })
     }
@@ -200,9 +207,21 @@ impl ClientState {
     pub(super) fn log_in(&mut self, password: &[u8], port: &Port) -> CommandResult {
         if let Some(tokens) = &port.security.tokens {
             let token = tokens.current().find(password.trim_ascii()).cloned();
-            self.login = Login::Token(token.ok_or(CommandError::WrongPassword)?);
+            self.set_token(token.ok_or(CommandError::WrongPassword)?);
         }
         Ok(())
+    }
+
+    fn set_token(&mut self, token: Arc<Token>) {
+        self.has_new_token |= !matches!(&self.login, Login::Token(it) if Arc::ptr_eq(it, &token));
+        self.login = Login::Token(token);
+    }
+
+    pub(super) fn check_script_grant(&self) -> CommandResult {
+        if self.grants().is_none_or(Grants::may_script) {
+            return Ok(());
+        }
+        Err(CommandError::NotGranted("the script grant".to_owned()))
     }
 
     pub(super) fn needs_login(&self, port: &Port) -> bool {
@@ -217,7 +236,7 @@ impl ClientState {
                 Login::Token(token) => tokens.current().find_again(token).cloned(),
                 Login::Relayed(_) => return Ok(()),
             };
-            self.login = Login::Token(token.ok_or(CommandError::NoAuth)?);
+            self.set_token(token.ok_or(CommandError::NoAuth)?);
         }
         Ok(())
     }

@@ -11,8 +11,12 @@ pub(super) const UNKNOWN: &str = "unknown";
 /// Each reason, with its commands.
 const REFUSED: &[(&str, &str)] = &[
     (
-        "scripts cannot be atomic across replicas",
-        "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO",
+        "scripts cannot be atomic across replicas; with --redis-site, one node runs them",
+        "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT",
+    ),
+    (
+        "causet stores no functions; use EVAL, with --redis-site",
+        "FUNCTION FCALL FCALL_RO",
     ),
     (
         "a replica cannot see concurrent writes at others",
@@ -20,11 +24,11 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "a replica cannot see concurrent writes at others; with --redis-site, one node decides",
-        "WATCH HSETNX",
+        "WATCH HSETNX SUNIONSTORE SINTERSTORE SDIFFSTORE",
     ),
     (
         "concurrent changes would be lost; count with INCRBY, in a key for each counter, or use \
-         HINCRBY or ZINCRBY with --redis-site, under a prefix of --redis-global",
+         HINCRBY or ZINCRBY with --redis-site, in a script or under a prefix of --redis-global",
         "HINCRBY ZINCRBY",
     ),
     (
@@ -36,14 +40,19 @@ const REFUSED: &[(&str, &str)] = &[
         "APPEND SETRANGE SETBIT BITFIELD BITOP PFADD PFMERGE",
     ),
     (
-        "causet has no lists or streams, because two replicas could hand out one item",
+        "causet has no lists or streams, because two replicas could hand out one item; keep job \
+         queues in a Redis of their own",
         "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP BLPOP BRPOP LMPOP BLMPOP LMOVE BLMOVE RPOPLPUSH \
          BRPOPLPUSH LLEN LRANGE LINDEX LINSERT LSET LREM LTRIM LPOS XADD XREAD XREADGROUP XRANGE \
          XREVRANGE XLEN XACK XDEL XTRIM XGROUP XINFO XPENDING XCLAIM XAUTOCLAIM",
     ),
     (
-        "causet has no channels; follow keys with GET /watch over HTTP",
-        "PUBLISH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE SPUBLISH SSUBSCRIBE PUBSUB MONITOR",
+        "channels need --redis-site",
+        "PUBLISH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE",
+    ),
+    (
+        "use PUBLISH and SUBSCRIBE with --redis-site, or follow keys with GET /watch over HTTP",
+        "SPUBLISH SSUBSCRIBE PUBSUB MONITOR",
     ),
     (
         "every node takes every key; configure the client for a single server",
@@ -63,8 +72,8 @@ const REFUSED: &[(&str, &str)] = &[
          DUMP RESTORE MIGRATE SWAPDB COMMANDLOG",
     ),
     (
-        "causet stores no combination of sets; read the members, and add them with SADD or ZADD",
-        "SUNIONSTORE SINTERSTORE SDIFFSTORE ZRANGESTORE ZUNIONSTORE ZINTERSTORE",
+        "causet stores no combination of sorted sets; read the members, and add them with ZADD",
+        "ZRANGESTORE ZUNIONSTORE ZINTERSTORE",
     ),
     (
         NOT_SERVED,

@@ -211,6 +211,9 @@ impl Shipment<'_> {
                 .export(self.all.decides().filter(|it| *it == scope)),
             transaction: self.is_transaction.then(|| context.watches.to_vec()),
         };
+        if self.all.is_decision {
+            site.scripting.share(&channel).await;
+        }
         let result = channel.relay(self.encode(&head, bytes)).await;
         context.out.unpin();
         let attempt = match result {

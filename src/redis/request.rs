@@ -21,6 +21,15 @@ impl Request {
         }
     }
 
+    pub(super) fn of(arguments: Vec<Vec<u8>>) -> Self {
+        let mut request = Self::preallocated();
+        for argument in arguments {
+            request.push(&argument);
+            request.end_argument();
+        }
+        request
+    }
+
     /// Appends bytes to the incomplete argument.
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);

@@ -5,6 +5,8 @@
 mod placing;
 
 use super::call::Context;
+use super::channels::mailbox::SubscriberMailbox;
+use super::commands::publishing;
 use super::demand::Demand;
 use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::executor::{self, Executor};
@@ -68,6 +70,9 @@ impl<'a> Session<'a> {
             watches: Watches::new(&port.bodies),
             relayed_in: None,
             refusal: None,
+            script: None,
+            subscriber: None,
+            has_published: false,
         };
         Self {
             context,
@@ -110,6 +115,33 @@ impl<'a> Session<'a> {
         self.in_doubt > 0
     }
 
+    /// Returns `None` unless the connection gets messages.
+    pub(super) fn mailbox(&self) -> Option<&SubscriberMailbox> {
+        let subscriber = self.context.subscriber.as_ref()?;
+        (!self.is_closing).then_some(&subscriber.mailbox)
+    }
+
+    pub(super) fn is_within_message(&self) -> bool {
+        self.mailbox()
+            .is_some_and(SubscriberMailbox::is_within_message)
+    }
+
+    /// Refills an empty output with messages, and returns their bytes. Returns `None` if the
+    /// subscriber has lost a message or its grant.
+    pub(super) fn take_messages(&mut self) -> Option<usize> {
+        publishing::review_grants(&mut self.context).ok()?;
+        let mailbox = &self.context.subscriber.as_ref()?.mailbox;
+        let out = &mut self.context.out;
+        let has_room = out.unsent().is_empty() && !out.owes_refusals();
+        (!mailbox.is_closed()).then(|| {
+            if has_room {
+                mailbox.take_portion(out)
+            } else {
+                0
+            }
+        })
+    }
+
     pub(super) fn begin_transaction(&mut self) {
         let database = self.context.client.database;
         self.transaction = Some(Transaction::new(self.context.port, database));
@@ -122,7 +154,7 @@ impl<'a> Session<'a> {
 
     /// True if `input` has a complete request for this session.
     pub(super) fn has_request(&self, input: &mut Input) -> bool {
-        if self.is_closing {
+        if self.is_closing || self.is_within_message() {
             return false;
         }
         if self.needs_login() {

@@ -1,6 +1,7 @@
 //! The facts about a command that are checked before it runs or is queued.
 
 use super::request::{Request, is_word};
+use crate::core::write::boxes::integer;
 
 /// The places of a command's keys among its arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub(super) enum KeyPlaces {
     Pairs,
     /// The key follows the subcommand USAGE. Any other has none.
     AfterUsage,
+    /// The keys follow a script and their number.
+    Counted,
 }
 
 /// A command's use of its keys, which decides its grants and its kind of turn.
@@ -40,6 +43,14 @@ pub(super) enum Usage {
     LocalUpdate,
     /// Like `LocalUpdate`, for a key under `redis-global`.
     GlobalUpdate,
+    /// Runs a script, whose calls check their own grants.
+    Script,
+    /// Like `Script`, without any write.
+    ReadScript,
+    /// Uses no keys, but the scripts of its site's home.
+    ScriptCache,
+    /// Changes the subscriptions of its connection.
+    Subscription,
 }
 
 impl Usage {
@@ -58,7 +69,14 @@ impl Usage {
     pub(super) fn writes(self) -> bool {
         !matches!(
             self,
-            Self::Login | Self::Nothing | Self::History | Self::Read | Self::Combine
+            Self::Login
+                | Self::Nothing
+                | Self::History
+                | Self::Read
+                | Self::Combine
+                | Self::ReadScript
+                | Self::ScriptCache
+                | Self::Subscription
         )
     }
 
@@ -66,13 +84,26 @@ impl Usage {
     pub(super) fn is_decision(self) -> bool {
         matches!(
             self,
-            Self::LocalReplace | Self::LocalUpdate | Self::GlobalUpdate
+            Self::LocalReplace
+                | Self::LocalUpdate
+                | Self::GlobalUpdate
+                | Self::Script
+                | Self::ReadScript
         )
+    }
+
+    pub(super) fn needs_script_grant(self) -> bool {
+        matches!(self, Self::Script | Self::ReadScript | Self::ScriptCache)
+    }
+
+    /// True if the client's own node answers the command, even in a site.
+    pub(super) fn stays_at_node(self) -> bool {
+        matches!(self, Self::Login | Self::Nothing | Self::Subscription)
     }
 
     /// True if no other command may use any of the `keys` meanwhile.
     pub(super) fn is_exclusive(self, keys: usize) -> bool {
-        self == Self::Combine
+        matches!(self, Self::Combine | Self::ReadScript)
             || self.writes() && (keys > 1 || !matches!(self, Self::Write | Self::Count))
     }
 }
@@ -103,6 +134,10 @@ impl Signature {
             KeyPlaces::First => (1, 1, 1),
             KeyPlaces::Each => (1, 1, usize::MAX),
             KeyPlaces::Pairs => (1, 2, usize::MAX),
+            KeyPlaces::Counted => {
+                let count = integer(request.argument(2)).and_then(|it| it.try_into().ok());
+                (3, 1, count.unwrap_or(0))
+            }
             KeyPlaces::AfterUsage => (2, 1, is_word(request.argument(1), "USAGE").into()),
         };
         request.arguments(first).step_by(step).take(count)

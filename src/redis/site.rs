@@ -8,8 +8,11 @@
 
 pub(super) mod assembly;
 pub(super) mod channel;
+mod publisher;
+pub(super) mod scripting;
+mod scripts;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,7 +21,10 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use self::channel::RelayChannel;
-use crate::config::Settings;
+use self::publisher::Publisher;
+use self::scripting::Scripting;
+use super::channels::{Channels, SWITCH_MASTER};
+use crate::config::{Settings, SiteMemory};
 use crate::core::Millis;
 use crate::core::home::{HANDOVER_MS, Homes, Route, Scope};
 use crate::core::id::{Address, Key, Zone};
@@ -28,18 +34,29 @@ use crate::time::Uptime;
 
 const HANDOVER_TIME: Duration = Duration::from_millis(HANDOVER_MS);
 
+/// The name of Sentinel's service in most examples.
+pub(super) const USUAL_SERVICE: &str = "mymaster";
+/// A new home is announced under at most so many names, of at most so many bytes.
+const SERVICES_MAX: usize = 64;
+
 #[derive(Debug)]
 struct SiteState {
     homes: Homes,
     channels: BTreeMap<Address, Arc<RelayChannel>>,
     /// The number of [`Stay`]s in each scope.
     running: [usize; 2],
+    /// The names under which clients of Sentinel know the home.
+    services: BTreeSet<Vec<u8>>,
 }
 
 #[derive(Debug)]
 pub(super) struct Site {
     name: Zone,
     pub(super) global: KeyPrefixes,
+    pub(super) memory: SiteMemory,
+    pub(super) scripting: Scripting,
+    pub(super) channels: Channels,
+    pub(super) publisher: Publisher,
     uptime: Uptime,
     state: Mutex<SiteState>,
     /// Signalled at each change of the state, and at each tick.
@@ -89,8 +106,14 @@ impl Site {
             homes: Homes::new(settings.address, member, settings.replication.link_break_ms),
             channels: BTreeMap::new(),
             running: [0; 2],
+            services: [name.to_string().into(), USUAL_SERVICE.into()].into(),
         };
+        let memory = settings.site_memory();
         Some(Self {
+            memory,
+            scripting: Scripting::new(memory),
+            channels: Channels::new(memory),
+            publisher: Publisher::new(name.clone(), memory.transit),
             name,
             global: settings.redis_global.clone(),
             uptime,
@@ -123,6 +146,26 @@ impl Site {
                 others: peers().map(|it| endpoint(it.1)).collect(),
             }
         })
+    }
+
+    pub(super) fn add_service(&self, name: &[u8]) {
+        let services = &mut self.lock().services;
+        if services.len() < SERVICES_MAX
+            && name.len() <= SERVICES_MAX
+            && name.iter().all(u8::is_ascii_graphic)
+        {
+            services.insert(name.to_vec());
+        }
+    }
+
+    /// Tells the clients of Sentinel that the home has moved.
+    pub(super) fn announce_switch(&self, from: &(String, u16), to: &(String, u16)) {
+        let addresses = format!(" {} {} {} {}", from.0, from.1, to.0, to.1);
+        let services = self.lock().services.clone();
+        for service in services {
+            self.channels
+                .deliver(SWITCH_MASTER, &[&service, addresses.as_bytes()].concat());
+        }
     }
 
     /// Admits a command if this node is its home, and otherwise returns its route.
@@ -229,6 +272,7 @@ impl Site {
             self.update(|homes, now| homes.disconnect(channel.peer, now));
             self.lock().channels.remove(&channel.peer);
         }
+        self.publisher.detach(channel);
         channel.close();
     }
 }

@@ -2,8 +2,11 @@
 
 use futures::future::LocalBoxFuture;
 
-use self::Handler::{Discard, Edit, Exec, Immediate, Multi, Query, Quit, Reset, Unwatch, Watch};
+use self::Handler::{
+    Discard, Edit, Evaluate, Exec, Immediate, Multi, Query, Quit, Reset, Unwatch, Watch,
+};
 use super::call::{Call, Context};
+use super::channels::Topic;
 use super::commands::edits::EditCommand;
 use super::commands::expiry::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
 use super::commands::questions::Shown::{Both, Content, ContentLength, Name, Presence};
@@ -11,26 +14,28 @@ use super::commands::questions::{KeyFact, Question};
 use super::commands::sets::Combination;
 use super::commands::sorted_sets::RangeBy;
 use super::commands::{
-    client, edits, expiry, info, keys, part_decisions, rename, scans, sentinel, server, set, sets,
-    sorted_sets, strings,
+    client, edits, expiry, info, keys, part_decisions, publishing, rename, scans, scripts,
+    sentinel, server, set, sets, sorted_sets, strings,
 };
 use super::error::CommandResult;
 use super::request::is_word;
-use super::signature::KeyPlaces::{self, AfterUsage, Each, First, Keyless, Pairs};
+use super::signature::KeyPlaces::{self, AfterUsage, Counted, Each, First, Keyless, Pairs};
 use super::signature::Signature;
 use super::signature::Usage::{
     self, Combine, Count, GlobalUpdate, History, LocalReplace, LocalUpdate, Login, Nothing, Read,
-    Replace, Update, Write,
+    ReadScript, Replace, Script, ScriptCache, Subscription, Update, Write,
 };
 use crate::core::request::RedisType::{Hash, Set, SortedSet};
+use crate::core::wire::relay::ScriptUse;
 
-/// The way in which a command is executed. The session itself acts on all but the first four.
+/// The way in which a command is executed. The session itself acts on all but the first five.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Handler {
     Awaited(for<'a> fn(&'a mut Context<'_>, Call<'a>) -> LocalBoxFuture<'a, CommandResult>),
     Immediate(fn(&mut Context, Call) -> CommandResult),
     Query(fn(Call) -> CommandResult<Question>),
     Edit(EditCommand),
+    Evaluate(ScriptUse),
     Watch,
     Unwatch,
     Reset,
@@ -209,6 +214,19 @@ pub(super) static COMMANDS: &[Command] = &[
     command("HSETNX", 4, First, LocalUpdate, awaited!(part_decisions::hsetnx)),
     command("HINCRBY", 4, First, GlobalUpdate, awaited!(part_decisions::hincrby)),
     command("ZINCRBY", 4, First, GlobalUpdate, awaited!(part_decisions::zincrby)),
+    command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union)),
+    command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection)),
+    command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference)),
     command("SENTINEL", -2, Keyless, Nothing, Immediate(sentinel::sentinel)),
     command("ROLE", 1, Keyless, Nothing, Immediate(sentinel::role)),
+    command("EVALSHA", -3, Counted, Script, Evaluate(ScriptUse::Called)),
+    command("EVAL", -3, Counted, Script, Evaluate(ScriptUse::Evaluated)),
+    command("EVALSHA_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Called)),
+    command("EVAL_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Evaluated)),
+    command("SCRIPT", -2, Keyless, ScriptCache, awaited!(scripts::script)),
+    command("PUBLISH", 3, Keyless, Write, awaited!(publishing::publish)),
+    command("SUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Channel)),
+    command("PSUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Pattern)),
+    command("UNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Channel))),
+    command("PUNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Pattern))),
 ];

@@ -97,9 +97,9 @@ impl<'a> Transaction<'a> {
             return Ok(());
         };
         if let Some(site) = &port.site {
-            if checked.usage == Usage::Login {
+            if matches!(checked.usage, Usage::Login | Usage::Subscription) {
                 return Err(CommandError::unsupported(
-                    "a transaction runs at the site's home; log in before MULTI",
+                    "a transaction runs at the site's home; log in or subscribe before MULTI",
                 ));
             }
             queue.demand = queue
@@ -187,7 +187,7 @@ impl Execution<'_> {
             Err(error) => Err(error),
         };
         if let Err(error) = result {
-            if !self.has_stopped && context.caller.written.is_empty() && context.hand_back(&error) {
+            if !self.has_stopped && !context.has_had_effect() && context.hand_back(&error) {
                 return false;
             }
             self.has_stopped |= !error.is_ordinary();

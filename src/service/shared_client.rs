@@ -117,6 +117,17 @@ impl SharedClient {
         self.shared.lock().metadata.clone()
     }
 
+    /// Returns `metadata` without the writes that only members which are down have.
+    pub(crate) async fn available_part(
+        &self,
+        mut metadata: Metadata,
+    ) -> Result<Metadata, ServiceError> {
+        if !are_writers_up(&metadata, &self.handle().topology()) {
+            waiver(self.handle(), &metadata).await?.lower(&mut metadata);
+        }
+        Ok(metadata)
+    }
+
     /// Fails unless the node serves clients, or soon does.
     pub(crate) async fn check_ready(&self) -> Result<(), ServiceError> {
         let mut retries = Retries::default();

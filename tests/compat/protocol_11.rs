@@ -4,6 +4,7 @@
 //! At level 4 it also has saves, raw strings, further names of cells, queries and edits.
 
 mod collections;
+mod relay;
 
 use std::sync::Arc;
 

@@ -17,7 +17,11 @@ const LAYERS: &[(&str, &str)] = &[
     ("encoding", ""),
     ("prose", ""),
     ("budget", ""),
-    ("redis", "budget config core metrics security service time"),
+    ("lua", ""),
+    (
+        "redis",
+        "budget config core lua metrics security service time",
+    ),
     ("status", "core prose"),
     ("security", "config core encoding time"),
     ("transport", "core security"),

@@ -92,6 +92,40 @@ pub enum RelayFrame {
     Busy(RelayId),
     /// The receiver has given the request up. Its commands may have run.
     Abandoned(RelayId),
+    /// A part of a script's [`ScriptUse`] and its source. It gets no response.
+    Script(Chunk),
+    /// A client has sent SCRIPT FLUSH.
+    FlushScripts,
+    /// A part of a [`Publication`] and its payload. A node of the same site responds with the number
+    /// of its subscriptions that match.
+    Publication(Chunk),
+}
+
+/// The way in which clients have used a script. Each has its share of a node's cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ScriptUse {
+    /// Only by EVAL.
+    Evaluated,
+    /// By SCRIPT LOAD.
+    Loaded,
+    /// By EVALSHA.
+    Called,
+}
+
+/// The head of a published message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publication {
+    /// The site of the node that has published it.
+    pub site: Zone,
+    /// A random number for that node's present run.
+    pub run: u64,
+    /// The number of the messages of that run so far.
+    pub number: u64,
+    /// The writes that precede the message.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// `None` in the first head on a connection, which only tells the number.
+    pub channel: Option<Bytes>,
 }
 
 /// Consecutive bytes of a message. The chunks of different messages may alternate.

@@ -143,6 +143,13 @@ pub(in crate::redis) fn echo(context: &mut Context, call: Call) -> CommandResult
 pub(in crate::redis) async fn ping(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     context.store.check_ready().await?;
     match call.request.count() {
+        1 | 2 if context.only_listens() => {
+            context.out.begin(Aggregate::Array, 2);
+            context.out.bulk("pong")?;
+            context
+                .out
+                .bulk(call.request.arguments(1).next().unwrap_or_default())?;
+        }
         1 => context.out.status("PONG"),
         2 => echo(context, call)?,
         _ => return Err(CommandError::arity(call.name)),

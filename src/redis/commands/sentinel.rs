@@ -8,20 +8,16 @@
 use crate::redis::call::{Call, Context};
 use crate::redis::error::{CommandError, CommandResult};
 use crate::redis::output::{Aggregate, Output};
-use crate::redis::refusals;
-
-/// The name in most examples. redis-py finds only the services that SENTINEL MASTERS lists.
-const USUAL_SERVICE: &str = "mymaster";
+use crate::redis::site::USUAL_SERVICE;
 
 pub(in crate::redis) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
-    let Some(site) = &context.port.site else {
-        return Err(CommandError::unsupported(refusals::find(b"SENTINEL").1));
-    };
+    let site = context.site()?;
     let nodes = site.endpoints();
     let out = &mut context.out;
     let subcommand = call.argument(1).to_ascii_lowercase();
     match (&subcommand[..], call.request.count()) {
         (b"get-master-addr-by-name", 3) => {
+            site.add_service(call.argument(2));
             let (host, port) = &nodes.home;
             out.begin(Aggregate::Array, 2);
             out.bulk(host)?;
@@ -31,6 +27,7 @@ pub(in crate::redis) fn sentinel(context: &mut Context, call: Call) -> CommandRe
         (b"masters", 2) => {
             context.client.has_listed_masters = true;
             let name = site.name().to_string();
+            // redis-py finds only the services in this list.
             let mut services = vec![name.as_str(), USUAL_SERVICE];
             services.dedup();
             out.begin(Aggregate::Array, services.len());

@@ -1,5 +1,6 @@
 //! The commands with which clients learn about their server. None tells anything about keys.
 
+use crate::core::id::timestamp::Timestamp;
 use crate::redis::call::{Call, Context};
 use crate::redis::error::{CommandError, CommandResult};
 use crate::redis::glob::Pattern;
@@ -13,7 +14,9 @@ use crate::time::{SystemClock, WallClock};
 pub(super) const REDIS_VERSION: &str = "7.0.0";
 
 pub(in crate::redis) fn time(context: &mut Context, _: Call) -> CommandResult {
-    let now_ms = SystemClock.now_ms();
+    // The deadlines that a script sets count from its pinned time.
+    let pinned = context.caller.as_of().filter(|_| context.script.is_some());
+    let now_ms = pinned.map_or_else(|| SystemClock.now_ms(), Timestamp::ms);
     context.out.begin(Aggregate::Array, 2);
     context.out.bulk((now_ms / 1_000).to_string())?;
     context.out.bulk((now_ms % 1_000 * 1_000).to_string())
@@ -121,11 +124,13 @@ fn describe(out: &mut Output, signature: &Signature) -> CommandResult {
     out.status(match signature.usage {
         Usage::Login => "no_auth",
         Usage::Nothing | Usage::History => "fast",
-        Usage::Read | Usage::Combine => "readonly",
+        Usage::Subscription => "pubsub",
+        Usage::Script | Usage::ScriptCache => "noscript",
+        Usage::Read | Usage::Combine | Usage::ReadScript => "readonly",
         _ => "write",
     });
     let first_last_and_step = match signature.keys {
-        KeyPlaces::Keyless | KeyPlaces::AfterUsage => [0, 0, 0],
+        KeyPlaces::Keyless | KeyPlaces::AfterUsage | KeyPlaces::Counted => [0, 0, 0],
         KeyPlaces::First => [1, 1, 1],
         KeyPlaces::Each => [1, (signature.arity - 1).max(-1), 1],
         KeyPlaces::Pairs => [1, -1, 2],

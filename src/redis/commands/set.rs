@@ -15,6 +15,22 @@ use crate::redis::stored;
 impl Assignment<'_> {
     /// Returns false if NX or XX has prevented the write.
     async fn run(self, context: &mut Context<'_>) -> CommandResult<bool> {
+        // A script that creates a counter means SET NX, whose value erases no other site's counts.
+        if context
+            .script
+            .as_ref()
+            .is_some_and(|it| it.has_found_absent(self.key))
+            && self.must_exist.is_none()
+            && !self.replies_with_old
+        {
+            let creation = Self {
+                must_exist: Some(false),
+                ..self
+            };
+            if creation.initial_value().is_some() && Box::pin(creation.run(context)).await? {
+                return Ok(true);
+            }
+        }
         if !context.store.has_strings().await? {
             return Box::pin(self.run_at_level_3(context)).await;
         }

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use super::questions::{Question, ReplyForm, Shown, check_whole};
 use super::{answers, edits};
 use crate::core::id::Key;
-use crate::core::request::{Answer, Extent, KeyQuery, PARTS_PER_STEP, RedisType};
-use crate::redis::call::{Call, Context};
+use crate::core::request::{
+    Answer, ClientWrite, Edit, Extent, KeyQuery, PARTS_PER_STEP, RedisType,
+};
+use crate::redis::call::{Call, Context, deletion};
 use crate::redis::error::{CommandError, CommandResult, SYNTAX};
-use crate::redis::output::Aggregate;
+use crate::redis::output::{Aggregate, Output};
+use crate::redis::request::ARGUMENT_WEIGHT;
 use crate::redis::stored;
 
 pub(in crate::redis) fn srandmember(call: Call) -> CommandResult<Question> {
@@ -49,6 +52,61 @@ pub(in crate::redis) async fn combine(
     call: Call<'_>,
     combination: Combination,
 ) -> CommandResult {
+    let start = context.out.mark();
+    let reply = |out: &mut Output, label: &str| out.bulk(stored::name(RedisType::Set, label));
+    let count = each_member(context, call.keys, combination, reply).await?;
+    context.out.enclose(start, Aggregate::Set, count);
+    Ok(())
+}
+
+/// SUNIONSTORE, SINTERSTORE and SDIFFSTORE, which delete their target and then add the members.
+pub(in crate::redis) async fn store(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    combination: Combination,
+) -> CommandResult {
+    let port = context.port;
+    if !context.store.has_strings().await? {
+        return Err(CommandError::unsupported(
+            "storing a combination of sets needs level 4",
+        ));
+    }
+    let room = port.bodies.reservation();
+    let mut labels: Vec<Arc<str>> = Vec::new();
+    let collect = |_: &mut Output, label: &str| {
+        let weight = ARGUMENT_WEIGHT + label.len();
+        if weight > room.growth_max() {
+            return Err(CommandError::unsupported(
+                "the members exceed --bodies-max-bytes",
+            ));
+        }
+        labels.push(label.into());
+        room.grow(weight).map_err(|_| CommandError::NoRoom)
+    };
+    let count = each_member(context, &call.keys[1..], combination, collect).await?;
+    context.write(deletion(call.key())).await?;
+    for piece in edits::pieces(count, |it| labels[it].len(), port.limits.body_max_bytes / 4) {
+        // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+        let must_exist = piece.start > 0 && port.evictable.contains(call.key());
+        let mut write =
+            ClientWrite::edit(call.key().clone(), Edit::AddMembers(labels[piece].to_vec()));
+        write.options.if_exists = must_exist;
+        context
+            .try_write(write)
+            .await
+            .map_err(CommandError::after_some_writes)?;
+    }
+    context.out.integer(count);
+    Ok(())
+}
+
+/// Passes the label of each member of a combination to `visit`, and returns their number.
+async fn each_member(
+    context: &mut Context<'_>,
+    keys: &[Key],
+    combination: Combination,
+    visit: impl FnMut(&mut Output, &str) -> CommandResult,
+) -> CommandResult<usize> {
     // At level 3, each query reads its whole key.
     let may_probe = combination != Combination::Union && context.store.has_strings().await?;
     let limit = if may_probe {
@@ -60,7 +118,7 @@ pub(in crate::redis) async fn combine(
         // A set that expired between two steps would count for only a part of the result.
         context.pin_time().await?;
     }
-    let answers = answers::each(context, call.keys, &page_of_members(None, limit)).await?;
+    let answers = answers::each(context, keys, &page_of_members(None, limit)).await?;
     for answer in &answers {
         answers::check_type(answer.as_ref(), RedisType::Set)?;
     }
@@ -68,14 +126,11 @@ pub(in crate::redis) async fn combine(
         .iter()
         .flatten()
         .any(|it| it.head.extent != Extent::Complete);
-    let start = context.out.mark();
-    let count = if may_probe && is_partial {
-        probe(context, call.keys, answers, combination).await?
+    if may_probe && is_partial {
+        probe(context, keys, answers, combination, visit).await
     } else {
-        merge(context, &answers, combination).await?
-    };
-    context.out.enclose(start, Aggregate::Set, count);
-    Ok(())
+        merge(context, &answers, combination, visit).await
+    }
 }
 
 fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
@@ -86,13 +141,13 @@ fn page_of_members(after: Option<Arc<str>>, limit: usize) -> KeyQuery {
     }
 }
 
-/// Reads only the set that bounds the result, and asks the others for its members. Writes the
-/// result, and returns its size.
+/// Reads only the set that bounds the result, and asks the others for its members.
 async fn probe(
     context: &mut Context<'_>,
     keys: &[Key],
     first_pages: Vec<Option<Answer>>,
     combination: Combination,
+    mut visit: impl FnMut(&mut Output, &str) -> CommandResult,
 ) -> CommandResult<usize> {
     context.is_lookup = false;
     let wants_shared = combination == Combination::Intersection;
@@ -115,7 +170,7 @@ async fn probe(
         }
         count += labels.len();
         for label in &labels {
-            context.out.bulk(stored::name(RedisType::Set, label))?;
+            visit(&mut context.out, label)?;
         }
         if let after @ Some(_) = answers::next_page(&page) {
             next = answers::one(context, key, page_of_members(after, PARTS_PER_STEP)).await?;
@@ -145,11 +200,12 @@ async fn memberships(
     Ok(found)
 }
 
-/// Merges whole sets, whose members come in order. Writes the result, and returns its size.
+/// Merges whole sets, whose members come in order.
 async fn merge(
     context: &mut Context<'_>,
     answers: &[Option<Answer>],
     combination: Combination,
+    mut visit: impl FnMut(&mut Output, &str) -> CommandResult,
 ) -> CommandResult<usize> {
     let mut sets = Vec::with_capacity(answers.len());
     for answer in answers {
@@ -174,7 +230,7 @@ async fn merge(
         };
         if is_included {
             count += 1;
-            context.out.bulk(stored::name(RedisType::Set, label))?;
+            visit(&mut context.out, label)?;
         }
     }
     Ok(count)

@@ -1,4 +1,4 @@
-//! Shows a node's homes in its metrics and its log.
+//! Shows a node's homes, scripts and subscribers in its metrics.
 
 use crate::core::id::{Address, Scope};
 use crate::core::wire::relay::Condition;
@@ -64,6 +64,46 @@ impl<'a> SiteGauges<'a> {
             .redis_relays_running
             .with_label_values::<&str>(&[])
             .set(as_gauge(running));
+    }
+
+    /// `arriving_bytes` are those of the messages that wait for their writes.
+    pub(super) fn update_memory(&self, arriving_bytes: usize) {
+        let metrics = self.metrics;
+        let Site {
+            scripting,
+            channels,
+            publisher,
+            ..
+        } = self.site;
+        let (subscribers, subscription_bytes) = channels.size();
+        let source_bytes = scripting.cache().bytes();
+        for (name, bytes) in [
+            ("lua", scripting.pool.memory_used()),
+            ("sources", source_bytes),
+            ("subscriptions", subscription_bytes),
+            ("deliveries", channels.deliveries.used()),
+            ("transit", publisher.queued_bytes() + arriving_bytes),
+        ] {
+            metrics
+                .redis_site_bytes
+                .with_label_values(&[name])
+                .set(as_gauge(bytes));
+        }
+        for (cause, count) in [
+            ("slow", &channels.closed_slow),
+            ("missed", &channels.closed_missed),
+        ] {
+            let counter = metrics.redis_subscribers_closed.with_label_values(&[cause]);
+            counter.inc_by(count.get() - counter.get());
+        }
+        metrics
+            .redis_subscribers
+            .with_label_values::<&str>(&[])
+            .set(as_gauge(subscribers));
+        metrics
+            .redis_scripts_running
+            .with_label_values::<&str>(&[])
+            .set(as_gauge(scripting.pool.running()));
     }
 
     fn show(&mut self, scope: Scope, home: Option<Address>) {

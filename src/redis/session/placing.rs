@@ -16,6 +16,7 @@ impl<'a> Session<'a> {
     pub(super) fn next_demand(&self, site: &Site, input: &Input) -> Option<Demand> {
         let request = input.ready().next()?.as_ref().ok()?;
         let demand = match &self.transaction {
+            None if self.context.only_listens() => return None,
             None => Demand::of(request, self.context.client.database, site)?,
             Some(transaction) if request.count() == 1 && request.starts_with("EXEC") => {
                 return transaction.demand(site, &self.context.watches);

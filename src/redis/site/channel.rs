@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use super::assembly::RelayMessage;
+use super::scripts::Moment;
 use crate::core::id::{Address, Scope};
 use crate::core::wire::relay::{Chunk, RelayFrame, RelayId};
 
@@ -35,10 +36,13 @@ pub(in crate::redis) struct RelayChannel {
     pub(in crate::redis) peer: Address,
     outgoing: mpsc::Sender<RelayFrame>,
     awaited: Mutex<Awaited>,
+    /// The states of the node's scripts at the start of the connection, and as the peer has them.
+    pub(super) scripts_at_start: Moment,
+    pub(super) scripts_sent: tokio::sync::Mutex<Moment>,
 }
 
 /// Forgets a request whose caller has gone.
-struct Registration<'a>(&'a RelayChannel, RelayId);
+pub(super) struct Registration<'a>(&'a RelayChannel, pub(super) RelayId);
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
@@ -47,11 +51,17 @@ impl Drop for Registration<'_> {
 }
 
 impl RelayChannel {
-    pub(in crate::redis) fn new(peer: Address, outgoing: mpsc::Sender<RelayFrame>) -> Self {
+    pub(in crate::redis) fn new(
+        peer: Address,
+        outgoing: mpsc::Sender<RelayFrame>,
+        scripts_at_start: Moment,
+    ) -> Self {
         Self {
             peer,
             outgoing,
             awaited: Mutex::default(),
+            scripts_at_start,
+            scripts_sent: tokio::sync::Mutex::default(),
         }
     }
 
@@ -94,7 +104,7 @@ impl RelayChannel {
         response.await.unwrap_or(Err(RelayFailure::Unanswered))
     }
 
-    fn register(&self, reply: oneshot::Sender<RelayResult>) -> Option<Registration<'_>> {
+    pub(super) fn register(&self, reply: oneshot::Sender<RelayResult>) -> Option<Registration<'_>> {
         let mut awaited = Some(self.awaited()).filter(|it| !it.is_closed)?;
         awaited.latest += 1;
         let id = awaited.latest;

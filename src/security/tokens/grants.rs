@@ -20,6 +20,8 @@ pub enum Grant {
     Monitor,
     /// Change the view and the shard map, and export all data.
     Admin,
+    /// Load and run Redis scripts, whose commands need their own grants.
+    Script,
 }
 
 /// The rights of one token, in the order in which they were given.
@@ -27,7 +29,7 @@ pub enum Grant {
 pub struct Grants(Vec<Grant>);
 
 impl Grants {
-    /// Returns the grants that allow every request of a client.
+    /// Returns the grants that allow every request of an HTTP client.
     pub fn all() -> Self {
         Self(vec![Grant::ReadAll, Grant::WriteAll, Grant::Admin])
     }
@@ -73,6 +75,11 @@ impl Grants {
         self.0.contains(&Grant::Admin)
     }
 
+    /// True if Redis scripts may be loaded and run.
+    pub fn may_script(&self) -> bool {
+        self.0.contains(&Grant::Script)
+    }
+
     /// Checks that a token can have these grants.
     ///
     /// # Errors
@@ -109,6 +116,7 @@ impl fmt::Display for Grant {
             Self::WriteAll => f.write_str("write-all"),
             Self::Monitor => f.write_str("monitor"),
             Self::Admin => f.write_str("admin"),
+            Self::Script => f.write_str("script"),
         }
     }
 }

@@ -15,11 +15,12 @@ use crate::config::TOKEN_PREFIX;
 
 const HASH_LABEL: &str = "sha256=";
 
-const GRANTS_WITHOUT_PREFIX: [Grant; 4] = [
+const GRANTS_WITHOUT_PREFIX: [Grant; 5] = [
     Grant::ReadAll,
     Grant::WriteAll,
     Grant::Monitor,
     Grant::Admin,
+    Grant::Script,
 ];
 
 /// Returns the line for `token`, without a line break.
@@ -79,8 +80,8 @@ fn parse_grant(text: &str) -> Result<(Grant, &str), &'static str> {
     let (word, rest) = split_word(text);
     let mut known = GRANTS_WITHOUT_PREFIX.into_iter();
     let grant = known.find(|grant| grant.to_string() == word).ok_or(
-        "is unknown; expected read=\"PREFIX\", write=\"PREFIX\", read-all, write-all, monitor or \
-         admin",
+        "is unknown; expected read=\"PREFIX\", write=\"PREFIX\", read-all, write-all, script, \
+         monitor or admin",
     )?;
     Ok((grant, rest))
 }

@@ -9,11 +9,14 @@ mod commands;
 mod templates;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use self::commands::{Command, Generator, name};
+use super::sites::{home_first, restart_home};
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
-use crate::support::waiting::now;
+use crate::support::waiting::{SetOnDrop, now};
 use crate::support::{Process, Replica, TIMEOUT, eventually, ports, slots, tools};
 
 /// The commands that need level 4.
@@ -24,6 +27,9 @@ const SORTED_SET_WRITES: [&str; 5] = [
     "zremrangebyrank",
     "zremrangebyscore",
 ];
+
+/// The commands that need a global prefix.
+const GLOBAL_COMMANDS: [&str; 2] = ["hincrby", "zincrby"];
 
 /// The settings of the nodes under comparison.
 pub(crate) const SETTINGS: &[(&str, &str)] = &[("redis-local", "redis/"), ("evict", "redis/1/")];
@@ -56,9 +62,9 @@ impl Pair {
         })
     }
 
-    /// Each round ends with empty databases.
-    fn compare_rounds(&mut self, generator: &mut Generator) {
-        while self.replies < number_from("CAUSET_REDIS_REPLIES", 10_000) {
+    /// Compares rounds while `goes_on` accepts the number of replies. Each ends with empty databases.
+    fn compare_rounds(&mut self, generator: &mut Generator, goes_on: impl Fn(u64) -> bool) {
+        while goes_on(self.replies) {
             for command in generator.begin_round() {
                 // These are slow and set no TTL, so they must not add to the slack.
                 let [own, reference] =
@@ -262,7 +268,21 @@ pub(super) fn number_from(variable: &str, default: u64) -> u64 {
 pub(crate) fn commands_of(node: &Replica) -> BTreeSet<String> {
     let list = Client::of(node).call("COMMAND LIST");
     let names = list.items().iter().map(Reply::to_string);
-    names.filter(|it| !it.starts_with("causet.")).collect()
+    names.filter(|it| is_in_redis(it)).collect()
+}
+
+/// A `redis-server` that holds data does not know SENTINEL.
+fn is_in_redis(name: &str) -> bool {
+    !name.starts_with("causet.") && name != "sentinel"
+}
+
+fn generator_for(node: &Replica, protocol: u64, names: &BTreeSet<String>) -> Generator {
+    let mut generator = Generator::new(
+        10 * number_from("CAUSET_REDIS_SEED", 0) + protocol,
+        names.clone(),
+    );
+    generator.is_for_site = commands_of(node).contains("role");
+    generator
 }
 
 /// Compares the commands with these `names` at a node with [`SETTINGS`]. Each must succeed once.
@@ -270,13 +290,18 @@ pub(crate) fn compare_at(node: &Replica, protocol: u64, names: &BTreeSet<String>
     let Some(mut pair) = Pair::start(node) else {
         return;
     };
-    let seed = 10 * number_from("CAUSET_REDIS_SEED", 0) + protocol;
-    let mut generator = Generator::new(seed, names.clone());
+    let mut generator = generator_for(node, protocol, names);
     pair.compare(&[generator.fill(&format!("HELLO {protocol}"))]);
-    pair.compare_rounds(&mut generator);
+    compare_to_the_end(pair, generator, names);
+}
+
+fn compare_to_the_end(mut pair: Pair, mut generator: Generator, names: &BTreeSet<String>) {
+    pair.compare_rounds(&mut generator, |it| {
+        it < number_from("CAUSET_REDIS_REPLIES", 10_000)
+    });
 
     for own in pair.causet.call("COMMAND").items().iter().map(Reply::items) {
-        if !own[0].bytes().starts_with(b"causet.") {
+        if is_in_redis(&own[0].to_string()) {
             let reference = pair.redis.call(&format!("COMMAND INFO {}", own[0]));
             let reference = reference.items()[0].items();
             assert_eq!((&own[..2], &own[3..6]), (&reference[..2], &reference[3..6]));
@@ -293,7 +318,7 @@ pub(crate) fn compare_at(node: &Replica, protocol: u64, names: &BTreeSet<String>
     }
     assert!(pair.causet.gets_closed());
     assert_eq!(pair.covered, *names);
-    println!("{} replies match in RESP {protocol}", pair.replies);
+    println!("{} replies match", pair.replies);
 }
 
 fn compare_in(protocol: u64, level: u64) {
@@ -310,6 +335,46 @@ fn compare_in(protocol: u64, level: u64) {
     }
     compare_at(&cluster[0], protocol, &names);
     assert!(cluster.iter().all(|node| node.level() == level));
+}
+
+/// Restarts each node of a site while it is the home, and compares at another node meanwhile.
+fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)], refused: &[&str]) {
+    slots::HEAVY.take_slot();
+    let mut cluster = redis::site(nodes, &[settings, &[("evict", "redis/1/")]].concat());
+    let Some(mut pair) = Pair::start(&cluster[0]) else {
+        return;
+    };
+    let mut names = commands_of(&cluster[0]);
+    names.retain(|it| !refused.contains(&it.as_str()));
+    let mut generator = generator_for(&cluster[0], protocol, &names);
+    for restarts in 0..=nodes {
+        let [_, relaying] = home_first(&cluster);
+        pair.causet = Client::of(&cluster[relaying]);
+        pair.redis.expect("RESET", "RESET");
+        pair.compare(&[generator.fill(&format!("HELLO {protocol}"))]);
+        if restarts < nodes {
+            let is_over = AtomicBool::new(false);
+            thread::scope(|scope| {
+                let _guard = SetOnDrop(&is_over);
+                scope.spawn(|| {
+                    pair.compare_rounds(&mut generator, |_| !is_over.load(Ordering::SeqCst))
+                });
+                restart_home(&mut cluster);
+            });
+        }
+    }
+    compare_to_the_end(pair, generator, &names);
+}
+
+#[test]
+fn a_site_replies_like_redis_through_a_rolling_restart() {
+    compare_in_site(3, 3, &[], &GLOBAL_COMMANDS);
+}
+
+#[test]
+fn a_site_with_shards_and_global_keys_replies_like_redis_through_a_rolling_restart() {
+    let settings = [("shard-count", "2"), ("redis-global", "redis/")];
+    compare_in_site(2, 4, &settings, &[]);
 }
 
 #[test]

@@ -54,6 +54,7 @@ const APPENDED: &[&str] = &[
     "Frame::DetachedPush",
     "Frame::CompactPush",
     "Frame::Reads",
+    "Frame::Relay",
     "RepairQuery::PagedWrites",
     "RepairQuery::Fragment",
     "RepairResponse::OpenPage",

@@ -1,0 +1,77 @@
+//! Memory outside the Lua state that counts against a script's allowance.
+
+use mlua::{Lua, Result};
+
+use super::host::Host;
+
+/// Counts bytes until it is dropped.
+pub(super) struct Charge<'a> {
+    host: &'a Host,
+    lua: &'a Lua,
+    bytes: usize,
+}
+
+impl<'a> Charge<'a> {
+    pub(super) fn new(host: &'a Host, lua: &'a Lua) -> Self {
+        Self {
+            host,
+            lua,
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn add(&mut self, bytes: usize) -> Result<()> {
+        self.host
+            .memory
+            .hold(self.lua, bytes)
+            .map_err(|limit| self.host.abort(limit))?;
+        self.bytes += bytes;
+        Ok(())
+    }
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.host.memory.release(self.lua, self.bytes);
+    }
+}
+
+/// Output that a script controls. Writing fails once the script reaches a limit.
+pub(super) struct Buffer<'a> {
+    bytes: Vec<u8>,
+    charge: Charge<'a>,
+}
+
+impl<'a> Buffer<'a> {
+    pub(super) fn new(host: &'a Host, lua: &'a Lua) -> Self {
+        Self {
+            bytes: Vec::new(),
+            charge: Charge::new(host, lua),
+        }
+    }
+
+    /// Counts a step of work that writes nothing.
+    pub(super) fn tick(&self) -> Result<()> {
+        self.charge.host.spend(self.charge.lua, 1)
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        self.tick()?;
+        let spare = self.bytes.capacity() - self.bytes.len();
+        if bytes.len() > spare {
+            let additional = bytes.len() + self.bytes.len() / 4 + 64;
+            self.charge.add(additional - spare)?;
+            self.bytes.reserve_exact(additional);
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(super) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
+    }
+}

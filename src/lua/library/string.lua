@@ -1,0 +1,138 @@
+-- Lua 5.1's `string`. Scripts' patterns go to the matcher in pattern.rs, which can be stopped.
+
+local native, support = ...
+local text, integer, checked = support.text, support.integer, support.checked
+local sub = string.sub
+
+local library = { byte = string.byte, char = string.char }
+
+-- Lua builds a string in a buffer, and then copies it.
+local function announce(length)
+  if length > 4096 then native.make_room(math.floor(math.min(2.0 * length, 2 ^ 40))) end
+end
+support.announce = announce
+
+for _, name in ipairs({ "lower", "reverse", "upper" }) do
+  library[name] = function(subject)
+    subject = text(subject, 1, name)
+    announce(#subject)
+    return string[name](subject)
+  end
+end
+
+function library.len(subject)
+  return #text(subject, 1, "len")
+end
+
+function library.sub(subject, first, last)
+  return sub(text(subject, 1, "sub"), integer(first, 2, "sub"), integer(last or -1, 3, "sub"))
+end
+
+function library.rep(subject, count)
+  subject, count = text(subject, 1, "rep"), integer(count, 2, "rep")
+  if subject == "" then return "" end
+  announce(1.0 * #subject * count)
+  return string.rep(subject, count)
+end
+
+local CONVERSIONS = {
+  c = integer, d = integer, i = integer, o = integer, u = integer, x = integer, X = integer,
+  q = text, s = text,
+}
+
+function library.format(template, ...)
+  template = text(template, 1, "format")
+  local values, index, length = table.pack(...), 0, #template
+  for letter in string.gmatch(template, "%%[-+ #%d.]*(.?)") do
+    if letter == "p" then support.fail("invalid option '%p' to 'format'") end
+    if letter ~= "%" then index = index + 1 end
+    local convert = CONVERSIONS[letter]
+    if convert then values[index] = convert(values[index], index + 1, "format") end
+    if convert == text then length = length + #values[index] end
+  end
+  announce(length)
+  return string.format(template, table.unpack(values, 1, values.n))
+end
+
+local function search(name, subject, pattern, start, is_plain)
+  start = integer(start or 1, 3, name)
+  if start < 0 then start = #subject + start + 1 end
+  local offset = math.min(math.max(start, 1) - 1, #subject)
+  return checked(native.find(subject, text(pattern, 2, name), offset, is_plain))
+end
+
+local function or_nil(first, ...)
+  return first, ...
+end
+
+-- Returns a match's captures, or the whole match if the pattern has none.
+local function captures(subject, first, last, ...)
+  if not first then return nil end
+  if ... then return ... end
+  return sub(subject, first, last)
+end
+
+function library.find(subject, pattern, start, is_plain)
+  pattern = text(pattern, 2, "find")
+  is_plain = is_plain or #pattern < 4096 and not string.find(pattern, "[$^*+?.([%%-]")
+  return or_nil(search("find", text(subject, 1, "find"), pattern, start, is_plain))
+end
+
+function library.match(subject, pattern, start)
+  subject = text(subject, 1, "match")
+  return captures(subject, search("match", subject, pattern, start))
+end
+
+function library.gmatch(subject, pattern)
+  subject, pattern = text(subject, 1, "gmatch"), text(pattern, 2, "gmatch")
+  if sub(pattern, 1, 1) == "^" then pattern = "%" .. pattern end
+  local offset = 0
+  local function advance(first, last, ...)
+    if first then offset = math.max(first, last) end
+    return captures(subject, first, last, ...)
+  end
+  return function() return advance(checked(native.find(subject, pattern, offset))) end
+end
+library.gfind = library.gmatch
+
+-- Returns a function from a match's positions and captures to its replacement.
+local function replacer(subject, replacement)
+  if type(replacement) == "function" then
+    return function(...) return replacement(captures(subject, ...)) end
+  elseif type(replacement) == "table" then
+    return function(...) return replacement[captures(subject, ...)] end
+  end
+  replacement = text(replacement, 3, "gsub")
+  if not string.find(replacement, "%", 1, true) then
+    return function() return replacement end
+  end
+  return function(first, last, ...)
+    local values = { [0] = sub(subject, first, last), captures(subject, first, last, ...) }
+    return string.gsub(replacement, "%%(.)", function(character)
+      local index = tonumber(character)
+      return not index and character or values[index] or support.fail("invalid capture index")
+    end)
+  end
+end
+
+function library.gsub(subject, pattern, replacement, most)
+  subject, pattern = text(subject, 1, "gsub"), text(pattern, 2, "gsub")
+  most = integer(most or #subject + 1, 4, "gsub")
+  if sub(pattern, 1, 1) == "^" then most = math.min(most, 1) end
+  local replace = replacer(subject, replacement)
+  local parts, count, copied, offset, length = {}, 0, 0, 0, #subject
+  local function append(first, last, ...)
+    if not first then return false end
+    local value = text(replace(first, last, ...) or sub(subject, first, last), 3, "gsub")
+    count, length = count + 1, length + #value
+    parts[count] = sub(subject, copied + 1, first - 1) .. value
+    copied, offset = last, math.max(first, last)
+    return true
+  end
+  while count < most and append(checked(native.find(subject, pattern, offset))) do end
+  parts[count + 1] = sub(subject, copied + 1)
+  announce(length)
+  return table.concat(parts), count
+end
+
+return library

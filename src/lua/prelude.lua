@@ -1,0 +1,268 @@
+-- Builds the scripts' environment, and returns it with the function that runs a script.
+--
+-- This file and those in library/ see Lua's real globals. A script sees only `exposed`, through
+-- read-only proxies. Inside this file and library/, strings' methods are the sandbox's versions.
+
+local native = ...
+local type, error, pcall, xpcall, select = type, error, pcall, xpcall, select
+local tonumber, math_type, tointeger = tonumber, math.type, math.tointeger
+
+-- What the libraries share. `is_resp3` and `next_seed` belong to the current run.
+local support = { is_resp3 = false }
+
+local function fail(message)
+  error("user_script:" .. native.line() .. ": " .. message, 0)
+end
+support.fail = fail
+
+-- Raises a native function's error, or returns its results.
+function support.checked(message, ...)
+  if message then fail(message) end
+  return ...
+end
+
+function support.bad_argument(value, position, name, expected)
+  local text = "bad argument #%d to '%s' (%s expected, got %s)"
+  fail(string.format(text, position, name, expected, type(value)))
+end
+
+-- Makes a whole number an integer, which Lua 5.4 prints without ".0".
+local function whole(number)
+  return number > -2 ^ 53 and number < 2 ^ 53 and tointeger(number) or number
+end
+support.whole = whole
+
+-- These two convert an argument as Lua 5.1 does.
+function support.text(value, position, name)
+  if type(value) == "string" then return value end
+  if type(value) ~= "number" then support.bad_argument(value, position, name, "string") end
+  return string.format("%.14g", value)
+end
+
+function support.integer(value, position, name)
+  if math_type(value) == "integer" then return value end
+  local number = tonumber(value) or support.bad_argument(value, position, name, "number")
+  return tointeger((math.modf(number))) or math.mininteger
+end
+
+-- Read-only tables -------------------------------------------------------------------------------
+
+local contents = {}
+
+local function refuse_write()
+  fail("Attempt to modify a readonly table")
+end
+
+local function read_only(content)
+  local metatable = { __index = content, __newindex = refuse_write, __metatable = false }
+  local proxy = setmetatable({}, metatable)
+  contents[proxy] = content
+  return proxy
+end
+
+local exposed = {
+  _VERSION = "Lua 5.1",
+  assert = assert,
+  error = error,
+  ipairs = ipairs,
+  rawequal = rawequal,
+  select = select,
+  type = type,
+}
+exposed._G = read_only(exposed)
+
+-- A library is compiled when a script first names it.
+setmetatable(exposed, {
+  __index = function(_, name)
+    local build = type(name) == "string" and native.compile_library(name)
+    if not build then
+      fail("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'")
+    end
+    exposed[name] = read_only(build(native, support))
+    return exposed[name]
+  end,
+})
+
+function exposed.rawset(target, key, value)
+  if contents[target] then error("Attempt to modify a readonly table", 0) end
+  return rawset(target, key, value)
+end
+support.rawset = exposed.rawset
+
+function exposed.rawget(target, key)
+  return rawget(contents[target] or target, key)
+end
+
+function exposed.next(target, key)
+  return next(contents[target] or target, key)
+end
+
+function exposed.pairs(target)
+  if type(target) ~= "table" then support.bad_argument(target, 1, "pairs", "table") end
+  return contents[target] and exposed.next or next, target, nil
+end
+
+-- Metatables -------------------------------------------------------------------------------------
+
+-- A table gets a private copy of these fields. The copy can never gain __gc or __close, which may
+-- run without the hook, or __len or __mode, which can make Lua's C code loop for long.
+local EVENTS = {
+  "__add", "__call", "__concat", "__div", "__eq", "__index", "__le", "__lt", "__metatable",
+  "__mod", "__mul", "__newindex", "__pow", "__sub", "__tostring", "__unm",
+}
+local ORIGINAL = {}
+
+function exposed.setmetatable(target, original)
+  if contents[target] then refuse_write() end
+  if type(original) ~= "table" then return setmetatable(target, original) end
+  local copy = { [ORIGINAL] = original }
+  for _, event in ipairs(EVENTS) do copy[event] = rawget(original, event) end
+  if type(copy.__call) ~= "function" then copy.__call = nil end
+  -- Constructors often set __index after the metatable.
+  copy.__index = copy.__index or function(object, key)
+    local index = rawget(original, "__index")
+    if type(index) == "function" then return index(object, key) end
+    return index and index[key]
+  end
+  return setmetatable(target, copy)
+end
+
+function exposed.getmetatable(target)
+  local copy = getmetatable(target)
+  return type(copy) == "table" and rawget(copy, ORIGINAL) or copy
+end
+
+getmetatable("").__index = contents[exposed.string]
+getmetatable("").__metatable = read_only({ __index = exposed.string })
+
+-- Errors -----------------------------------------------------------------------------------------
+
+-- Every way to catch an error passes through here, so that no script outlives a limit.
+local function pass_limits(succeeded, ...)
+  if not succeeded then
+    native.check()
+    local reason = ...
+    if reason == "not enough memory" or type(reason) == "userdata" and reason ~= native.null then
+      native.out_of_memory()
+    end
+  end
+  return succeeded, ...
+end
+
+local function error_text(reason)
+  local text = type(reason) == "table" and rawget(reason, "err")
+  return type(text) == "string" and text
+end
+
+local function handle(handler, succeeded, ...)
+  if succeeded then return true, ... end
+  return false, (select(2, pass_limits(pcall(handler, (...)))))
+end
+
+local function simplify(reason)
+  return error_text(reason) or reason
+end
+
+function exposed.pcall(...)
+  return handle(simplify, pass_limits(pcall(...)))
+end
+
+-- The handler runs after the stack has unwound. Lua would run it without the hook.
+function exposed.xpcall(body, handler)
+  return handle(handler, pass_limits(pcall(body)))
+end
+
+local function resume(...)
+  -- Each coroutine counts its own instructions, so short ones never reach the hook.
+  native.check()
+  return pass_limits(coroutine.resume(...))
+end
+
+local function raise_again(succeeded, ...)
+  if not succeeded then error((...), 0) end
+  return ...
+end
+
+exposed.coroutine = read_only({
+  create = coroutine.create,
+  resume = resume,
+  status = coroutine.status,
+  yield = coroutine.yield,
+  running = function()
+    local thread, is_main = coroutine.running()
+    return not is_main and thread or nil
+  end,
+  wrap = function(body)
+    local thread = coroutine.create(body)
+    return function(...) return raise_again(resume(thread, ...)) end
+  end,
+})
+
+-- Other globals ----------------------------------------------------------------------------------
+
+function exposed.tostring(value)
+  return type(value) == "number" and support.text(value) or tostring(value)
+end
+
+local INFINITIES = { inf = math.huge, ["+inf"] = math.huge, ["-inf"] = -math.huge }
+
+function exposed.tonumber(value, base)
+  if base and base ~= 10 then return tonumber(support.text(value, 1, "tonumber"), base) end
+  local number = tonumber(value)
+  if math_type(number) == "float" then return whole(number) end
+  return number or INFINITIES[value]
+end
+
+function exposed.collectgarbage(option)
+  return option == "count" and collectgarbage("count") or 0
+end
+
+exposed.unpack = exposed.table.unpack
+
+exposed.cjson = read_only({
+  null = native.null,
+  encode = function(value) return support.checked(native.encode_json(value)) end,
+  decode = function(text)
+    return support.checked(native.decode_json(support.text(text, 1, "decode")))
+  end,
+})
+
+-- Running ----------------------------------------------------------------------------------------
+
+-- Memory can double many times between two hooks, so each collection adjusts the allowance too.
+local sentinel = {}
+function sentinel.__gc(object)
+  setmetatable(object, sentinel)
+  native.adjust_memory()
+end
+setmetatable({}, sentinel)
+
+local error_line = 1
+
+local function note_line(reason)
+  error_line = native.line()
+  return reason
+end
+
+-- Returns the script's result and whether it chose RESP 3. After an error it returns only a
+-- function, which makes the error reply from the script's hash.
+local function run(script, keys, arguments)
+  if support.next_seed then
+    math.randomseed(support.next_seed)
+    support.next_seed = nil
+  end
+  support.is_resp3 = false
+  exposed.KEYS, exposed.ARGV = keys, arguments
+  local succeeded, result = xpcall(script, note_line)
+  exposed.KEYS, exposed.ARGV = false, false
+  if succeeded then return result, support.is_resp3 end
+  pass_limits(false, result)
+  local text = error_text(result)
+    or "ERR " .. (type(result) == "table" and "unknown error" or exposed.tostring(result))
+  text = string.gsub(text, "^ERR library:%d+:", "ERR user_script:" .. error_line .. ":")
+  return function(hash)
+    return { err = text .. " script: " .. hash .. ", on @user_script:" .. error_line .. "." }
+  end
+end
+
+return exposed._G, run

@@ -1,0 +1,176 @@
+//! PUBLISH, and the commands that subscribe. Grants name the channel C as `redis/channels/C`.
+
+use crate::core::write::label::escape;
+use crate::redis::call::{Call, Context};
+use crate::redis::channels::{NAME_MAX_BYTES, SWITCH_MASTER, Subscriber, Topic};
+use crate::redis::error::{CommandError, CommandResult};
+use crate::redis::glob::Pattern;
+use crate::redis::names::without_unfinished_character;
+use crate::redis::output::{Aggregate, Output};
+use crate::redis::port::ClientState;
+use crate::redis::signature::Usage;
+
+const GRANT_ROOT: &str = "redis/channels/";
+
+/// Clients of Sentinel subscribe to these. They need no grant, because no client can publish there.
+const SENTINEL_CHANNELS: [&[u8]; 4] = [
+    SWITCH_MASTER,
+    b"+sentinel",
+    b"+slave-reconf-done",
+    b"+replica-reconf-done",
+];
+
+pub(in crate::redis) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let site = context.site()?;
+    let channel = call.argument(1);
+    let payload = call.argument(2);
+    check_length(channel)?;
+    context
+        .client
+        .check_grants(Usage::Write, &grant_name(channel))?;
+    if SENTINEL_CHANNELS.contains(&channel) {
+        return Err(CommandError::unsupported(
+            "only the nodes publish on the channels of Sentinel",
+        ));
+    }
+    let limit = site.publisher.message_max_bytes();
+    if payload.len() > limit {
+        return Err(CommandError::unsupported(format!(
+            "the message exceeds {limit} bytes (--bodies-max-bytes)"
+        )));
+    }
+    let metadata = context
+        .store
+        .available_part(context.store.metadata())
+        .await?;
+    let deliver_here = || site.channels.deliver(channel, payload);
+    let count = site
+        .publisher
+        .publish(channel, payload, metadata, deliver_here)
+        .await;
+    context.has_published = true;
+    // The subscribers may share this thread, and must not fall behind a pipeline.
+    context
+        .pace
+        .spend(site.channels.work(channel, payload, count))
+        .await;
+    context.out.integer(count);
+    Ok(())
+}
+
+pub(in crate::redis) async fn subscribe(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    topic: Topic,
+) -> CommandResult {
+    for name in call.request.arguments(1) {
+        context.pace.spend(name.len()).await;
+        check_length(name)?;
+        check_grant(&context.client, topic, name)?;
+    }
+    let channels = &context.site()?.channels;
+    let subscriber = context
+        .subscriber
+        .get_or_insert_with(|| channels.new_subscriber());
+    let mut added = Vec::new();
+    let result = call.request.arguments(1).try_for_each(|name| {
+        added.extend(subscriber.add(topic, name)?.then_some(name));
+        confirm(&mut context.out, call, Some(name), subscriber.count())
+    });
+    if result.is_err() {
+        for name in added {
+            subscriber.remove(topic, name);
+        }
+        context.subscriber.take_if(|it| it.count() == 0);
+    }
+    result
+}
+
+pub(in crate::redis) fn unsubscribe(
+    context: &mut Context,
+    call: Call,
+    topic: Topic,
+) -> CommandResult {
+    let channels = &context.site()?.channels;
+    let subscriber = context
+        .subscriber
+        .get_or_insert_with(|| channels.new_subscriber());
+    if leave(subscriber, &mut context.out, call, topic).is_err() {
+        subscriber.close_as_slow();
+    }
+    context
+        .subscriber
+        .take_if(|it| it.count() == 0 && !it.mailbox.is_closed());
+    Ok(())
+}
+
+fn leave(subscriber: &mut Subscriber, out: &mut Output, call: Call, topic: Topic) -> CommandResult {
+    let names: Vec<Vec<u8>> = match call.request.count() {
+        1 => subscriber.names(topic).iter().cloned().collect(),
+        _ => call.request.arguments(1).map(<[u8]>::to_vec).collect(),
+    };
+    for name in &names {
+        subscriber.remove(topic, name);
+        // No message of the subscription may follow the confirmation of its end.
+        let mut backlog = subscriber.mailbox.bytes();
+        out.reserve(backlog)?;
+        while backlog > 0 && !subscriber.mailbox.is_closed() {
+            backlog = backlog.saturating_sub(subscriber.mailbox.take_portion(out));
+        }
+        if subscriber.mailbox.is_closed() {
+            return Ok(());
+        }
+        confirm(out, call, Some(name), subscriber.count())?;
+    }
+    if names.is_empty() {
+        confirm(out, call, None, subscriber.count())?;
+    }
+    Ok(())
+}
+
+fn confirm(out: &mut Output, call: Call, name: Option<&[u8]>, count: usize) -> CommandResult {
+    out.begin(Aggregate::Push, 3);
+    out.bulk(call.name.to_ascii_lowercase())?;
+    out.bulk_or_null(name)?;
+    out.integer(count);
+    Ok(())
+}
+
+/// Checks all subscriptions again if the client's grants have changed.
+pub(in crate::redis) fn review_grants(context: &mut Context) -> CommandResult {
+    context.client.check_token(context.port)?;
+    if std::mem::take(&mut context.client.has_new_token)
+        && let Some(subscriber) = &context.subscriber
+    {
+        for topic in [Topic::Channel, Topic::Pattern] {
+            for name in subscriber.names(topic) {
+                check_grant(&context.client, topic, name)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_grant(client: &ClientState, topic: Topic, name: &[u8]) -> CommandResult {
+    let start = match topic {
+        Topic::Channel if SENTINEL_CHANNELS.contains(&name) => return Ok(()),
+        Topic::Channel => grant_name(name),
+        Topic::Pattern => grant_name(without_unfinished_character(
+            &Pattern::new(name)?.literal_start(),
+        )),
+    };
+    client.check_grants(Usage::Read, &start)
+}
+
+fn grant_name(channel: &[u8]) -> String {
+    [GRANT_ROOT, &escape(channel)].concat()
+}
+
+fn check_length(name: &[u8]) -> CommandResult {
+    if name.len() > NAME_MAX_BYTES {
+        return Err(CommandError::unsupported(format!(
+            "the name of a channel or pattern exceeds {NAME_MAX_BYTES} bytes"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! SCRIPT, and the arguments of EVAL and its variants.
+
+use std::sync::Arc;
+
+use crate::core::wire::relay::ScriptUse;
+use crate::lua::{Invocation, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash, ScriptRun};
+use crate::redis::call::{Call, Context};
+use crate::redis::error::{CommandError, CommandResult};
+use crate::redis::output::Aggregate;
+use crate::redis::request::is_word;
+use crate::redis::site::scripting::Scripting;
+
+pub(in crate::redis) async fn script(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let scripting = &context.site()?.scripting;
+    let subcommand = call.argument(1).to_ascii_lowercase();
+    match (&subcommand[..], call.request.count()) {
+        (b"load", 3) => {
+            let hash = load(scripting, call.argument(2)).await?;
+            context.out.bulk(hex::encode(hash))?;
+        }
+        (b"exists", 3..) => {
+            context
+                .out
+                .begin(Aggregate::Array, call.request.count() - 2);
+            for hash in call.request.arguments(2) {
+                context.pace.spend(hash.len()).await;
+                context.out.flag(by_hash(scripting, hash).is_some());
+            }
+        }
+        (b"flush", count) => {
+            let is_mode = |it| is_word(it, "SYNC") || is_word(it, "ASYNC");
+            if count > 3 || !call.request.arguments(2).all(is_mode) {
+                return Err(CommandError::invalid(
+                    "SCRIPT FLUSH only support SYNC|ASYNC option",
+                ));
+            }
+            scripting.flush();
+            context.out.ok();
+        }
+        (b"load" | b"exists", _) => {
+            return Err(CommandError::arity(&format!(
+                "script|{}",
+                subcommand.escape_ascii()
+            )));
+        }
+        _ => {
+            return Err(CommandError::unsupported(
+                "SCRIPT has only LOAD, EXISTS and FLUSH; a slow script ends by itself",
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn load(scripting: &Scripting, source: &[u8]) -> CommandResult<ScriptHash> {
+    let script = by_source(source)?;
+    if scripting.cache().get(&script.hash()).is_none() {
+        let invocation = Invocation {
+            script: script.clone(),
+            keys: Vec::new(),
+            arguments: Vec::new(),
+            is_resp3: false,
+            only_compiles: true,
+        };
+        result_of(start(scripting, invocation).await?.next().await)?;
+    }
+    scripting.record(&script, ScriptUse::Loaded);
+    Ok(script.hash())
+}
+
+/// Parses EVALSHA if the script is [called](ScriptUse::Called), and otherwise EVAL.
+pub(in crate::redis) fn invocation(
+    context: &Context,
+    call: Call,
+    usage: ScriptUse,
+) -> CommandResult<Invocation> {
+    let scripting = &context.site()?.scripting;
+    let key_count = usize::try_from(call.integer(2)?)
+        .map_err(|_| CommandError::invalid("Number of keys can't be negative"))?;
+    if key_count != call.keys.len() {
+        return Err(CommandError::invalid(
+            "Number of keys can't be greater than number of args",
+        ));
+    }
+    let mut arguments = call.request.arguments(3).map(<[u8]>::to_vec);
+    Ok(Invocation {
+        script: match usage {
+            ScriptUse::Called => {
+                by_hash(scripting, call.argument(1)).ok_or(CommandError::NoScript)?
+            }
+            _ => by_source(call.argument(1))?,
+        },
+        keys: arguments.by_ref().take(key_count).collect(),
+        arguments: arguments.collect(),
+        is_resp3: context.out.is_resp3,
+        only_compiles: false,
+    })
+}
+
+pub(in crate::redis) async fn start(
+    scripting: &Scripting,
+    invocation: Invocation,
+) -> CommandResult<ScriptRun> {
+    let started = scripting.pool.start(invocation).await;
+    started.map_err(|refusal| CommandError::NoThread(refusal.to_string()))
+}
+
+/// Returns the reply of a script that has ended with `event`.
+pub(in crate::redis) fn result_of(event: ScriptEvent) -> CommandResult<Vec<u8>> {
+    match event {
+        ScriptEvent::Done(reply) => Ok(reply),
+        ScriptEvent::Invalid(text) => Err(CommandError::invalid(text)),
+        ScriptEvent::Aborted(reason) => Err(CommandError::unsupported(reason)),
+        ScriptEvent::Overdue | ScriptEvent::Call { .. } => Err(CommandError::ScriptOverdue),
+    }
+}
+
+fn by_hash(scripting: &Scripting, digits: &[u8]) -> Option<Arc<Script>> {
+    let mut hash = ScriptHash::default();
+    hex::decode_to_slice(digits, &mut hash).ok()?;
+    scripting.cache().get(&hash)
+}
+
+fn by_source(source: &[u8]) -> CommandResult<Arc<Script>> {
+    let limit = SOURCE_MAX_BYTES;
+    if source.len() > limit {
+        return Err(CommandError::unsupported(format!(
+            "the script exceeds {limit} bytes"
+        )));
+    }
+    Ok(Script::new(source).into())
+}

@@ -1,0 +1,202 @@
+//! Numbers the messages that a node publishes, and queues them for each peer (protocol §28).
+//!
+//! A queue that overflows drops its messages. The peer sees the gap in the next number.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::channel::RelayChannel;
+use crate::core::id::Zone;
+use crate::core::metadata::Metadata;
+use crate::core::wire::relay::{Chunk, Publication, RelayFrame, RelayId, decode_head, encode_head};
+
+/// PUBLISH waits this long for the other nodes of its site to count their subscribers.
+const COUNT_TIME: Duration = Duration::from_secs(1);
+
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// The memory of a queued message beyond its length.
+const MESSAGE_BYTES: usize = 256;
+
+#[derive(Debug)]
+struct PeerQueue {
+    channel: Arc<RelayChannel>,
+    is_in_site: bool,
+    messages: VecDeque<(RelayId, Bytes)>,
+    bytes: usize,
+    filled: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct Queues {
+    published: u64,
+    peers: Vec<PeerQueue>,
+}
+
+#[derive(Debug)]
+pub(in crate::redis) struct Publisher {
+    site: Zone,
+    run: u64,
+    bytes_max: usize,
+    queues: Mutex<Queues>,
+}
+
+impl Publisher {
+    pub(super) fn new(site: Zone, bytes_max: usize) -> Self {
+        Self {
+            site,
+            // Equal lengths keep simulations repeatable.
+            run: rand::random::<u64>() | 1 << 63,
+            bytes_max,
+            queues: Mutex::default(),
+        }
+    }
+
+    pub(in crate::redis) fn message_max_bytes(&self) -> usize {
+        self.bytes_max / 2
+    }
+
+    /// Returns the bytes of the longest queue. The others share its messages.
+    pub(in crate::redis) fn queued_bytes(&self) -> usize {
+        self.lock()
+            .peers
+            .iter()
+            .map(|it| it.bytes)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Sends a message to all peers, in the order of the calls to `deliver_here`. Returns the number
+    /// of its recipients in this site.
+    pub(in crate::redis) async fn publish(
+        &self,
+        channel: &[u8],
+        payload: &[u8],
+        metadata: Metadata,
+        deliver_here: impl FnOnce() -> usize,
+    ) -> usize {
+        let links: Vec<_>;
+        let mut counts = Vec::new();
+        let mut total = {
+            let mut queues = self.lock();
+            queues.published += 1;
+            let message = self.encode(queues.published, metadata, Some(channel), payload);
+            links = queues.peers.iter().map(|it| it.channel.clone()).collect();
+            for (peer, link) in queues.peers.iter_mut().zip(&links) {
+                let (reply, count) = oneshot::channel();
+                let registration = peer.is_in_site.then(|| link.register(reply)).flatten();
+                peer.push(
+                    registration.as_ref().map_or(0, |it| it.1),
+                    message.clone(),
+                    self.bytes_max,
+                );
+                counts.extend(registration.map(|it| (it, count)));
+            }
+            deliver_here()
+        };
+        let deadline = Instant::now() + COUNT_TIME;
+        for (_registration, count) in counts {
+            if let Ok(Ok(Ok(message))) = timeout_at(deadline, count).await {
+                total = total.saturating_add(decode_head(&message.bytes).map_or(0, |it| it.0));
+            }
+        }
+        total
+    }
+
+    /// Tells a peer the number of the messages so far, and then sends each new one.
+    pub(in crate::redis) async fn feed(
+        &self,
+        channel: &Arc<RelayChannel>,
+        peer_site: &Zone,
+        metadata: Metadata,
+    ) {
+        let filled = Arc::new(Notify::new());
+        let mut queue = PeerQueue {
+            channel: channel.clone(),
+            is_in_site: *peer_site == self.site,
+            messages: VecDeque::new(),
+            bytes: 0,
+            filled: filled.clone(),
+        };
+        {
+            let mut queues = self.lock();
+            queue.push(
+                0,
+                self.encode(queues.published, metadata, None, &[]),
+                self.bytes_max,
+            );
+            queues.peers.push(queue);
+        }
+        loop {
+            while let Some((id, message)) = self.next_for(channel) {
+                channel
+                    .send(Chunk::split(id, message).map(RelayFrame::Publication))
+                    .await;
+            }
+            filled.notified().await;
+        }
+    }
+
+    /// Waits for a limited time until the links have taken all messages.
+    pub(in crate::redis) async fn drain(&self) {
+        let deadline = Instant::now() + DRAIN_TIME;
+        while self.queued_bytes() > 0 && Instant::now() < deadline {
+            sleep(DRAIN_TIME / 100).await;
+        }
+    }
+
+    pub(super) fn detach(&self, channel: &Arc<RelayChannel>) {
+        self.lock()
+            .peers
+            .retain(|it| !Arc::ptr_eq(&it.channel, channel));
+    }
+
+    fn next_for(&self, channel: &Arc<RelayChannel>) -> Option<(RelayId, Bytes)> {
+        let mut queues = self.lock();
+        let peer = queues
+            .peers
+            .iter_mut()
+            .find(|it| Arc::ptr_eq(&it.channel, channel))?;
+        let next = peer.messages.pop_front()?;
+        peer.bytes -= MESSAGE_BYTES + next.1.len();
+        Some(next)
+    }
+
+    fn encode(
+        &self,
+        number: u64,
+        metadata: Metadata,
+        channel: Option<&[u8]>,
+        payload: &[u8],
+    ) -> Bytes {
+        let head = Publication {
+            site: self.site.clone(),
+            run: self.run,
+            number,
+            metadata,
+            channel: channel.map(Bytes::copy_from_slice),
+        };
+        [&encode_head(&head, 0), payload].concat().into()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PeerQueue {
+    fn push(&mut self, id: RelayId, message: Bytes, bytes_max: usize) {
+        if self.bytes + message.len() > bytes_max {
+            self.messages.clear();
+            self.bytes = 0;
+        }
+        self.bytes += MESSAGE_BYTES + message.len();
+        self.messages.push_back((id, message));
+        self.filled.notify_one();
+    }
+}
