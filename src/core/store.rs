@@ -27,6 +27,7 @@ mod cells;
 mod changed_keys;
 mod changes;
 mod chunked;
+mod claims;
 mod clients;
 mod conflicts;
 mod contents;

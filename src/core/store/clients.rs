@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::cells::{Detail, KeyCells, KeyView, PatchContext, PatchQuery, Planner, Save, SaveKind};
+use super::claims::CLAIM_BYTES_MAX;
 use super::conflicts::is_cache_entry;
 use super::contents::Contents;
 use super::keyspace::Keyspace;
-use super::table::Row;
+use super::table::{KeyHash, Row};
 use super::{ApplyOutcome, weights};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -79,6 +80,7 @@ pub(super) fn check_write(
         let detail = Detail::with_values(!write.needs_strings());
         return Err(failure(KeyOutcome::Conflict, detail));
     }
+    update_claims(contents, write, now);
     let options = write.options;
     let exists = || contents.has_value(key, now);
     let patch = write.change.as_patch().map(Arc::as_ref);
@@ -133,6 +135,24 @@ pub(super) fn check_write(
             let is_created = is_absent && patch.is_some_and(|it| !it.only_removes());
             Ok(plan_cells(&planner, plan, is_created))
         }
+    }
+}
+
+/// Records a write whose condition holds, if it begins or ends a [claim](super::claims).
+fn update_claims(contents: &Contents, write: &ClientWrite, now: Timestamp) {
+    let Some(recent_use) = &contents.recent_use else {
+        return;
+    };
+    let key = &write.key;
+    let mut claims = recent_use.claims.borrow_mut();
+    if matches!(write.change, Change::Delete) {
+        claims.remove(KeyHash::of(key).short());
+    } else if write.if_unchanged.is_some()
+        && is_cache_entry(key, &contents.ledger.evictable)
+        && write.weight() as u64 <= CLAIM_BYTES_MAX
+        && !contents.has_value(key, now)
+    {
+        claims.insert(key);
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The choice is CLOCK (Corbató, 1968). A hand moves through the evictable keys in the order of the
 //! key index. It spares a key that is hot or was used since its last visit, and takes any other.
+//! It takes a [claim](super::claims) only when the hot keys have cooled down and gone.
 //!
 //! All replicas of a shard reach the threshold with the same write, but only the one whose client
 //! made that write evicts at once. The others wait a moment for its evictions.
@@ -9,8 +10,10 @@
 //! The store only names the victims. The gate deletes them by ordinary replicated writes.
 
 use super::Store;
+use super::claims::CLAIM_BYTES_MAX;
 use super::contents::Contents;
 use super::limits::StoreLimits;
+use super::recent_use::SHARED_READS_MAX;
 use super::table::KeyHash;
 use crate::core::id::Key;
 
@@ -23,6 +26,8 @@ const COOLING_TICKS: u32 = 20;
 /// After this many revolutions without a victim, the hand rests until the next tick. Only hot keys
 /// are left then, and the collection of tombstones will make room.
 const IDLE_REVOLUTIONS_MAX: u32 = 8;
+/// Claims outlast this many coolings without a victim, which is one more than the hottest key does.
+const CLAIM_COOLINGS: u32 = 5;
 
 /// The event after which a store checks whether it must evict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,12 +53,14 @@ pub(super) struct Eviction {
     hot_bytes: u64,
     /// The revolutions that have ended since the last victim or tick.
     idle_revolutions: u32,
+    /// The revolutions since the last victim that have cooled the hot keys.
+    idle_coolings: u32,
     /// The part of the store that a reshard keeps free. Tombstones may use it meanwhile.
     pub(super) spare_bytes: u64,
 }
 
 impl Eviction {
-    /// Passes on the time. Returns the reads since the last tick, for the other owners.
+    /// Passes on the time. Returns claims and the reads since the last tick, for the other owners.
     pub(super) fn tick(&mut self, store: &Store) -> Vec<u32> {
         let Some(recent_use) = &store.contents().recent_use else {
             return Vec::new();
@@ -65,7 +72,13 @@ impl Eviction {
             recent_use.cool();
         }
         recent_use.add_reads(&reads);
-        reads
+        let mut shared = recent_use.claims.borrow_mut().tick(|key| {
+            store.meter().count_keys(1);
+            may_be_lock(store.contents(), KeyHash::of(key), key)
+        });
+        shared.extend(reads);
+        shared.truncate(SHARED_READS_MAX);
+        shared
     }
 
     /// Begins or ends a round of evictions. Returns true if the caller must
@@ -117,6 +130,7 @@ impl Eviction {
             }
             if !victims.is_empty() {
                 self.idle_revolutions = 0;
+                self.idle_coolings = 0;
                 break;
             }
         }
@@ -130,6 +144,7 @@ impl Eviction {
             && let Some(recent_use) = &store.contents().recent_use
         {
             recent_use.cool();
+            self.idle_coolings = self.idle_coolings.saturating_add(1);
         }
     }
 
@@ -149,7 +164,10 @@ impl Eviction {
             contents.meter.count_keys(1);
             let hash = KeyHash::of(key);
             let was_used = recent_use.take(hash);
-            if recent_use.is_hot(hash) {
+            let is_claimed = self.idle_coolings < CLAIM_COOLINGS
+                && recent_use.claims.borrow().contains(hash.short())
+                && may_be_lock(contents, hash, key);
+            if is_claimed || recent_use.is_hot(hash) {
                 self.hot_bytes += owned_size(contents, hash, key).unwrap_or(0);
             } else if !was_used && let Some(bytes) = owned_size(contents, hash, key) {
                 victims.push(key.clone());
@@ -161,6 +179,11 @@ impl Eviction {
         }
         None
     }
+}
+
+/// True if the key is small, and the removal of expired values has left it.
+fn may_be_lock(contents: &Contents, hash: KeyHash, key: &Key) -> bool {
+    owned_size(contents, hash, key).is_some_and(|it| it <= CLAIM_BYTES_MAX)
 }
 
 /// Returns the bytes of a key; `None` if it has no value, or if this node does not own it.

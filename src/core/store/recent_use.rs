@@ -10,6 +10,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::core::store::claims::Claims;
 use crate::core::store::table::KeyHash;
 
 /// A key takes at least 104 bytes of the store, so fewer than a third of the bits are in use.
@@ -31,6 +32,7 @@ pub(super) struct RecentUse {
     reads: RefCell<BTreeSet<u32>>,
     /// The hot keys, each with the number of ticks in which an owner has read it.
     heat: RefCell<BTreeMap<u32, u8>>,
+    pub(super) claims: RefCell<Claims>,
 }
 
 impl RecentUse {
@@ -41,6 +43,7 @@ impl RecentUse {
             bits: RefCell::new(vec![0; words.try_into().unwrap_or(1)]),
             reads: RefCell::default(),
             heat: RefCell::default(),
+            claims: RefCell::new(Claims::new(store_bytes)),
         }
     }
 
@@ -51,7 +54,7 @@ impl RecentUse {
     pub(super) fn note_read(&self, hash: KeyHash) {
         self.set(hash.short());
         let mut reads = self.reads.borrow_mut();
-        if reads.len() < SHARED_READS_MAX {
+        if reads.len() + self.claims.borrow().per_tick() < SHARED_READS_MAX {
             reads.insert(hash.short());
         }
     }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::core::metadata::read_token;
 use crate::core::store::eviction::Eviction;
 use crate::core::testing::{increment, members, patch_write};
 
@@ -20,8 +21,16 @@ struct Cache {
 
 impl Cache {
     fn new() -> Self {
+        Self::under(KeyPrefixes::new(["c/", "d/"]))
+    }
+
+    fn of_redis() -> Self {
+        Self::under(KeyPrefixes::new(["redis/1/"]))
+    }
+
+    fn under(prefixes: KeyPrefixes) -> Self {
         let mut store = Store::default();
-        store.configure(KeyPrefixes::new(["c/", "d/"]), LIMITS);
+        store.configure(prefixes, LIMITS);
         build_index(&mut store);
         Self {
             store,
@@ -41,6 +50,22 @@ impl Cache {
     /// Writes a value of about a hundredth of the limit.
     fn put(&mut self, name: &str) {
         let value = Value::new(&format!("\"{}\"", "x".repeat(760))).unwrap();
+        self.write(name, |_| Content::Value(value));
+    }
+
+    fn check(&self, write: &ClientWrite) {
+        let context = PatchContext::of(write_id(1, 1).writer);
+        self.store
+            .check_write(write, context, Timestamp::ZERO)
+            .unwrap();
+    }
+
+    /// Writes a small value, as SET with NX does.
+    fn lock(&mut self, name: &str) {
+        let value = Value::new("1").unwrap();
+        let mut write = ClientWrite::put(key(name), value.clone());
+        write.if_unchanged = Some(read_token(&key(name), None));
+        self.check(&write);
         self.write(name, |_| Content::Value(value));
     }
 
@@ -275,4 +300,58 @@ fn short_memory_refuses_other_keys_only_once_the_cache_has_given_way() {
             (has_room, has_room, 0)
         );
     }
+}
+
+#[test]
+fn a_lock_is_evicted_only_after_all_other_keys_however_hot_they_are() {
+    let mut cache = Cache::of_redis();
+    cache.lock("redis/1/lock");
+    let pages: Vec<_> = (0..50).map(|n| format!("redis/1/page{n}")).collect();
+    for page in &pages {
+        cache.put(page);
+    }
+    for _ in 0..15 {
+        assert!(pages.iter().all(|it| cache.get(it)));
+        cache.eviction.tick(&cache.store);
+    }
+    let victims: Vec<_> = (0..120)
+        .flat_map(|n| cache.set(&format!("login/{n}")))
+        .collect();
+    assert_eq!(victims[pages.len()..], [key("redis/1/lock")]);
+}
+
+#[test]
+fn another_owner_spares_a_lock_as_long_as_it_is_shared() {
+    let [mut granting, mut other] = [(); 2].map(|()| Cache::of_redis());
+    for name in ["redis/1/held", "redis/1/grown"] {
+        granting.lock(name);
+        other.put(name);
+    }
+    let large = Value::new(&format!("\"{}\"", "x".repeat(2_000))).unwrap();
+    granting.write("redis/1/grown", |_| Content::Value(large));
+    for n in 0..1_000 {
+        if n % 250 == 0 {
+            other
+                .store
+                .note_shared_reads(&granting.eviction.tick(&granting.store));
+        }
+        other.set(&format!("redis/1/{n}"));
+    }
+    assert!(other.get("redis/1/held") && !other.get("redis/1/grown"));
+    granting.write("redis/1/held", Content::Expired);
+    assert!(granting.eviction.tick(&granting.store).is_empty());
+}
+
+#[test]
+fn released_locks_displace_no_lock_that_is_held() {
+    let mut cache = Cache::of_redis();
+    cache.lock("redis/1/held");
+    for n in 0..1_000 {
+        let name = format!("redis/1/lock{n}");
+        cache.lock(&name);
+        cache.check(&ClientWrite::delete(key(&name)));
+        cache.write(&name, |_| Content::Tombstone);
+        cache.set(&format!("redis/1/{n}"));
+    }
+    assert!(cache.get("redis/1/held"));
 }
