@@ -95,8 +95,10 @@ pub(in crate::redis) async fn zincrby(context: &mut Context<'_>, call: Call<'_>)
     let old = member.read(context, true, stored::score).await?;
     let sum = Score::try_from(old.map_or(0.0, Score::get) + amount.get())
         .map_err(|_| CommandError::invalid("resulting score is not a number (NaN)"))?;
+    // For a new member, Redis repeats the amount, even with the sign of a zero.
+    let echo = doubles::parse_bound(call.argument(2)).filter(|_| old.is_none());
     // The reply comes first, because a command that finds no room for it starts again.
-    context.out.score(sum)?;
+    context.out.score(echo.unwrap_or(sum))?;
     let edit = Edit::SetScores(vec![(member.label, sum)], ScoreOptions::default());
     edits::write_after_read(context, call.key(), edit, old.is_some()).await
 }
