@@ -10,6 +10,7 @@ mod distance;
 mod excuses;
 mod fabricated_metadata;
 mod full_store;
+mod homes;
 mod hot_entries;
 mod identity;
 mod keys;

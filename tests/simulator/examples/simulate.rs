@@ -13,6 +13,7 @@
 //! The exit code is 1 after any violation. It is also 1 if an event that the seeds are required to
 //! exercise never occurred.
 
+use std::fmt::Debug;
 use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,8 +21,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use causet_simulator::batch::BatchSummary;
+use causet_simulator::homes::HomesPlan;
 use causet_simulator::plan::Plan;
-use causet_simulator::run::run;
+use causet_simulator::run::{RunReport, run};
 use causet_simulator::shrink::shrink;
 use causet_simulator::site::simulation::SitePlan;
 use clap::Parser;
@@ -31,6 +33,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Simulates whole clusters under faults, and checks the histories that their clients observe.
 #[derive(Debug, Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Arguments {
     /// Number of seeds to run
     #[arg(long, default_value_t = 1_000)]
@@ -52,7 +55,10 @@ struct Arguments {
     /// Run a web site in two regions with tiny budgets, and judge it by what its users expect
     #[arg(long, conflicts_with = "PlanKind")]
     site: bool,
-    /// Add clients of Redis strings, and raise the level during some runs; combines with all flags
+    /// Run the Redis port at one or two sites, and judge its locks, counters and reads
+    #[arg(long, conflicts_with_all = ["PlanKind", "site", "strings"])]
+    homes: bool,
+    /// Add clients of Redis strings, and raise the level during some runs; not with --homes
     #[arg(long)]
     strings: bool,
     /// Stop at the first seed that fails
@@ -250,15 +256,20 @@ fn main() -> ExitCode {
         .format_timestamp(None)
         .init();
     match arguments.seed {
-        Some(seed) if arguments.site => replay_site(&arguments, seed),
+        Some(seed) if arguments.site => {
+            replay_whole(seed, &arguments.site_plan(seed), SitePlan::run)
+        }
+        Some(seed) if arguments.homes => {
+            replay_whole(seed, &HomesPlan::from_seed(seed), HomesPlan::run)
+        }
         Some(seed) => replay(&arguments, seed),
         None => run_all(&arguments),
     }
 }
 
-fn replay_site(arguments: &Arguments, seed: u64) -> ExitCode {
-    let plan = arguments.site_plan(seed);
-    let report = plan.run();
+/// Replays a plan that cannot be minimized.
+fn replay_whole<P: Debug>(seed: u64, plan: &P, run: fn(&P) -> RunReport) -> ExitCode {
+    let report = run(plan);
     println!("{:#?}\n{plan:?}", report.counts);
     if let Some(violation) = report.violations.first() {
         println!("{}: {}", violation.name, violation.text);
@@ -272,6 +283,8 @@ fn run_one(arguments: &Arguments, seed: u64) -> BatchSummary {
     let mut result = BatchSummary::default();
     if arguments.site {
         result.add_report(seed, arguments.site_plan(seed).run());
+    } else if arguments.homes {
+        result.add_report(seed, HomesPlan::from_seed(seed).run());
     } else {
         let plan = arguments.plan(seed);
         result.add(&plan, run(&plan));
@@ -391,6 +404,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     });
     let gaps = if arguments.site {
         batch.site_coverage_gaps()
+    } else if arguments.homes {
+        batch.home_coverage_gaps()
     } else {
         batch.coverage_gaps()
     };
@@ -399,12 +414,13 @@ fn run_all(arguments: &Arguments) -> ExitCode {
 
 fn report_failures(result: &BatchSummary, arguments: &Arguments) {
     let site = if arguments.site { " --site" } else { "" };
+    let homes = if arguments.homes { " --homes" } else { "" };
     let strings = if arguments.strings { " --strings" } else { "" };
     let flags = arguments.kind.flags();
     for (seed, violations) in &result.failures {
         println!("seed {seed}: {}", violations[0].name);
         println!("  {}", violations[0].text.replace('\n', "\n  "));
-        println!("  replay: cargo simulate --seed {seed}{site}{flags}{strings}");
+        println!("  replay: cargo simulate --seed {seed}{site}{homes}{flags}{strings}");
     }
 }
 

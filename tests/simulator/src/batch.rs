@@ -117,6 +117,30 @@ const SITE_EVENTS: [&str; 8] = [
     "flagged answers",
 ];
 
+/// Events that must occur in a batch of homes. A task is counted only if no fault could excuse it.
+const HOME_EVENTS: [&str; 20] = [
+    "start: site claims",
+    "start: global claims",
+    "rolling restart: site locks granted",
+    "rolling restart: site locks refused",
+    "rolling restart: site numbers",
+    "rolling restart: site own writes read",
+    "rolling restart: site transactions aborted",
+    "rolling restart: global locks granted",
+    "rolling restart: global transactions committed",
+    "reshard: site locks granted",
+    "reshard: global locks granted",
+    "cut: site locks granted",
+    "cut: excused second grant",
+    "crash: excused INDOUBT",
+    "pause: excused INDOUBT",
+    "broken link: excused TRYAGAIN",
+    "hung disk: site numbers",
+    "recovered: global locks granted",
+    "redis_fallbacks",
+    "redis_relays outcome=\"refused\"",
+];
+
 /// The totals of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct BatchSummary {
@@ -180,7 +204,16 @@ impl BatchSummary {
 
     /// Like [`Self::coverage_gaps`], for a batch of sites.
     pub fn site_coverage_gaps(&self) -> Vec<String> {
-        let gaps = SITE_EVENTS.into_iter().filter(|name| self.lacks(name));
+        self.gaps_among(&SITE_EVENTS)
+    }
+
+    /// Like [`Self::coverage_gaps`], for a batch of homes.
+    pub fn home_coverage_gaps(&self) -> Vec<String> {
+        self.gaps_among(&HOME_EVENTS)
+    }
+
+    fn gaps_among(&self, events: &[&str]) -> Vec<String> {
+        let gaps = events.iter().copied().filter(|name| self.lacks(name));
         gaps.map(str::to_owned).collect()
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use causet::config::Settings;
 use causet::core::clock::range_state::RangeState;
 use causet::core::id::writer::Member;
 use causet::core::id::{Address, Key};
@@ -23,6 +24,7 @@ use super::clock::SkewedClock;
 use super::disk::Machine;
 use super::network::{Network, Route};
 use super::plan::{self, ClusterConfig, DiskState};
+use super::samples::{counter_name, parse_samples};
 
 /// How often a digest is requested while a burst of requests fills the node's mailbox.
 const DIGEST_ATTEMPTS: usize = 8;
@@ -101,18 +103,22 @@ impl Cluster {
     /// Starts a node with the data on its disk, or without data if it has no disk. Does nothing if
     /// the node is already running.
     pub fn start(&mut self, index: usize) {
+        self.start_with(index, &self.config.settings(&self.addresses, index));
+    }
+
+    /// Like [`Cluster::start`], with other settings than those of the plan.
+    pub(super) fn start_with(&mut self, index: usize, settings: &Settings) {
         if self.nodes[index].is_some() {
             return;
         }
         self.generations += 1;
         let address = self.addresses[index];
-        let settings = self.config.settings(&self.addresses, index);
         let wall_ms = self.clocks[index].now_ms();
         let machine = self.config.disks.map(|_| &self.machines[index]);
         let seed = self.seed.wrapping_mul(1_000).wrapping_add(self.generations);
         let is_old = self.config.mixed_versions && ChaCha8Rng::seed_from_u64(!seed).random();
         let node = Rc::new(Node::start(
-            &settings,
+            settings,
             Environment {
                 transport: self.network.transport(address),
                 wall_clock: Arc::new(self.clocks[index].clone()),
@@ -311,6 +317,15 @@ impl Cluster {
     /// Returns the metrics of every node process, including crashed ones, as Prometheus text.
     pub fn metrics(&self) -> Vec<String> {
         self.processes().map(NodeHandle::metrics_text).collect()
+    }
+
+    /// Adds the counters of every node process to `counts`.
+    pub(super) fn add_counters(&self, counts: &mut BTreeMap<String, u64>) {
+        for (name, value) in parse_samples(&self.metrics().concat()) {
+            if let Some(name) = counter_name(name) {
+                *counts.entry(name).or_default() += value;
+            }
+        }
     }
 }
 

@@ -16,6 +16,7 @@ pub mod clock;
 pub mod cluster;
 mod disk;
 mod expiry;
+pub mod homes;
 mod ledger;
 mod losses;
 pub mod network;

@@ -16,7 +16,6 @@ use super::super::losses::Damage;
 use super::super::patches::is_patch_key;
 use super::super::plan::{Durability, PATCH_PREFIX, STRING_PREFIX};
 use super::super::propagation;
-use super::super::samples::{counter_name, parse_samples};
 use super::{Run, RunReport};
 use crate::expiry::ExpiryJudge;
 use crate::patches::TimeBounds;
@@ -343,13 +342,7 @@ impl Run {
 
     fn counts(&self) -> BTreeMap<String, u64> {
         let mut counts = self.events.clone();
-        for text in self.cluster.metrics() {
-            for (name, value) in parse_samples(&text) {
-                if let Some(name) = counter_name(name) {
-                    *counts.entry(name).or_default() += value;
-                }
-            }
-        }
+        self.cluster.add_counters(&mut counts);
         let clients = self.clients.borrow();
         let mut record = |name: &str, value: u64| counts.insert(name.to_owned(), value);
         record("operations", clients.operations().len() as u64);

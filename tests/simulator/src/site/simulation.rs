@@ -26,7 +26,6 @@ use crate::cluster::{Cluster, has_caught_up};
 use crate::network::{Network, Route};
 use crate::plan::{ClusterConfig, Durability, Regions, ShardLayout, node_address};
 use crate::run::RunReport;
-use crate::samples::{counter_name, parse_samples};
 use crate::strings::port::{self, PortCall};
 use crate::violation::Violation;
 
@@ -116,11 +115,7 @@ impl SitePlan {
             };
             let result = self.execute(&mut site, &mut operator).await;
             let mut counts = site.counts().clone();
-            for (name, value) in parse_samples(&operator.machines.cluster.metrics().concat()) {
-                if let Some(name) = counter_name(name) {
-                    *counts.entry(name).or_default() += value;
-                }
-            }
+            operator.machines.cluster.add_counters(&mut counts);
             RunReport {
                 violations: result.err().into_iter().collect(),
                 counts,

@@ -1,0 +1,66 @@
+//! Global keys have one home for both sites, whose own homes are nodes 0 and 2.
+
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::{Sites, layout, sleep_ms};
+use crate::cluster::run;
+
+#[test]
+fn a_lock_has_one_holder_in_each_site_and_a_global_lock_one_in_the_cluster() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        for (pipeline, holders) in [
+            ("SETNX lock a", 2),
+            ("SETNX global:lock a", 1),
+            ("MULTI; GET k; SETNX global:job a; GET k; EXEC", 1),
+        ] {
+            let replies = join_all(sites.nodes().map(|it| sites.call(it, pipeline))).await;
+            let grants = replies.iter().filter(|it| it.contains('1'));
+            assert_eq!(grants.count(), holders, "{pipeline}: {replies:?}");
+        }
+    });
+}
+
+#[test]
+fn the_holder_of_a_global_lock_sees_the_last_holders_writes_through_any_node() {
+    for (first, second) in [([0, 1], [2, 3]), ([2, 3], [0, 1])] {
+        run(async move {
+            let sites = Sites::settled(layout(&[2, 2])).await;
+            assert_eq!(sites.call(first[1], "SETNX global:lock a").await, "1");
+            sites.delay_replication(first[0]).await;
+            assert_eq!(sites.call(first[0], "SET balance 7").await, "OK");
+            assert_eq!(sites.call(first[1], "DEL global:lock").await, "1");
+            assert_eq!(sites.call(second[1], "SETNX global:lock b").await, "1");
+            assert_eq!(sites.call(second[0], "GET balance").await, "7");
+        });
+    }
+}
+
+#[test]
+fn a_global_decision_during_a_long_repair_hides_no_write_of_the_site() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        sites.heal_with_missing_locks().await;
+        sleep_ms(3_000).await;
+        assert_eq!(sites.call(1, "SETNX lock a").await, "1");
+        sites.call(1, "SETNX global:other a").await;
+        let sent = Instant::now();
+        assert_eq!(sites.call(1, "GET lock").await, "a");
+        assert!(
+            sent.elapsed().as_millis() < 80,
+            "the far site served the read"
+        );
+    });
+}
+
+#[test]
+fn other_keys_do_not_wait_for_the_global_home() {
+    run(async {
+        let sites = Sites::settled(layout(&[2, 2])).await;
+        sites.separate(&[0, 1], &[2, 3]);
+        let sent = Instant::now();
+        assert_eq!(sites.call(3, "SETNX lock a; INCR n").await, "1; 1");
+        assert!(sent.elapsed().as_millis() < 40);
+    });
+}

@@ -1,0 +1,39 @@
+//! Seeds of `cargo simulate --homes`.
+
+use causet_simulator::batch::BatchSummary;
+use causet_simulator::homes::HomesPlan;
+
+use crate::seeds::assert_occur;
+
+fn run_all(seeds: impl IntoIterator<Item = u64>) -> BatchSummary {
+    let mut batch = BatchSummary::default();
+    for seed in seeds {
+        batch.add_report(seed, HomesPlan::from_seed(seed).run());
+    }
+    assert!(batch.failures.is_empty(), "{:#?}", batch.failures);
+    batch
+}
+
+#[test]
+fn each_site_behaves_like_one_redis() {
+    let events = [
+        "rolling restart: site locks granted",
+        "reshard: site locks granted",
+        "recovered: global locks granted",
+    ];
+    assert_occur(&run_all(1..9), &events);
+}
+
+#[test]
+fn a_seed_replays_exactly() {
+    let [first, second] = [(); 2].map(|()| HomesPlan::from_seed(1).run());
+    assert_eq!(first.events, second.events);
+}
+
+mod long {
+    #[test]
+    #[ignore = "second tier"]
+    fn more_sites_behave_like_one_redis() {
+        assert_eq!(super::run_all(9..49).home_coverage_gaps(), [""; 0]);
+    }
+}

@@ -1,0 +1,58 @@
+//! A client of RESP 2, for commands and replies that are plain words.
+
+use std::fmt::Write as _;
+
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
+
+/// One connection to a node's Redis port.
+#[derive(Debug)]
+pub struct RedisConnection(BufReader<DuplexStream>);
+
+impl RedisConnection {
+    pub(super) fn new(stream: DuplexStream) -> Self {
+        Self(BufReader::new(stream))
+    }
+
+    /// Sends commands, which `"; "` separates, as one pipeline. Returns their replies in the same
+    /// form, or `None` if the connection closes before the last one.
+    ///
+    /// A reply is `nil`, a scalar's text, or `[A B]`. An error keeps its `-`.
+    pub async fn call(&mut self, pipeline: &str) -> Option<String> {
+        let commands: Vec<String> = pipeline.split("; ").map(encode).collect();
+        self.0.write_all(commands.concat().as_bytes()).await.ok()?;
+        Some(self.replies(commands.len()).await?.join("; "))
+    }
+
+    async fn replies(&mut self, count: usize) -> Option<Vec<String>> {
+        let mut replies = Vec::new();
+        for _ in 0..count {
+            let line = self.line().await?;
+            replies.push(match line.split_at(1) {
+                ("$" | "*", "-1") => "nil".to_owned(),
+                ("$", _) => self.line().await?,
+                ("*", length) => {
+                    let length = length.parse().expect("an array begins with its length");
+                    format!("[{}]", Box::pin(self.replies(length)).await?.join(" "))
+                }
+                ("+" | ":", text) => text.to_owned(),
+                ("-", _) => line,
+                _ => panic!("not a reply: {line:?}"),
+            });
+        }
+        Some(replies)
+    }
+
+    async fn line(&mut self) -> Option<String> {
+        let mut line = String::new();
+        self.0.read_line(&mut line).await.ok()?;
+        line.strip_suffix("\r\n").map(str::to_owned)
+    }
+}
+
+fn encode(command: &str) -> String {
+    let mut text = format!("*{}\r\n", command.split(' ').count());
+    for word in command.split(' ') {
+        write!(text, "${}\r\n{word}\r\n", word.len()).expect("a string can grow");
+    }
+    text
+}

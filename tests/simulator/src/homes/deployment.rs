@@ -1,0 +1,223 @@
+//! A simulated cluster whose nodes have Redis ports and belong to sites.
+
+use std::cell::{Ref, RefCell};
+use std::ops::Range;
+use std::rc::Rc;
+
+use causet::config::Settings;
+use causet::core::home::Scope;
+use causet::core::id::Address;
+use causet::core::store::KeyPrefixes;
+use causet::redis::EmbeddedPort;
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+
+use super::RedisConnection;
+use crate::cluster::{Cluster, has_caught_up};
+use crate::network::{Network, Route};
+use crate::plan::{ClusterConfig, Durability, Regions, ShardLayout};
+use crate::samples::{metric_family, parse_samples};
+
+/// The start of the keys of database 0 that have one home for the whole cluster.
+pub const GLOBAL_PREFIX: &str = "global:";
+
+/// The shape of a [`Deployment`].
+#[derive(Debug, Clone, Default)]
+pub struct Layout {
+    /// The number of nodes in each of one or two sites. Nodes are numbered site by site.
+    pub sites: Vec<u8>,
+    /// The round trip between the sites.
+    pub round_trip_ms: u64,
+    /// The initial number of shards; `None` for an unsharded cluster.
+    pub shards: Option<u8>,
+    /// The sync mode of the disks; `None` if the nodes have no disks.
+    pub disks: Option<Durability>,
+    /// The largest offset of a wall clock, in either direction.
+    pub skew_max_ms: i64,
+}
+
+impl Layout {
+    fn site_of_each_node(&self) -> impl Iterator<Item = u8> {
+        let sites = self.sites.iter().zip(0..);
+        sites.flat_map(|(size, site)| (0..*size).map(move |_| site))
+    }
+
+    fn config(&self, seed: u64) -> ClusterConfig {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let nodes: u8 = self.sites.iter().sum();
+        let skews_ms = (0..nodes).map(|_| rng.random_range(-self.skew_max_ms..=self.skew_max_ms));
+        ClusterConfig {
+            is_new: true,
+            disks: self.disks,
+            shards: self.shards.map(|count| ShardLayout {
+                count,
+                configured_counts: vec![Some(count); nodes.into()],
+            }),
+            regions: Some(Regions {
+                region_of: self.site_of_each_node().collect(),
+                routes: vec![((0, 1), Route::with_round_trip_ms(self.round_trip_ms))],
+            }),
+            ..ClusterConfig::new(nodes, vec![0; nodes.into()], skews_ms.collect())
+        }
+    }
+}
+
+/// The nodes with their ports. Clients and an operator can use it concurrently.
+#[derive(Debug)]
+pub struct Deployment {
+    /// The network between the nodes. Clients do not use it.
+    pub network: Network,
+    /// The settings with which each node starts.
+    pub settings: Vec<Settings>,
+    site_of: Vec<usize>,
+    cluster: RefCell<Cluster>,
+    ports: RefCell<Vec<Option<Rc<EmbeddedPort>>>>,
+}
+
+impl Deployment {
+    /// Returns a deployment in which no node is running yet.
+    pub fn new(layout: &Layout, seed: u64) -> Self {
+        let config = layout.config(seed);
+        let cluster = Cluster::new(&config, seed);
+        let nodes = cluster.addresses.len();
+        let settings = (0..nodes).map(|node| with_site(config.settings(&cluster.addresses, node)));
+        Self {
+            network: cluster.network.clone(),
+            settings: settings.collect(),
+            site_of: layout.site_of_each_node().map(usize::from).collect(),
+            cluster: RefCell::new(cluster),
+            ports: RefCell::new(vec![None; nodes]),
+        }
+    }
+
+    /// Lends the cluster. No node can start or end meanwhile.
+    pub fn cluster(&self) -> Ref<'_, Cluster> {
+        self.cluster.borrow()
+    }
+
+    /// Returns the indexes of all nodes.
+    pub fn nodes(&self) -> Range<usize> {
+        0..self.site_of.len()
+    }
+
+    /// Returns the indexes of a site's nodes.
+    pub fn nodes_of(&self, site: usize) -> Vec<usize> {
+        let nodes = self.nodes().filter(|node| self.site_of[*node] == site);
+        nodes.collect()
+    }
+
+    /// Returns the index of a node's site.
+    pub fn site_of(&self, node: usize) -> usize {
+        self.site_of[node]
+    }
+
+    /// Returns a node's address in the network.
+    pub fn address(&self, node: usize) -> Address {
+        self.cluster().addresses[node]
+    }
+
+    /// Starts a node that is not running.
+    pub fn start(&self, node: usize) {
+        let settings = &self.settings[node];
+        self.cluster.borrow_mut().start_with(node, settings);
+        let process = self.cluster().node(node);
+        self.ports.borrow_mut()[node] = process.map(|it| Rc::new(it.embed_redis(settings)));
+    }
+
+    /// Shuts a node down, as SIGTERM does.
+    pub async fn stop(&self, node: usize) {
+        let process = self.cluster().node(node);
+        if let Some((port, process)) = self.port(node).zip(process) {
+            port.stop().await;
+            process.stop().await;
+        }
+        self.crash(node, false);
+    }
+
+    /// Like [`Cluster::crash`].
+    pub fn crash(&self, node: usize, power_cut: bool) {
+        if let Some(port) = self.ports.borrow_mut()[node].take() {
+            port.halt();
+        }
+        self.cluster.borrow_mut().crash(node, power_cut);
+    }
+
+    /// Blocks both directions between two groups of nodes, until [`Network::heal`].
+    pub fn separate(&self, ones: &[usize], others: &[usize]) {
+        for one in ones.iter().map(|it| self.address(*it)) {
+            for other in others.iter().map(|it| self.address(*it)) {
+                self.network.block(one, other);
+                self.network.block(other, one);
+            }
+        }
+    }
+
+    /// Connects to a node, unless it is down or refuses connections.
+    pub fn connect(&self, node: usize) -> Option<RedisConnection> {
+        self.port(node)?.connect().map(RedisConnection::new)
+    }
+
+    /// Returns the node that `node` takes for the home, or `None` if it is down or seeks one.
+    pub fn home(&self, node: usize, scope: Scope) -> Option<usize> {
+        self.cluster().index_of(self.port(node)?.home(scope)?)
+    }
+
+    /// Returns the value of one series of a running node's metrics.
+    pub fn sample(&self, node: usize, series: &str) -> Option<u64> {
+        let text = self.cluster().handle(node)?.metrics_text();
+        parse_samples(&text).find_map(|(name, value)| (name == series).then_some(value))
+    }
+
+    /// True if the node passes `/ready?caught-up`.
+    pub async fn has_caught_up(&self, node: usize) -> bool {
+        let Some(handle) = self.cluster().handle(node) else {
+            return false;
+        };
+        has_caught_up(&handle).await
+    }
+
+    /// True if all nodes have caught up, are healthy, and agree on the homes.
+    pub async fn is_settled(&self) -> bool {
+        for node in self.nodes() {
+            if !self.agrees_on_homes(node) || !self.has_caught_up(node).await {
+                return false;
+            }
+        }
+        self.nodes()
+            .all(|node| self.sample(node, "causet_redis_healthy") == Some(1))
+    }
+
+    pub(super) fn has_steady_links(&self) -> bool {
+        const STEADY: u64 = 2;
+        self.cluster().running().all(|(_, node)| {
+            let text = node.handle().metrics_text();
+            let states =
+                parse_samples(&text).filter(|it| metric_family(it.0) == "causet_link_state");
+            states.filter(|it| it.1 == STEADY).count() + 1 == self.nodes().len()
+        })
+    }
+
+    fn agrees_on_homes(&self, node: usize) -> bool {
+        let site = self.nodes_of(self.site_of(node));
+        let home = self.home(node, Scope::Site);
+        let global_home = self.home(node, Scope::Global);
+        home.is_some_and(|it| site.contains(&it))
+            && home == self.home(site[0], Scope::Site)
+            && global_home.is_some()
+            && global_home == self.home(0, Scope::Global)
+    }
+
+    fn port(&self, node: usize) -> Option<Rc<EmbeddedPort>> {
+        self.ports.borrow()[node].clone()
+    }
+}
+
+/// Adds the port with its defaults, and makes the node's zone its site.
+fn with_site(mut settings: Settings) -> Settings {
+    settings.redis_port = Some(6379);
+    settings.level = 3;
+    settings.limits.key_max_chars = 1_024;
+    settings.redis_site.clone_from(&settings.zone);
+    settings.redis_global = KeyPrefixes::new(&[format!("redis/0/{GLOBAL_PREFIX}")]);
+    settings
+}

@@ -1,0 +1,176 @@
+//! Decides whether a fault excuses an anomaly or an error. Planned changes excuse nothing.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use tokio::time::Instant;
+
+use super::GLOBAL_PREFIX;
+use crate::clock::elapsed_ms;
+use crate::violation::Violation;
+
+/// The keys that share a home.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Keyspace {
+    Site(usize),
+    Global,
+}
+
+/// Prints the prefix of the keys.
+impl fmt::Display for Keyspace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Site(site) => write!(f, "site{site}:"),
+            Self::Global => f.write_str(GLOBAL_PREFIX),
+        }
+    }
+}
+
+/// A time in which no fault of a keyspace begins or ends. Odd numbers are those of the faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Period {
+    pub(super) keyspace: Keyspace,
+    pub(super) number: usize,
+}
+
+/// The consequences that one fault may have until the cluster has recovered.
+#[derive(Debug)]
+pub(super) struct Excuse {
+    /// The sites that need not behave like one Redis. Global keys never need to in a fault.
+    pub(super) sites: Vec<usize>,
+    /// The nodes at which even plain commands may fail.
+    pub(super) nodes: Vec<usize>,
+    /// At the other nodes of those sites, a plain write sent before this time may get INDOUBT.
+    pub(super) noticed_ms: u64,
+}
+
+impl Excuse {
+    fn covers(&self, keyspace: Keyspace) -> bool {
+        match keyspace {
+            Keyspace::Site(site) => self.sites.contains(&site),
+            Keyspace::Global => true,
+        }
+    }
+}
+
+/// The faults and the counts of one run.
+#[derive(Debug)]
+pub(super) struct Judge {
+    started: Instant,
+    /// Each fault so far, with the time of its recovery.
+    faults: RefCell<Vec<(Excuse, Option<u64>)>>,
+    phase: RefCell<&'static str>,
+    counts: RefCell<BTreeMap<String, u64>>,
+}
+
+impl Judge {
+    pub(super) fn new() -> Self {
+        Self {
+            started: Instant::now(),
+            faults: RefCell::default(),
+            phase: RefCell::new("start"),
+            counts: RefCell::default(),
+        }
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        elapsed_ms(self.started)
+    }
+
+    /// Names the phase for the following counts and violations.
+    pub(super) fn enter(&self, phase: &'static str) {
+        log::warn!("{} ms: {phase}", self.now_ms());
+        self.phase.replace(phase);
+    }
+
+    pub(super) fn count(&self, event: &str) {
+        let name = format!("{}: {event}", self.phase.borrow());
+        *self.counts.borrow_mut().entry(name).or_default() += 1;
+    }
+
+    pub(super) fn counts(&self) -> BTreeMap<String, u64> {
+        self.counts.borrow().clone()
+    }
+
+    pub(super) fn violation(&self, name: &str, text: &str) -> Violation {
+        let phase = self.phase.borrow();
+        Violation::new(name, format!("{phase}, {} ms: {text}", self.now_ms()))
+    }
+
+    pub(super) fn begin_fault(&self, excuse: Excuse) {
+        self.faults.borrow_mut().push((excuse, None));
+    }
+
+    pub(super) fn end_fault(&self) {
+        if let Some((_, recovered_ms)) = self.faults.borrow_mut().last_mut() {
+            *recovered_ms = Some(self.now_ms());
+        }
+    }
+
+    pub(super) fn period(&self, keyspace: Keyspace) -> Period {
+        let faults = self.faults.borrow();
+        let own = faults.iter().filter(|(excuse, _)| excuse.covers(keyspace));
+        let number = own.map(|(_, end)| 1 + usize::from(end.is_some())).sum();
+        Period { keyspace, number }
+    }
+
+    /// True if the keyspace has had no fault since the beginning of `period`.
+    pub(super) fn is_strict(&self, period: Period) -> bool {
+        period.number.is_multiple_of(2) && period == self.period(period.keyspace)
+    }
+
+    /// Judges a result that one Redis cannot give, of work that began in `period`.
+    pub(super) fn anomaly(&self, period: Period, name: &str, text: &str) -> Result<(), Violation> {
+        if self.is_strict(period) {
+            return Err(self.violation(name, text));
+        }
+        self.count(&format!("excused {name}"));
+        Ok(())
+    }
+
+    /// True if a plain command may fail that `node` got at `sent_ms`.
+    pub(super) fn excuses_plain(&self, node: usize, sent_ms: u64, is_write_in_doubt: bool) -> bool {
+        self.faults.borrow().iter().any(|(excuse, recovered_ms)| {
+            recovered_ms.is_none_or(|it| sent_ms <= it)
+                && (excuse.nodes.contains(&node)
+                    || is_write_in_doubt && sent_ms < excuse.noticed_ms)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn judge_in_a_fault() -> Judge {
+        let judge = Judge::new();
+        judge.begin_fault(Excuse {
+            sites: vec![0],
+            nodes: vec![1],
+            noticed_ms: 2_000,
+        });
+        judge
+    }
+
+    #[test]
+    fn a_fault_excuses_only_its_keyspaces_and_only_work_that_began_before_the_recovery() {
+        let judge = judge_in_a_fault();
+        let keyspaces = [Keyspace::Site(0), Keyspace::Site(1), Keyspace::Global];
+        let during = keyspaces.map(|it| judge.period(it));
+        judge.end_fault();
+        let after = keyspaces.map(|it| judge.period(it));
+        let is_excused = |period| judge.anomaly(period, "second grant", "").is_ok();
+        assert_eq!(during.map(is_excused), [true, false, true]);
+        assert_eq!(after.map(is_excused), [false; 3]);
+    }
+
+    #[test]
+    fn a_healthy_node_may_only_leave_writes_in_doubt_and_only_until_it_notices_the_fault() {
+        let judge = judge_in_a_fault();
+        assert!(judge.excuses_plain(1, 2_000, false));
+        assert!(judge.excuses_plain(0, 1_999, true));
+        assert!(!judge.excuses_plain(0, 1_999, false));
+        assert!(!judge.excuses_plain(0, 2_000, true));
+    }
+}

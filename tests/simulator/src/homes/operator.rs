@@ -1,0 +1,324 @@
+//! Takes a deployment through planned changes and faults, and states the excuse for each fault.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use causet::core::home::Scope;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use super::judge::{Excuse, Judge, Keyspace};
+use super::{Deployment, Layout, sleep_ms};
+use crate::plan::DiskState;
+use crate::violation::Violation;
+
+/// A node must stop sending commands to a silent or slow home within this time.
+const NOTICE_MS: u64 = 2_000;
+/// A link may still break this long after the end of a short fault.
+const LATE_BREAK_MS: u64 = 500;
+/// A node avoids a home, or skips the writes of a backlog, for this long after the cause has ended.
+const AFTERMATH_MS: u64 = 3_000;
+/// A longer wait for the cluster is a violation.
+const PATIENCE: Duration = Duration::from_secs(20);
+const POLL_MS: u64 = 200;
+
+/// One step of a run.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Phase {
+    /// All nodes restart in a random order, each after the last one has caught up.
+    RollingRestart,
+    Reshard,
+    Fault {
+        fault: HomeFault,
+        lasts_ms: u64,
+    },
+}
+
+/// A fault that hits a home more often than another node.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum HomeFault {
+    Crash {
+        power_cut: bool,
+    },
+    Pause,
+    /// The two sites lose contact.
+    Cut,
+    BrokenLink,
+    HungDisk,
+}
+
+impl Phase {
+    /// Draws a phase that is possible in `layout`.
+    pub(super) fn draw(rng: &mut ChaCha8Rng, layout: &Layout) -> Self {
+        let fault = loop {
+            match rng.random_range(0..9) {
+                0 | 1 => return Self::RollingRestart,
+                2 | 3 if layout.shards.is_some() => return Self::Reshard,
+                4 => {
+                    break HomeFault::Crash {
+                        power_cut: rng.random(),
+                    };
+                }
+                5 => break HomeFault::Pause,
+                6 if layout.sites.len() > 1 => break HomeFault::Cut,
+                7 => break HomeFault::BrokenLink,
+                8 if layout.disks.is_some() => break HomeFault::HungDisk,
+                _ => {}
+            }
+        };
+        let lasts_max_ms = [1_500, 4_000, 7_000, 15_000][rng.random_range(0..4)];
+        let lasts_ms = rng.random_range(10..lasts_max_ms);
+        Self::Fault { fault, lasts_ms }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::RollingRestart => "rolling restart",
+            Self::Reshard => "reshard",
+            Self::Fault { fault, .. } => match fault {
+                HomeFault::Crash { .. } => "crash",
+                HomeFault::Pause => "pause",
+                HomeFault::Cut => "cut",
+                HomeFault::BrokenLink => "broken link",
+                HomeFault::HungDisk => "hung disk",
+            },
+        }
+    }
+}
+
+/// Concentrates the load around the operator's actions, which keeps a run cheap.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    burst_end: Cell<Option<Instant>>,
+    burst_began: Notify,
+    is_over: Cell<bool>,
+}
+
+impl Pace {
+    pub(super) fn is_over(&self) -> bool {
+        self.is_over.get()
+    }
+
+    /// Waits between two tasks, for this share of the longest pause.
+    pub(super) async fn pause(&self, share: f64) {
+        let is_in_burst = Some(Instant::now()) < self.burst_end.get();
+        let longest = Duration::from_millis(if is_in_burst { 10 } else { 600 });
+        let _ = timeout(longest.mul_f64(share), self.burst_began.notified()).await;
+    }
+
+    /// Returns shortly after the beginning of a burst.
+    async fn burst(&self) {
+        let end = Instant::now() + Duration::from_millis(200);
+        self.burst_end.set(Some(end));
+        self.burst_began.notify_waiters();
+        sleep_ms(50).await;
+    }
+}
+
+/// Carries out phases.
+#[derive(Debug)]
+pub(super) struct Operator<'a> {
+    pub(super) pace: Pace,
+    deployment: &'a Deployment,
+    judge: &'a Judge,
+    rng: RefCell<ChaCha8Rng>,
+}
+
+impl<'a> Operator<'a> {
+    pub(super) fn new(deployment: &'a Deployment, judge: &'a Judge, seed: u64) -> Self {
+        Self {
+            pace: Pace::default(),
+            deployment,
+            judge,
+            rng: RefCell::new(ChaCha8Rng::seed_from_u64(seed)),
+        }
+    }
+
+    pub(super) async fn perform(&self, phases: &[Phase]) -> Result<(), Violation> {
+        self.pace.burst().await;
+        self.check_health().await?;
+        for &phase in phases {
+            self.judge.enter(phase.name());
+            match phase {
+                Phase::RollingRestart => self.restart_all().await?,
+                Phase::Reshard => self.reshard().await?,
+                Phase::Fault { fault, lasts_ms } => self.suffer(fault, lasts_ms).await?,
+            }
+            self.check_health().await?;
+        }
+        self.pace.is_over.set(true);
+        Ok(())
+    }
+
+    async fn restart_all(&self) -> Result<(), Violation> {
+        let deployment = self.deployment;
+        for node in self.shuffled_nodes() {
+            self.pace.burst().await;
+            log::warn!("{} ms: n{node} stops", self.judge.now_ms());
+            self.within_patience("stop", deployment.stop(node)).await?;
+            let down_ms = self.rng.borrow_mut().random_range(0..1_000);
+            sleep_ms(down_ms).await;
+            log::warn!("{} ms: n{node} starts", self.judge.now_ms());
+            deployment.start(node);
+            self.until("catch-up", async || deployment.has_caught_up(node).await)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn reshard(&self) -> Result<(), Violation> {
+        let nodes = self.shuffled_nodes();
+        let shards = self.deployment.cluster().shards().len() % (nodes.len() / 2) + 1;
+        let address = self.deployment.address(nodes[0]);
+        let router = self.deployment.network.router(address);
+        let router = router.expect("all nodes run between two phases");
+        let reshard = self.within_patience("reshard", router.reshard(shards));
+        let mut reshard = std::pin::pin!(reshard);
+        loop {
+            tokio::select! {
+                biased;
+                () = self.pace.burst() => {}
+                result = &mut reshard => {
+                    let failed = |error| self.judge.violation("no reshard", &format!("{error:?}"));
+                    return result?.map_err(failed);
+                }
+            }
+        }
+    }
+
+    async fn suffer(&self, fault: HomeFault, lasts_ms: u64) -> Result<(), Violation> {
+        let deployment = self.deployment;
+        self.pace.burst().await;
+        let (node, peer) = self.draw_victims();
+        log::warn!(
+            "{} ms: {fault:?} of n{node}, with peer n{peer}",
+            self.judge.now_ms()
+        );
+        self.judge.begin_fault(self.excuse(fault, node, peer));
+        match fault {
+            HomeFault::Crash { power_cut } => deployment.crash(node, power_cut),
+            HomeFault::Pause => {
+                let time = Duration::from_millis(lasts_ms);
+                deployment.network.pause(deployment.address(node), time);
+            }
+            HomeFault::Cut => deployment.separate(&deployment.nodes_of(0), &deployment.nodes_of(1)),
+            HomeFault::BrokenLink => deployment.separate(&[node], &[peer]),
+            HomeFault::HungDisk => deployment.cluster().set_disk(node, DiskState::Hung),
+        }
+        sleep_ms(lasts_ms).await;
+        self.pace.burst().await;
+        log::warn!("{} ms: the fault ends", self.judge.now_ms());
+        match fault {
+            HomeFault::Crash { .. } => deployment.start(node),
+            HomeFault::Pause => {}
+            HomeFault::Cut | HomeFault::BrokenLink => deployment.network.heal(),
+            HomeFault::HungDisk => deployment.cluster().end_disk_hangs(),
+        }
+        sleep_ms(LATE_BREAK_MS).await;
+        self.until("steady links", async || deployment.has_steady_links())
+            .await?;
+        sleep_ms(AFTERMATH_MS).await;
+        self.settle().await?;
+        self.judge.end_fault();
+        self.judge.enter("recovered");
+        Ok(())
+    }
+
+    /// Returns the node that a fault hits, and the other end of its broken link.
+    fn draw_victims(&self) -> (usize, usize) {
+        let nodes = self.shuffled_nodes();
+        let home = match self.rng.borrow_mut().random_range(0..3) {
+            0 => self.deployment.home(nodes[0], Scope::Site),
+            1 => self.deployment.home(nodes[0], Scope::Global),
+            _ => None,
+        };
+        match home {
+            Some(home) if home != nodes[0] => (home, nodes[0]),
+            _ => (nodes[0], nodes[1]),
+        }
+    }
+
+    fn excuse(&self, fault: HomeFault, node: usize, peer: usize) -> Excuse {
+        let deployment = self.deployment;
+        let mut dependent: Vec<usize> = deployment.nodes().collect();
+        dependent.retain(|it| !self.has_all_shards(deployment.site_of(*it)));
+        let (hit, failing) = match fault {
+            HomeFault::Cut => (Vec::new(), dependent.clone()),
+            HomeFault::BrokenLink => (vec![node, peer], Vec::new()),
+            _ => (vec![node], vec![node]),
+        };
+        let sites = hit.iter().chain(&dependent);
+        Excuse {
+            sites: sites.map(|it| deployment.site_of(*it)).collect(),
+            nodes: failing,
+            noticed_ms: self.judge.now_ms() + NOTICE_MS,
+        }
+    }
+
+    fn has_all_shards(&self, site: usize) -> bool {
+        let is_in_site = |node: &usize| self.deployment.site_of(*node) == site;
+        let shards = self.deployment.cluster().shards();
+        shards.iter().all(|owners| owners.iter().any(is_in_site))
+    }
+
+    /// Requires agreement on the homes, and a decision of each scope through every node.
+    async fn check_health(&self) -> Result<(), Violation> {
+        self.settle().await?;
+        self.pace.burst().await;
+        for node in self.deployment.nodes() {
+            let site = Keyspace::Site(self.deployment.site_of(node));
+            let probes =
+                [site, Keyspace::Global].map(|it| format!("SETNX {it}probe 1; DEL {it}probe"));
+            let call = async {
+                self.deployment
+                    .connect(node)?
+                    .call(&probes.join("; "))
+                    .await
+            };
+            let replies = self.within_patience("service", call).await?;
+            if replies.as_deref() != Some("1; 1; 1; 1") {
+                let text = format!("n{node} replied {replies:?} to {probes:?}");
+                return Err(self.judge.violation("no service", &text));
+            }
+        }
+        sleep_ms(200).await;
+        Ok(())
+    }
+
+    async fn settle(&self) -> Result<(), Violation> {
+        self.until("agreement", async || self.deployment.is_settled().await)
+            .await
+    }
+
+    async fn until(&self, goal: &str, is_reached: impl AsyncFn() -> bool) -> Result<(), Violation> {
+        let polls = async {
+            while !is_reached().await {
+                sleep_ms(POLL_MS).await;
+            }
+        };
+        self.within_patience(goal, polls).await
+    }
+
+    async fn within_patience<T>(
+        &self,
+        goal: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Violation> {
+        timeout(PATIENCE, Box::pin(work)).await.map_err(|_| {
+            let homes_at =
+                |node| [Scope::Site, Scope::Global].map(|it| self.deployment.home(node, it));
+            let homes: Vec<_> = self.deployment.nodes().map(homes_at).collect();
+            let text = format!("the nodes' homes are {homes:?}");
+            self.judge.violation(&format!("no {goal}"), &text)
+        })
+    }
+
+    fn shuffled_nodes(&self) -> Vec<usize> {
+        let mut nodes: Vec<usize> = self.deployment.nodes().collect();
+        nodes.shuffle(&mut self.rng.borrow_mut());
+        nodes
+    }
+}

@@ -1,0 +1,128 @@
+//! A pool of connections behind a round-robin balancer. It reports each error to the judge.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::judge::{Judge, Period};
+use super::{Deployment, GLOBAL_PREFIX, RedisConnection};
+use crate::violation::Violation;
+
+/// No fault lasts this long, so every command must have a reply by then.
+const REPLY_TIME: Duration = Duration::from_secs(30);
+
+/// The reason why an application abandons a task.
+#[derive(Debug)]
+pub(super) enum Interruption {
+    /// A planned stop closed the connection; the command has not run.
+    Closed,
+    /// An excused error says that the command had no effect.
+    Refused,
+    /// After an excused error, the command may have had an effect.
+    InDoubt,
+    Violated(Violation),
+}
+
+impl From<Violation> for Interruption {
+    fn from(violation: Violation) -> Self {
+        Self::Violated(violation)
+    }
+}
+
+/// One application's connections to the nodes of its site.
+#[derive(Debug)]
+pub(super) struct Pool<'a> {
+    pub(super) site: usize,
+    deployment: &'a Deployment,
+    judge: &'a Judge,
+    /// The first node is the one in use.
+    nodes: Vec<usize>,
+    connections: BTreeMap<usize, RedisConnection>,
+}
+
+impl<'a> Pool<'a> {
+    pub(super) fn new(deployment: &'a Deployment, judge: &'a Judge, site: usize) -> Self {
+        Self {
+            site,
+            deployment,
+            judge,
+            nodes: deployment.nodes_of(site),
+            connections: BTreeMap::new(),
+        }
+    }
+
+    /// Sends a pipeline to the next node that takes it.
+    pub(super) async fn call(
+        &mut self,
+        period: Period,
+        pipeline: &str,
+    ) -> Result<String, Interruption> {
+        // Each node may first turn out to have closed an old connection.
+        for _ in 0..2 * self.nodes.len() {
+            self.nodes.rotate_left(1);
+            match self.call_same_node(period, pipeline).await {
+                Err(Interruption::Closed) => {}
+                result => return result,
+            }
+        }
+        Err(self.judge.violation("no connection", pipeline).into())
+    }
+
+    /// Sends a pipeline on the connection of the last one.
+    pub(super) async fn call_same_node(
+        &mut self,
+        period: Period,
+        pipeline: &str,
+    ) -> Result<String, Interruption> {
+        let node = self.nodes[0];
+        let sent_ms = self.judge.now_ms();
+        let reply = self.exchange(node, pipeline).await?;
+        let text = format!("n{node} got `{pipeline}` at {sent_ms} ms, and replied `{reply}`");
+        log::debug!("{} ms: {text}", self.judge.now_ms());
+        let Some(code) = reply.split([' ', '[']).find_map(|it| it.strip_prefix('-')) else {
+            return Ok(reply);
+        };
+        let interruption = match code {
+            "INDOUBT" => Interruption::InDoubt,
+            "TRYAGAIN" => Interruption::Refused,
+            _ => return Err(self.judge.violation("unexpected error", &text).into()),
+        };
+        self.judge.anomaly(period, code, &text)?;
+        let is_write_in_doubt = code == "INDOUBT" && !pipeline.starts_with("GET");
+        if is_plain(pipeline) && !self.judge.excuses_plain(node, sent_ms, is_write_in_doubt) {
+            return Err(self.judge.violation("plain command failed", &text).into());
+        }
+        Err(interruption)
+    }
+
+    async fn exchange(&mut self, node: usize, pipeline: &str) -> Result<String, Interruption> {
+        let deployment = self.deployment;
+        let address = deployment.address(node);
+        deployment.network.until_resumed(address).await;
+        let open = self.connections.remove(&node);
+        let connection = open.or_else(|| deployment.connect(node));
+        let mut connection = connection.ok_or(Interruption::Closed)?;
+        let sent_ms = self.judge.now_ms();
+        match timeout(REPLY_TIME, connection.call(pipeline)).await {
+            Ok(Some(reply)) => {
+                self.connections.insert(node, connection);
+                Ok(reply)
+            }
+            Ok(None) if self.judge.excuses_plain(node, sent_ms, false) => {
+                Err(Interruption::InDoubt)
+            }
+            Ok(None) => Err(Interruption::Closed),
+            Err(_) => {
+                let text = format!("n{node} got `{pipeline}` at {sent_ms} ms");
+                Err(self.judge.violation("no reply", &text).into())
+            }
+        }
+    }
+}
+
+/// True if one of the workloads' pipelines has neither a decision nor a global key.
+fn is_plain(pipeline: &str) -> bool {
+    let marks = ["NX", "WATCH", "EXEC", GLOBAL_PREFIX];
+    !marks.iter().any(|it| pipeline.contains(it))
+}
