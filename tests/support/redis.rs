@@ -12,7 +12,9 @@ use super::endpoint::Stream;
 use super::files::{TempDir, path_in};
 use super::proxy::Proxy;
 use super::requests::raise_level_to;
-use super::{Cluster, Endpoint, Replica, ReplicaBuilder, Request, TIMEOUT, ports, timeouts};
+use super::{
+    Cluster, Endpoint, Replica, ReplicaBuilder, Request, TIMEOUT, eventually, ports, timeouts,
+};
 
 /// Database 1 is a cache, and database 2 takes the commands that each replica decides by itself.
 pub(crate) const DATABASES: &[(&str, &str)] = &[("evict", "redis/1/"), ("redis-local", "redis/2/")];
@@ -56,6 +58,53 @@ pub(crate) fn sharded_at_level_3(dir: &TempDir, settings: &[(&str, &str)]) -> Cl
     let reshard = Request::new("PUT", "/shard/reshard").body(r#"{"shard-count":2}"#);
     cluster[0].request(&reshard).expect_status(200);
     cluster
+}
+
+/// Prepares a [`node`] of the site `name`.
+pub(crate) fn site_node(name: &str, settings: &[(&str, &str)]) -> ReplicaBuilder {
+    node(settings).settings(&[("redis-site", name)])
+}
+
+/// Starts `count` nodes of the site `east`, and waits until they agree on a home.
+pub(crate) fn site(count: usize, settings: &[(&str, &str)]) -> Cluster {
+    site_of((0..count).map(|_| site_node("east", settings)))
+}
+
+/// Like [`site`], for these nodes.
+pub(crate) fn site_of(nodes: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
+    let cluster = Cluster::spawn(nodes.into_iter().collect());
+    cluster.await_connected();
+    cluster.await_level(4);
+    await_home(&cluster);
+    cluster
+}
+
+/// Waits until all nodes are healthy and agree on their site's home. Returns its index.
+#[track_caller]
+pub(crate) fn await_home(cluster: &Cluster) -> usize {
+    let all: Vec<_> = (0..cluster.iter().len()).collect();
+    await_home_among(cluster, &all, "site")
+}
+
+/// Like [`await_home`], for a home among these `nodes`. `scope` is `site` or `global`.
+#[track_caller]
+pub(crate) fn await_home_among(cluster: &Cluster, nodes: &[usize], scope: &str) -> usize {
+    let home_of = |node: &usize| {
+        let metrics = cluster[*node].metrics();
+        let is_set = |series: &str| metrics.value(series) == Some(1.0);
+        let home = nodes.iter().copied().find(|it| {
+            let name = cluster[*it].name();
+            is_set(&format!(
+                r#"causet_redis_home{{home="{name}",scope="{scope}"}}"#
+            ))
+        });
+        home.filter(|_| is_set("causet_redis_healthy"))
+    };
+    eventually(TIMEOUT, "healthy nodes agree on a home", || {
+        let homes: Vec<_> = nodes.iter().map(home_of).collect();
+        let common = homes[0].filter(|_| homes.iter().all(|it| *it == homes[0]));
+        common.ok_or(homes)
+    })
 }
 
 /// Returns a text that keeps its size in the store, in JSON and as one word of a command.
@@ -278,6 +327,19 @@ impl Client {
         );
     }
 
+    /// Runs a script. `arguments` begin with the number of keys, and are separated by blanks.
+    #[track_caller]
+    pub(crate) fn eval(&mut self, source: &str, arguments: &str) -> Reply {
+        let words = ["EVAL", source].into_iter().chain(arguments.split(' '));
+        self.try_call(&Vec::from_iter(words)).unwrap()
+    }
+
+    /// Asserts the printed form of the next reply or message.
+    #[track_caller]
+    pub(crate) fn expect_next(&mut self, expected: &str) {
+        assert_eq!(self.receive().unwrap().to_string(), expected);
+    }
+
     /// Sends all commands before it reads their replies.
     #[track_caller]
     pub(crate) fn pipeline(
@@ -334,7 +396,7 @@ impl Client {
         };
         let length = || str::from_utf8(text).unwrap().parse::<usize>().unwrap();
         Ok(match (kind, text) {
-            (b'+' | b'-' | b':' | b',', _) => Reply::Scalar(kind, text.to_vec()),
+            (b'+' | b'-' | b':' | b',' | b'#' | b'(', _) => Reply::Scalar(kind, text.to_vec()),
             (b'_', b"") | (b'$' | b'*', b"-1") => Reply::Null(kind),
             (b'$' | b'=', _) => {
                 let mut bytes = vec![0; length() + 2];
@@ -342,7 +404,7 @@ impl Client {
                 assert_eq!(bytes.split_off(length()), b"\r\n");
                 Reply::Scalar(kind, bytes)
             }
-            (b'*' | b'~' | b'%', _) => {
+            (b'*' | b'~' | b'%' | b'>', _) => {
                 let count = length() * if kind == b'%' { 2 } else { 1 };
                 Reply::Aggregate(
                     kind,

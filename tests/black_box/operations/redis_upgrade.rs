@@ -266,3 +266,36 @@ fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners
         differential::compare_at(&cluster[node], 2, &names);
     }
 }
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
+    slots::HEAVY.take_slot();
+    let Some(earlier) = earlier_release() else {
+        return;
+    };
+    // A release without sites ignores the variable, but would refuse the flag.
+    let node = |_| {
+        redis::node(differential::SETTINGS)
+            .settings(&[("shard-count", "2")])
+            .variables(&[("CAUSET_REDIS_SITE", "east")])
+            .program(&earlier)
+    };
+    let mut cluster = Cluster::spawn((0..NODES).map(node).collect());
+    cluster.await_connected();
+    cluster.await_watermarks();
+    let names = differential::commands_of(&cluster[1]);
+    let mut site = Site::new(&cluster, 0);
+    for owner in [0, 2] {
+        replace_program(&mut cluster[owner], causet(&[]).get_program());
+        for view in 0..2 * USERS {
+            site.client = None;
+            site.serve(view);
+        }
+    }
+    cluster.await_connected();
+    site.check_all_at_every_node();
+    assert_eq!(redis::await_home_among(&cluster, &[0, 2], "site"), 0);
+    Client::of(&cluster[2]).expect("FLUSHALL", "OK");
+    differential::compare_at(&cluster[2], 2, &names);
+}

@@ -1,7 +1,11 @@
 //! TLS, tokens and grants, for every command that the port lists.
 
+mod scripts_and_channels;
+
+use self::scripts_and_channels::{FOR_CHANNELS, FOR_SCRIPTS};
+use super::sites::move_home_to;
 use crate::support::redis::{self, Client};
-use crate::support::{Credentials, Replica, TIMEOUT, until};
+use crate::support::{Cluster, Credentials, Replica, TIMEOUT, until};
 
 /// The valid forms of each command for keys, after the grants that they need.
 const FOR_KEYS: &[(&str, &str)] = &[
@@ -30,14 +34,37 @@ const FOR_KEYS: &[(&str, &str)] = &[
     ),
 ];
 
+/// Like [`FOR_KEYS`], for the commands that need a site.
+const IN_A_SITE: &[(&str, &str)] = &[
+    ("r", "WATCH own k"),
+    ("rw", "HSETNX k f v; HINCRBY k f 0; ZINCRBY k 0 m"),
+    (
+        "rw",
+        "SUNIONSTORE k own; SINTERSTORE own k; SDIFFSTORE own own k",
+    ),
+];
+
 const WITHOUT_KEYS: &str = "HELLO 2; SELECT 0; PING; ECHO x; CLIENT ID; TIME; INFO; COMMAND COUNT; \
                             CONFIG GET *; MULTI; EXEC; DISCARD; UNWATCH; CAUSET.TOKEN; CAUSET.AWAIT null 0; \
-                            WAIT 0 0; CLUSTER INFO; READONLY; READWRITE; ASKING";
+                            WAIT 0 0; CLUSTER INFO; READONLY; READWRITE; ASKING; ROLE; SENTINEL MASTERS";
 
 fn secured(credentials: &Credentials) -> Replica {
     redis::node(&credentials.settings())
         .settings(&[("redis-local", "*")])
         .start()
+}
+
+/// Starts a site in which node 1 has `credentials`, and relays to a home with other tokens.
+fn secured_site(credentials: &Credentials, of_home: &Credentials) -> Cluster {
+    let nodes = [of_home, credentials].map(|own| {
+        redis::site_node("east", &[("redis-global", "redis/0/k")])
+            .settings(&credentials.secret_settings())
+            .settings(&own.tls_settings())
+            .settings(&own.token_settings())
+    });
+    let mut cluster = redis::site_of(nodes);
+    move_home_to(&mut cluster, 0);
+    cluster
 }
 
 fn anonymous(node: &Replica) -> Client {
@@ -47,13 +74,17 @@ fn anonymous(node: &Replica) -> Client {
 #[test]
 fn no_listed_command_works_before_auth() {
     let credentials = Credentials::new();
-    let node = secured(&credentials);
+    check_commands_before_auth(&secured(&credentials), &credentials);
+}
+
+fn check_commands_before_auth(node: &Replica, credentials: &Credentials) {
     let lists = FOR_KEYS
         .iter()
+        .chain(IN_A_SITE)
         .map(|(_, commands)| *commands)
-        .chain([WITHOUT_KEYS]);
+        .chain([WITHOUT_KEYS, FOR_SCRIPTS, FOR_CHANNELS]);
     let commands = lists.flat_map(|it| it.split("; ")).collect::<Vec<_>>();
-    for name in Client::of(&node).call("COMMAND LIST").items() {
+    for name in Client::of(node).call("COMMAND LIST").items() {
         let name = name.to_string().to_uppercase();
         let is_tested = commands
             .iter()
@@ -64,12 +95,12 @@ fn no_listed_command_works_before_auth() {
         );
     }
 
-    let mut client = anonymous(&node);
+    let mut client = anonymous(node);
     client.expect("AUTH wrong", "-WRONGPASS");
     client.expect("HELLO 3 AUTH default wrong", "-WRONGPASS");
     for command in commands
         .into_iter()
-        .chain(["EVAL x 0", credentials.token()])
+        .chain(["LPUSH k x", credentials.token()])
     {
         client.expect(command, "-NOAUTH");
     }
@@ -85,7 +116,7 @@ fn no_listed_command_works_before_auth() {
     assert!(!(node.log() + node.fetch("/metrics").text()).contains(&credentials.token()[7..30]));
 
     let mut plain = Client::open(
-        &redis::endpoint(&node).without_tls().without_token(),
+        &redis::endpoint(node).without_tls().without_token(),
         TIMEOUT,
     )
     .unwrap();
@@ -96,6 +127,29 @@ fn no_listed_command_works_before_auth() {
 #[test]
 fn no_command_reads_writes_counts_or_lists_a_key_without_its_grant() {
     let credentials = Credentials::new();
+    let tokens = add_tokens(&credentials, &[]);
+    check_grants(&secured(&credentials), &tokens, FOR_KEYS);
+}
+
+#[test]
+fn a_relayed_command_has_the_grants_that_its_own_node_knows() {
+    let [credentials, of_home] = [(); 2].map(|()| Credentials::new());
+    let tokens = add_tokens(&credentials, &[]);
+    let namesake = of_home.add_token("none", &["--read-all", "--write-all"]);
+    let cluster = secured_site(&credentials, &of_home);
+    anonymous(&cluster[1]).expect(&format!("AUTH {namesake}"), "-WRONGPASS");
+    check_commands_before_auth(&cluster[1], &credentials);
+    check_grants(&cluster[1], &tokens, &[FOR_KEYS, IN_A_SITE].concat());
+    let writes = |node: usize| {
+        cluster[node]
+            .metrics()
+            .value(r#"causet_redis_commands_total{command="MSET"}"#)
+    };
+    assert!(writes(0) > Some(0.0) && writes(1) == Some(0.0));
+}
+
+/// Returns tokens for the key `own`, each after its grants for the other keys.
+fn add_tokens(credentials: &Credentials, common: &[&str]) -> [(&'static str, String); 4] {
     let own = ["--read", "redis/0/own", "--write", "redis/0/own"];
     let further: [(&str, &[&str]); 4] = [
         (
@@ -106,14 +160,20 @@ fn no_command_reads_writes_counts_or_lists_a_key_without_its_grant() {
         ("w", &["--write", "redis/"]),
         ("rw", &["--read", "redis/", "--write", "redis/"]),
     ];
-    let tokens =
-        further.map(|(name, grants)| (name, credentials.add_token(name, &[&own, grants].concat())));
-    let node = secured(&credentials);
-    let mut admin = Client::of(&node);
+    further.map(|(name, grants)| {
+        (
+            name,
+            credentials.add_token(name, &[&own, common, grants].concat()),
+        )
+    })
+}
+
+fn check_grants(node: &Replica, tokens: &[(&str, String)], lists: &[(&str, &str)]) {
+    let mut admin = Client::of(node);
     for (granted, token) in tokens {
-        let mut client = anonymous(&node);
+        let mut client = anonymous(node);
         client.expect(&format!("AUTH {token}"), "OK");
-        for (needed, commands) in FOR_KEYS {
+        for (needed, commands) in lists {
             for command in commands.split("; ") {
                 admin.expect("MSET k 7 own 1", "OK");
                 if granted.contains(needed) {

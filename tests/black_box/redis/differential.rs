@@ -6,11 +6,14 @@
 //! ```
 
 mod commands;
+mod publishing;
+mod scripts;
 mod templates;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use self::commands::{Command, Generator, name};
 use super::sites::{home_first, restart_home};
@@ -30,6 +33,17 @@ const SORTED_SET_WRITES: [&str; 5] = [
 
 /// The commands that need a global prefix.
 const GLOBAL_COMMANDS: [&str; 2] = ["hincrby", "zincrby"];
+
+/// Only [`scripts`] and [`publishing`] compare these.
+const STATEFUL_COMMANDS: [&str; 7] = [
+    "evalsha",
+    "evalsha_ro",
+    "script",
+    "subscribe",
+    "unsubscribe",
+    "psubscribe",
+    "punsubscribe",
+];
 
 /// The settings of the nodes under comparison.
 pub(crate) const SETTINGS: &[(&str, &str)] = &[("redis-local", "redis/"), ("evict", "redis/1/")];
@@ -100,6 +114,10 @@ impl Pair {
         }
     }
 
+    fn allow_for(&mut self, delay: Duration) {
+        self.slack_ms = self.slack_ms.max(delay.as_millis().try_into().unwrap());
+    }
+
     fn record(&mut self, command: &Command) {
         let text = command.join(&b' ').escape_ascii().to_string();
         self.history.push(format!("{text:.200}"));
@@ -115,9 +133,7 @@ impl Pair {
                 .map(|_| client.receive().unwrap())
                 .collect::<Vec<_>>()
         });
-        self.slack_ms = self
-            .slack_ms
-            .max(started.elapsed().as_millis().try_into().unwrap());
+        self.allow_for(started.elapsed());
         let mut queued = Vec::new();
         for (command, (own, reference)) in pipeline.iter().zip(own.iter().zip(&reference)) {
             self.record(command);
@@ -264,11 +280,13 @@ pub(super) fn number_from(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-/// Returns the names of the commands of Redis that `node` serves.
+/// Returns the names of the commands of Redis that `node` serves, and the generator can draw.
 pub(crate) fn commands_of(node: &Replica) -> BTreeSet<String> {
     let list = Client::of(node).call("COMMAND LIST");
     let names = list.items().iter().map(Reply::to_string);
-    names.filter(|it| is_in_redis(it)).collect()
+    names
+        .filter(|it| is_in_redis(it) && !STATEFUL_COMMANDS.contains(&it.as_str()))
+        .collect()
 }
 
 /// A `redis-server` that holds data does not know SENTINEL.
@@ -357,7 +375,7 @@ fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)], refus
             thread::scope(|scope| {
                 let _guard = SetOnDrop(&is_over);
                 scope.spawn(|| {
-                    pair.compare_rounds(&mut generator, |_| !is_over.load(Ordering::SeqCst))
+                    pair.compare_rounds(&mut generator, |_| !is_over.load(Ordering::SeqCst));
                 });
                 restart_home(&mut cluster);
             });

@@ -19,6 +19,8 @@ mod outages;
 mod parts;
 mod pipelines;
 mod rules;
+mod site_status;
+mod sites;
 mod story;
 mod strings;
 mod transactions;

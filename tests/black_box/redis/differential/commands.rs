@@ -7,7 +7,10 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::templates::{FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SORTED_SETS, OTHERS, READS, WRITES};
+use super::templates::{
+    AFTER_WATCH, BEFORE_WATCH, FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SITES, FOR_SORTED_SETS, OTHERS,
+    READS, WRITES,
+};
 
 pub(super) type Command = Vec<Vec<u8>>;
 
@@ -97,6 +100,7 @@ pub(super) fn name(command: &Command) -> String {
 pub(super) struct Generator {
     /// The commands that may be drawn.
     names: BTreeSet<String>,
+    pub(super) is_for_site: bool,
     round: usize,
     rng: ChaCha8Rng,
     latest_deadline: u64,
@@ -106,6 +110,7 @@ impl Generator {
     pub(super) fn new(seed: u64, names: BTreeSet<String>) -> Self {
         Self {
             names,
+            is_for_site: false,
             round: 0,
             rng: ChaCha8Rng::seed_from_u64(seed),
             latest_deadline: 0,
@@ -158,7 +163,26 @@ impl Generator {
                 commands.extend((0..8).map(|_| self.draw(&[WRITES])));
                 commands.extend((0..4).map(|_| self.draw(&[READS])));
             }
+            18..24 if self.names.contains("hsetnx") => {
+                commands.extend((0..8).map(|_| self.draw(&[FOR_SITES])));
+            }
+            24..30 if self.names.contains("watch") => {
+                let start = [
+                    self.fill("DEL w"),
+                    self.draw(&[BEFORE_WATCH]),
+                    self.fill("WATCH w w|absent"),
+                    self.draw(&[AFTER_WATCH]),
+                    self.fill("MULTI"),
+                ];
+                commands.splice(..0, start);
+                commands.push(self.fill("GET|GET|GET|WATCH w"));
+                commands.push(self.fill("EXEC|EXEC|EXEC|DISCARD"));
+            }
             _ => {}
+        }
+        // A site refuses logins within a transaction.
+        if self.is_for_site && commands.iter().any(|it| name(it) == "multi") {
+            commands.retain(|it| !matches!(name(it).as_str(), "auth" | "hello"));
         }
         commands
     }
@@ -175,7 +199,7 @@ impl Generator {
         command
     }
 
-    fn draw(&mut self, lists: &[&str]) -> Command {
+    pub(super) fn draw(&mut self, lists: &[&str]) -> Command {
         let templates: Vec<_> = lists.iter().flat_map(|it| it.split([';', '\n'])).collect();
         loop {
             let template = templates.choose(&mut self.rng).unwrap();

@@ -60,3 +60,21 @@ ZSCORE|ZRANK $z $name; ZCARD $z; ZRANGE $z $rank $rank; TTL|EXISTS|TYPE $key";
 pub(super) const WRITES: &str = "\
 SET $s $value; SETEX $s $seconds $value; HSET|HMSET $h $name $value; SADD $m $name $name
 ZADD $z $score $name; EXPIRE $key $seconds; DEL $key";
+
+/// The first of these need a site, and the increments also a global prefix.
+pub(super) const FOR_SITES: &str = "\
+ROLE; HSETNX $h $name $value; HSETNX|HSET $h $name $number; HGETALL|TTL $h; ZRANGE $z 0 9 WITHSCORES
+EVAL|EVAL_RO return{redis.call('GETSET',KEYS[1],ARGV[1])} 1 $s $value; PUBLISH $s $value
+EVAL_RO return(redis.call('MGET',unpack(KEYS))) 2 $s $key
+SUNIONSTORE|SINTERSTORE|SDIFFSTORE $m $m $m; SUNIONSTORE $key $m; SMEMBERS|TTL $m
+HINCRBY $h $name $number; HINCRBY $h n $number; ZINCRBY $z $score $name; ZINCRBY $z inf|-inf|0 a";
+
+/// The first values of the key `w`, which a transaction then watches.
+pub(super) const BEFORE_WATCH: &str = "\
+DEL w; SET w old|1; SETEX w $seconds old; INCR w; HSET w f old; SADD w old; ZADD w 1 old";
+
+/// The commands between WATCH and MULTI. None writes what `w` already has.
+pub(super) const AFTER_WATCH: &str = "\
+GET|TTL|DEL|INCR|PERSIST|GETDEL|WATCH w; SET|SETNX w new; SETEX w $seconds new; EXPIRE w $seconds
+HSET|HSETNX w f|g new; HDEL w f|g; SADD w new; SREM|ZREM w old|new; ZADD w 2 old|new; SET $s $value
+UNWATCH; SELECT 0|1";

@@ -1,0 +1,118 @@
+//! The commands that need a site or a global prefix.
+
+use std::thread;
+
+use super::{GLOBAL, clients};
+use crate::support::files::temp_dir;
+use crate::support::redis::{self, Client, DATABASES};
+use crate::support::{Cluster, TIMEOUT, slots, until};
+
+fn expect_refusal(client: &mut Client, command: &str, advice: &[&str]) {
+    let reply = client.call(command);
+    assert_eq!(reply.code(), Some("UNSUPPORTED"), "{command}: {reply}");
+    assert!(
+        advice.iter().all(|it| reply.to_string().contains(it)),
+        "{reply}"
+    );
+}
+
+#[test]
+fn without_a_site_its_commands_are_refused_even_under_a_local_prefix() {
+    let node = redis::node(&[("redis-local", "redis/")]).start();
+    let mut client = Client::of(&node);
+    let commands = "WATCH k;HSETNX k f v;HINCRBY k f 1;ZINCRBY k 1 m;ROLE;SENTINEL MASTERS;\
+                    EVAL return 0;SCRIPT FLUSH;PUBLISH c x;SUBSCRIBE c";
+    for command in commands.split(';') {
+        expect_refusal(&mut client, command, &["--redis-site"]);
+    }
+    client.expect("DBSIZE", "0");
+}
+
+#[test]
+fn increments_of_parts_need_a_global_prefix_and_then_lose_no_count_between_sites() {
+    let nodes = ["east", "east", "west"].map(|it| redis::site_node(it, GLOBAL));
+    let cluster = Cluster::spawn(nodes.into());
+    cluster.await_connected();
+    cluster.await_level(4);
+    redis::await_home_among(&cluster, &[0, 1, 2], "global");
+    let count = |mut client: Client| {
+        for command in ["HINCRBY k f 1", "ZINCRBY k 1 m"] {
+            expect_refusal(&mut client, command, &["--redis-global", " INCRBY"]);
+        }
+        for _ in 0..20 {
+            client.run_all(["HINCRBY global:h f 1", "ZINCRBY global:z 0.5 m"]);
+        }
+    };
+    thread::scope(|scope| {
+        for client in cluster.iter().map(Client::of) {
+            scope.spawn(move || count(client));
+        }
+    });
+    for mut client in cluster.iter().map(Client::of) {
+        client.expect_all(&[("HGET global:h f", "60"), ("ZSCORE global:z m", "30")]);
+    }
+}
+
+#[test]
+fn a_write_at_any_node_or_an_expiry_fails_the_transaction_that_watches_its_key() {
+    let cluster = redis::site(3, &[]);
+    let mut clients = clients::<3>(&cluster);
+    let transaction = |result| [("MULTI", "OK"), ("SET k mine", "QUEUED"), ("EXEC", result)];
+    for (watcher, writer) in [(0, 1), (1, 0), (1, 2)] {
+        for (write, result) in [
+            ("SET k new", "nil"),
+            ("SET other new", "[OK]"),
+            ("EXPIRE k 900", "nil"),
+            ("DEL k", "nil"),
+        ] {
+            clients[watcher].expect("WATCH k", "OK");
+            clients[writer].run_all([write]);
+            clients[watcher].expect_all(&transaction(result));
+        }
+    }
+    let client = &mut clients[1];
+    until(TIMEOUT, "the key is watched before it expires", || {
+        client.run_all(["UNWATCH", "SET k old PX 300", "WATCH k"]);
+        client.call("EXISTS k").number() == Some(1)
+    });
+    until(TIMEOUT, "the key expires", || {
+        client.call("EXISTS k").number() == Some(0)
+    });
+    client.expect_all(&transaction("nil"));
+}
+
+#[test]
+fn decisions_work_at_level_3_except_for_sorted_sets() {
+    let dir = temp_dir();
+    let cluster = redis::sharded_at_level_3(&dir, &[GLOBAL, &[("redis-site", "east")]].concat());
+    let [_, mut client] = clients(&cluster);
+    client.expect_all(&[
+        ("SET lock a NX EX 900", "OK"),
+        ("SET lock b NX EX 900", "nil"),
+        ("HSETNX global:h f 1", "1"),
+        ("HSETNX global:h f 2", "0"),
+        ("EXPIRE global:h 1000", "1"),
+        ("WATCH global:h", "OK"),
+        ("HINCRBY global:h f 4", "5"),
+        ("MULTI", "OK"),
+        ("EXEC", "nil"),
+        ("ZINCRBY global:z 1 m", "-UNSUPPORTED"),
+    ]);
+    client.expect_ttl("global:h", 1_000);
+    assert!(cluster.iter().all(|it| it.level() == 3));
+}
+
+#[test]
+fn locks_in_a_cache_outlast_the_entries_around_them() {
+    slots::HEAVY.take_slot();
+    let limits = [("store-max-bytes", "400000"), ("body-max-bytes", "50000")];
+    let cluster = redis::site(1, &[DATABASES, &limits].concat());
+    let mut client = Client::of(&cluster[0]).select(1);
+    client.run_all([
+        "SET text a NX EX 900",
+        "SETNX number 1",
+        "SET plain a EX 900",
+    ]);
+    client.fill("page", 500, 5_000);
+    client.expect("MGET text number plain", "[a 1 nil]");
+}

@@ -1,0 +1,171 @@
+//! No single fault stops the plain commands at the other nodes.
+
+use std::time::Duration;
+
+use super::{GLOBAL, counted, home_first, move_home_to};
+use crate::support::faulty_disk::{Fault, FaultyDisk};
+use crate::support::redis::{self, Client, await_home, await_home_among};
+use crate::support::waiting::sleep;
+use crate::support::{Cluster, TIMEOUT, eventually, ports, timeouts};
+
+/// A node notices a pause of this length when it wakes.
+const PAUSE: Duration = Duration::from_secs(2);
+
+#[track_caller]
+fn expect_service(client: &mut Client, key: &str) {
+    client.expect(&format!("GET {key}"), "nil");
+    client.expect(&format!("INCR {key}"), "1");
+    client.expect(&format!("GET {key}"), "1");
+}
+
+/// Asserts the first reply to a decision that does not ask for another try.
+#[track_caller]
+fn expect_decision(client: &mut Client, command: &str, expected: &str) {
+    let reply = eventually(2 * TIMEOUT, "a home decides", || {
+        match client.call(command) {
+            reply if reply.code() == Some("TRYAGAIN") => Err(reply),
+            reply => Ok(reply),
+        }
+    });
+    assert_eq!(reply.to_string(), expected, "{command}");
+}
+
+#[test]
+fn a_site_outlasts_the_crashes_of_its_homes_and_repeats_only_reads() {
+    let mut cluster = redis::site(3, &[]);
+    let [home, second, third] = home_first(&cluster);
+    let [mut reader, mut writer] = [second, third].map(|it| Client::of(&cluster[it]));
+    writer.expect_all(&[("SETNX lock a", "1"), ("WAIT 2 0", "2")]);
+    cluster[home].freeze();
+    reader.send("GET lock\r\n").unwrap();
+    writer.send("INCR n\r\n").unwrap();
+    cluster[home].kill();
+    assert_eq!(reader.receive().unwrap().to_string(), "a");
+    // The node may have noticed the crash before it read the command.
+    match writer.receive().unwrap().code() {
+        Some("INDOUBT") => writer.expect("GET n", "nil"),
+        _ => writer.expect("GET n", "1"),
+    }
+    expect_service(&mut writer, "after-one");
+
+    let home = await_home_among(&cluster, &[second, third], "site");
+    cluster[home].kill();
+    let mut last = if home == second { writer } else { reader };
+    expect_service(&mut last, "after-two");
+    expect_decision(&mut last, "SETNX lock b", "0");
+}
+
+#[test]
+fn a_frozen_home_is_replaced_discards_its_relayed_commands_and_can_then_stutter_harmlessly() {
+    timeouts::detect_silence();
+    let cluster = redis::site(3, timeouts::QUICK_RECOVERY);
+    let [home, second, third] = home_first(&cluster);
+    let [mut woken, mut reader, mut writer] =
+        [home, second, third].map(|it| Client::of(&cluster[it]));
+    writer.expect_all(&[("SETNX k old", "1"), ("WAIT 2 0", "2")]);
+    cluster[home].freeze();
+    writer.send("INCR unanswered\r\n").unwrap();
+    reader.expect("GET k", "old");
+    assert_eq!(writer.receive().unwrap().code(), Some("INDOUBT"));
+    expect_decision(&mut writer, "SETNX lock a", "1");
+
+    for round in 0..3 {
+        cluster[home].thaw();
+        expect_service(&mut reader, &format!("awake{round}"));
+        woken.expect("PING", "PONG");
+        cluster[home].freeze();
+        expect_service(&mut writer, &format!("asleep{round}"));
+    }
+    cluster[home].thaw();
+    assert_ne!(await_home(&cluster), home);
+    expect_decision(&mut woken, "SETNX lock b", "0");
+    cluster.await_convergence(TIMEOUT);
+    woken.expect("GET unanswered", "nil");
+}
+
+#[test]
+fn a_woken_node_relays_only_the_writes_of_clients_that_still_wait() {
+    let cluster = redis::site(2, &[]);
+    let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+    let [mut patient, mut gone] = [(); 2].map(|()| Client::of(node));
+    gone.expect("SET abandoned old", "OK");
+    node.freeze();
+    patient.send("SET awaited new\r\n").unwrap();
+    gone.send("SET abandoned new\r\n").unwrap();
+    drop(gone);
+    sleep(PAUSE);
+    node.thaw();
+    assert_eq!(patient.receive().unwrap().to_string(), "OK");
+    node.await_gauge("causet_redis_connections", 1);
+    patient.expect("MGET abandoned awaited", "[old new]");
+}
+
+#[test]
+fn plain_commands_that_a_full_home_refuses_run_once_at_their_own_node_and_decisions_do_not() {
+    let nodes = ["400000", "40000000"].map(|bytes| {
+        redis::site_node(
+            "east",
+            &[("store-max-bytes", bytes), ("body-max-bytes", "50000")],
+        )
+    });
+    let mut cluster = redis::site_of(nodes);
+    move_home_to(&mut cluster, 0);
+    let mut client = Client::of(&cluster[1]);
+    let page = redis::incompressible(20_000);
+    for round in 1..=30 {
+        client.expect_all(&[
+            ("INCR before", round.to_string().as_str()),
+            (&format!("SET page{round} {page}"), "OK"),
+            ("INCR after", &round.to_string()),
+        ]);
+    }
+    assert!(counted(&cluster[1], &["fallbacks_total"]) > 0);
+    client.expect(&format!("SETNX lock {page}"), "-OOM");
+    client.expect("DBSIZE", "32");
+}
+
+#[test]
+fn a_home_whose_disk_hangs_gives_way() {
+    let Some(disk) = FaultyDisk::new() else {
+        return;
+    };
+    let faulty = disk.replica().settings(&[
+        ("redis-port", &ports::take().to_string()),
+        ("redis-site", "east"),
+        ("sync", "always"),
+    ]);
+    let mut cluster = redis::site_of([faulty, redis::site_node("east", &[])]);
+    move_home_to(&mut cluster, 0);
+    let mut client = Client::of(&cluster[1]);
+    expect_service(&mut client, "before");
+
+    disk.begin(Fault::SyncHangs);
+    let caught = client.call("SET caught v");
+    assert!(matches!(caught.code(), None | Some("INDOUBT")), "{caught}");
+    expect_service(&mut client, "during");
+
+    disk.end(Fault::SyncHangs);
+    assert_eq!(await_home(&cluster), 1);
+    expect_decision(&mut client, "SETNX during 2", "0");
+}
+
+#[test]
+fn only_global_keys_wait_for_another_site() {
+    let cluster = Cluster::spawn(
+        ["east", "west"]
+            .map(|it| redis::site_node(it, GLOBAL))
+            .into(),
+    );
+    cluster.await_connected();
+    cluster.await_level(4);
+    let home = await_home_among(&cluster, &[0, 1], "global");
+    let [mut local, mut global] = [(); 2].map(|()| Client::of(&cluster[1 - home]));
+    global.expect_all(&[("SETNX global:lock a", "1"), ("WAIT 1 0", "1")]);
+    // With the tests' long timeouts, the frozen node stays the global home.
+    cluster[home].freeze();
+    global.send("GET global:lock\r\n").unwrap();
+    expect_service(&mut local, "k");
+    local.expect("SETNX lock a", "1");
+    cluster[home].thaw();
+    assert_eq!(global.receive().unwrap().to_string(), "a");
+}
