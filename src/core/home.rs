@@ -340,6 +340,14 @@ impl Homes {
             .filter(move |(_, report)| self.shares(scope, report))
     }
 
+    /// Returns the peers of any site that report a slow disk.
+    pub fn slow_peers(&self, now: Millis) -> Vec<Address> {
+        let is_slow = |it: &SiteReport| it.seniority.condition == Condition::SlowDisk;
+        let peers = self.peers.iter();
+        let slow = peers.filter(|(_, it)| it.current_report(now).is_some_and(is_slow));
+        slow.map(|(address, _)| *address).collect()
+    }
+
     /// Returns this node's tenure as the home, if it has yet to get the handover of `peer`.
     pub fn due_handover(&self, scope: Scope, peer: Address) -> Option<Tenure> {
         let entry = self.peers.get(&peer)?;

@@ -5,7 +5,7 @@ use super::request::Request;
 use super::signature::Usage;
 use super::site::Site;
 use super::table::{self, COMMANDS};
-use crate::core::id::{Key, Scope};
+use crate::core::id::Scope;
 
 /// The facts that decide where a command or a transaction runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,9 +38,10 @@ impl Demand {
         if signature.usage.stays_at_node() || !signature.takes(request.count()) {
             return None;
         }
-        let is_global = |name: &[u8]| {
-            let text = database.key_text(&name[..name.len().min(4 * Key::MAX_CHARS)]);
-            site.global.iter().any(|prefix| text.starts_with(prefix))
+        let is_global = |name| {
+            site.global
+                .iter()
+                .any(|it| database.key_starts_with(name, it))
         };
         let scope = if !site.global.is_empty() && signature.key_names(request).any(is_global) {
             Scope::Global

@@ -104,8 +104,11 @@ pub(super) struct Executor {
 
 impl Executor {
     pub(super) fn new(port: &Port, router: Router) -> Self {
-        let store = SharedClient::new(router, port.metadata.clone());
+        let mut store = SharedClient::new(router, port.metadata.clone());
         let has_site = port.site.is_some();
+        if has_site {
+            store.serve_site();
+        }
         Self {
             signatures: table::served(has_site).collect(),
             long_work: Mutex::new(()),

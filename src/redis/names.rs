@@ -43,6 +43,24 @@ impl Database {
         text + &label
     }
 
+    /// True if the stored key for `name` begins with `prefix`. It does not build that key.
+    pub(super) fn key_starts_with(self, name: &[u8], prefix: &str) -> bool {
+        let mut digits = itoa::Buffer::new();
+        let rest = prefix
+            .strip_prefix(REDIS_KEY_ROOT)
+            .and_then(|it| it.strip_prefix(digits.format(self.0)));
+        match rest.map(|it| (it, it.strip_prefix('/'))) {
+            // Escapes only lengthen a name, and a character has at most four bytes.
+            Some((_, Some(start))) => {
+                escape(&name[..name.len().min(start.len() + 3)]).starts_with(start)
+            }
+            Some((rest, None)) => rest.is_empty(),
+            None => {
+                prefix.len() <= REDIS_KEY_ROOT.len() + 1 && self.key_text(b"").starts_with(prefix)
+            }
+        }
+    }
+
     /// Returns a prefix of the stored keys of all names that begin with `start`.
     pub(super) fn prefix(self, start: &[u8]) -> String {
         self.key_text(without_unfinished_character(start))
@@ -83,6 +101,25 @@ pub(super) fn key_name(key: &Key) -> Cow<'_, [u8]> {
 mod tests {
     use super::*;
     use crate::core::write::label::escape_field;
+
+    #[test]
+    fn a_prefix_is_recognized_without_the_key() {
+        let names: [&[u8]; 4] = [b"", b"global:a", b"g\xffb", "gü€€".as_bytes()];
+        let keys: Vec<_> = [0, 1, 12]
+            .into_iter()
+            .flat_map(|it| names.map(|name| (Database(it), name)))
+            .collect();
+        for text in keys.iter().map(|(it, name)| it.key_text(name)) {
+            for prefix in (0..=text.len()).filter_map(|end| text.get(..end)) {
+                for (it, name) in &keys {
+                    assert_eq!(
+                        it.key_starts_with(name, prefix),
+                        it.key_text(name).starts_with(prefix)
+                    );
+                }
+            }
+        }
+    }
 
     #[test]
     fn every_short_name_round_trips_and_keeps_its_prefixes() {

@@ -87,6 +87,7 @@ impl SiteNode {
         let mut gauges = SiteGauges::new(self.site(), metrics);
         loop {
             self.site().update(Homes::tick);
+            *self.port.metadata.slow_owners.lock() = self.site().read(Homes::slow_peers);
             gauges.update(self.running.get());
             gauges.update_memory(self.arrivals.budget.used());
             sleep(TICK).await;

@@ -90,6 +90,18 @@ impl Run {
                 _ => return Vec::new(),
             }
         }
+        // Only the first command was admitted, so the others must have its home.
+        if let Some(site) = context
+            .port
+            .site
+            .as_ref()
+            .filter(|it| !it.global.is_empty())
+        {
+            let mut scopes = commands.iter().map(|(_, it)| site.scope_of(&it.keys));
+            let first = scopes.next();
+            let length = 1 + scopes.take_while(|it| Some(*it) == first).count();
+            commands.truncate(length);
+        }
         let calls: Vec<_> = commands
             .iter()
             .map(|(request, it)| (it.call(request, context), it.handler()))

@@ -7,7 +7,6 @@ mod placing;
 use super::call::Context;
 use super::channels::mailbox::SubscriberMailbox;
 use super::commands::publishing;
-use super::demand::Demand;
 use super::error::{CommandError, CommandResult, OVERFLOW};
 use super::executor::{self, Executor};
 use super::input::Input;
@@ -20,7 +19,6 @@ use super::refusals;
 use super::relay::{self, Admission};
 use super::request::Request;
 use super::runs::Run;
-use super::site::Site;
 use super::table::Handler;
 use super::transaction::{Execution, Transaction};
 use super::watches::Watches;
@@ -181,7 +179,7 @@ impl<'a> Session<'a> {
             }
         }
         self.context.caller.decides = placed.and_then(|(_, demand)| demand.decides());
-        let has_succeeded = self.answer_here(input, placed).await;
+        let has_succeeded = self.answer_here(input).await;
         match (&mut self.execution, admission) {
             (Some(execution), admission) => execution.admission = admission,
             (None, Some(admission)) if has_succeeded => admission.succeed(),
@@ -190,23 +188,15 @@ impl<'a> Session<'a> {
     }
 
     /// Returns false after an error.
-    async fn answer_here(
-        &mut self,
-        input: &mut Input<'_>,
-        placed: Option<(&Site, Demand)>,
-    ) -> bool {
+    async fn answer_here(&mut self, input: &mut Input<'_>) -> bool {
         if self.unshared == 0
             && self.in_doubt == 0
             && self.transaction.is_none()
             && !self.pipeline.has_failed()
-            && let Some(mut run) = Run::at_start_of(input, &self.context)
+            && let Some(run) = Run::at_start_of(input, &self.context)
+            && Box::pin(self.answer_run(run, input)).await
         {
-            if let Some((site, first)) = placed.filter(|it| !it.0.global.is_empty()) {
-                run.length = self.alike(site, input, first).take(run.length).count();
-            }
-            if Box::pin(self.answer_run(run, input)).await {
-                return true;
-            }
+            return true;
         }
         self.unshared = self.unshared.saturating_sub(1);
         let mut has_succeeded = false;

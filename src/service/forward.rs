@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use super::policy::RoutingPolicy;
+use super::shared_metadata::SlowOwners;
 use crate::core::compat;
 use crate::core::id::Address;
 use crate::core::request::ClientRefusal;
@@ -115,6 +116,8 @@ pub(super) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
     pub(super) policy: RoutingPolicy,
+    /// The owners that are tried last.
+    pub(super) slow_owners: Option<SlowOwners>,
 }
 
 impl Forwarder {
@@ -123,6 +126,7 @@ impl Forwarder {
             handle,
             transport,
             policy: RoutingPolicy::OWN_METADATA,
+            slow_owners: None,
         }
     }
 
@@ -166,6 +170,18 @@ impl Forwarder {
         operation: &ForwardedOperation,
     ) -> Result<ForwardResponse, ServiceError> {
         let mut round = Round::new(OwnerChoice::Nearest);
+        self.run_round(operation, &mut round, || Wait::NEVER).await
+    }
+
+    /// Like [`Forwarder::to_any_owner_now`], among the owners that may stand in for this node.
+    pub(super) async fn to_stand_in(
+        &self,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::Nearest);
+        let topology = self.handle.topology();
+        let is_far = |it: &Address| Some(topology.distance_to(*it)) > self.policy.stand_ins_within;
+        round.tried = topology.view.iter().copied().filter(is_far).collect();
         self.run_round(operation, &mut round, || Wait::NEVER).await
     }
 
@@ -233,7 +249,8 @@ impl Forwarder {
         let mut map_mismatches = 0;
         loop {
             let topology = self.handle.topology();
-            let Some(owner) = next_owner(operation, &topology, choice, &round.tried)? else {
+            let slow = self.slow_owners.as_ref();
+            let Some(owner) = next_owner(operation, &topology, choice, &round.tried, slow)? else {
                 break;
             };
             round.tried.insert(owner);
@@ -429,6 +446,7 @@ fn next_owner(
     topology: &Topology,
     choice: OwnerChoice,
     tried: &BTreeSet<Address>,
+    slow: Option<&SlowOwners>,
 ) -> Result<Option<Address>, ServiceError> {
     if let Some(range) = operation.shard_range()
         && range.shard_count() != topology.map.shard_count()
@@ -436,9 +454,10 @@ fn next_owner(
         return Err(ServiceError::Refused(ClientRefusal::Moved));
     }
     let shard = operation.shard(&topology.map).into_iter();
-    let mut owners = shard.flat_map(|shard| topology.candidates(shard, choice));
+    let owners = shard.flat_map(|shard| topology.candidates(shard, choice));
     Ok(owners
-        .find(|owner| !tried.contains(owner) && !compat::is_outdated(*owner, operation, topology)))
+        .filter(|owner| !tried.contains(owner) && !compat::is_outdated(*owner, operation, topology))
+        .min_by_key(|owner| slow.is_some_and(|it| it.lock().contains(owner))))
 }
 
 /// Returns the longest time, in milliseconds, that the owner may spend waiting: first for the

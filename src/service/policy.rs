@@ -1,8 +1,8 @@
 //! The points in which the routing of HTTP's requests and of the Redis port differ.
 //!
-//! A site adds no policy: its home routes a relayed command like one of its own clients.
+//! A site's home routes a relayed command like one of its own clients.
 
-use crate::core::sharding::routing::OwnerChoice;
+use crate::core::sharding::routing::{Distance, OwnerChoice};
 use crate::core::wire::forward::ForwardedOperation;
 
 /// The rules by which a router chooses the owner for a request.
@@ -10,10 +10,13 @@ use crate::core::wire::forward::ForwardedOperation;
 pub(super) struct RoutingPolicy {
     /// The owner that checks a forwarded condition.
     conditions_at: OwnerChoice,
-    /// True if another owner stands in while this node owns the key, but lacks a dependency.
-    pub(super) uses_stand_ins: bool,
+    /// Owners up to this distance stand in while this node owns the key, but lacks a dependency.
+    pub(super) stand_ins_within: Option<Distance>,
     /// True if small batches travel on the link, like requests for one key.
     sends_batches_on_links: bool,
+    /// True if a request is retried while no owner serves it, although all are up, as in a new
+    /// cluster. A home's refusal would split its site.
+    pub(super) awaits_starting_owners: bool,
 }
 
 impl RoutingPolicy {
@@ -21,17 +24,28 @@ impl RoutingPolicy {
     /// owner. Each client chooses between a wait and a refusal.
     pub(super) const OWN_METADATA: Self = Self {
         conditions_at: OwnerChoice::First,
-        uses_stand_ins: false,
+        stand_ins_within: None,
         sends_batches_on_links: false,
+        awaits_starting_owners: false,
     };
 
     /// For callers that share their metadata. They take turns at a key, so any owner that has their
     /// dependencies can check a condition. A wait would hold up all of them.
     pub(super) const SHARED_METADATA: Self = Self {
         conditions_at: OwnerChoice::Nearest,
-        uses_stand_ins: true,
+        stand_ins_within: Some(Distance::ANY),
         sends_batches_on_links: true,
+        awaits_starting_owners: false,
     };
+
+    /// A site must keep together. During a long repair, it would miss its writes at a far stand-in.
+    pub(super) fn in_site(self) -> Self {
+        Self {
+            stand_ins_within: Some(Distance::LOCAL),
+            awaits_starting_owners: true,
+            ..self
+        }
+    }
 
     pub(super) fn owner_for(self, operation: &ForwardedOperation) -> OwnerChoice {
         if operation.is_conditional() {

@@ -67,16 +67,16 @@ pub(super) async fn at_one_owner(
         let is_owner = shard.is_some_and(|shard| topology.owns(shard));
         if is_owner {
             let mut wait = deadline.remaining();
-            if forwarder.policy.uses_stand_ins {
+            if forwarder.policy.stand_ins_within.is_some() {
                 // Another owner may already have the writes that are not on their way.
                 wait = Wait::Short(wait.limit_ms());
             }
             match local::respond(handle, operation.with_wait(wait)).await {
                 Err(ServiceError::Refused(ClientRefusal::Starting)) => {}
                 Err(unmet @ ServiceError::Refused(ClientRefusal::UnmetDependencies { .. }))
-                    if forwarder.policy.uses_stand_ins =>
+                    if forwarder.policy.stand_ins_within.is_some() =>
                 {
-                    return match Box::pin(forwarder.to_any_owner_now(operation)).await {
+                    return match Box::pin(forwarder.to_stand_in(operation)).await {
                         Ok(ForwardResponse::Failed(_)) | Err(ServiceError::NoOwnerAvailable) => {
                             Err(unmet)
                         }

@@ -91,12 +91,18 @@ pub(crate) struct SharedClient {
 impl SharedClient {
     pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
         router.forwarder.policy = RoutingPolicy::SHARED_METADATA;
+        router.forwarder.slow_owners = Some(shared.slow_owners.clone());
         Self {
             router,
             shared,
             pause_refusals: Cell::new(0),
             has_strings: Cell::new(false),
         }
+    }
+
+    /// Adapts the routing to a node with a site.
+    pub(crate) fn serve_site(&mut self) {
+        self.router.forwarder.policy = self.router.forwarder.policy.in_site();
     }
 
     /// Counts the writes that were refused after a pause of their owner's process. They are
@@ -193,7 +199,10 @@ impl SharedClient {
     fn record_write(&self, id: WriteId, caller: &mut Caller) {
         caller.written.raise(id.writer, id.timestamp);
         let mut history = self.shared.lock();
-        history.written.raise(id.writer, id.timestamp);
+        // A global decision may run at a far owner, to which the other callers must not follow it.
+        if caller.decides != Some(Scope::Global) {
+            history.written.raise(id.writer, id.timestamp);
+        }
         if let Some(scope) = caller.decides {
             history.add_decided(scope, [(id.writer, id.timestamp)]);
         }
@@ -520,10 +529,19 @@ impl SharedClient {
                 Err(ServiceError::Refused(ClientRefusal::UnmetDependencies {
                     missing, ..
                 })) if self.give_up(&missing, &retries, &mut given_up) => {}
+                Err(ServiceError::NoOwnerAvailable) if self.expects_owners() => {
+                    let pause = retries.pause(ClientRefusal::Starting.into());
+                    pause.await.or(Err(ServiceError::NoOwnerAvailable))?;
+                }
                 Err(error) => retries.pause(error).await?,
                 done => return done,
             }
         }
+    }
+
+    fn expects_owners(&self) -> bool {
+        self.router.forwarder.policy.awaits_starting_owners
+            && self.handle().topology().down_since.is_empty()
     }
 
     /// Returns the metadata and the waiver for the next attempt.

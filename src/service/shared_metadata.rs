@@ -4,18 +4,31 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::core::clock::Clock;
-use crate::core::id::Scope;
+use crate::core::id::{Address, Scope};
 use crate::core::metadata::Metadata;
 use crate::core::metadata::history::ClientHistory;
 use crate::core::wire::relay::RelayedHistory;
 
 /// Clones refer to the same state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedMetadata(Arc<Mutex<ClientHistory>>);
+pub(crate) struct SharedMetadata {
+    history: Arc<Mutex<ClientHistory>>,
+    pub(crate) slow_owners: SlowOwners,
+}
+
+/// The peers that report a slow disk, at which a forwarded write would wait. Empty without a site.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SlowOwners(Arc<Mutex<Vec<Address>>>);
+
+impl SlowOwners {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Address>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl SharedMetadata {
     pub(super) fn lock(&self) -> MutexGuard<'_, ClientHistory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the history for a home, with the earlier decisions if it `decides` in a scope.

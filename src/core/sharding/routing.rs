@@ -46,6 +46,16 @@ impl Distance {
     /// Round trips on a loaded local network differ by up to this much from noise alone.
     const NOISE_MS: u64 = 10;
 
+    /// The longest distance within a local network.
+    pub const LOCAL: Self = Self {
+        round_trip_ms: Self::NOISE_MS,
+    };
+
+    /// No distance is longer.
+    pub const ANY: Self = Self {
+        round_trip_ms: u64::MAX,
+    };
+
     pub(in crate::core) fn of(round_trip_ms: u64) -> Self {
         Self { round_trip_ms }
     }

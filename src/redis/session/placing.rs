@@ -29,7 +29,7 @@ impl<'a> Session<'a> {
     }
 
     /// Iterates over the next requests, as far as they have the same home as the `first`.
-    pub(super) fn alike<'r>(
+    fn alike<'r>(
         &self,
         site: &Site,
         input: &'r Input,

@@ -131,7 +131,7 @@ pub(crate) fn frames() -> Vec<Frame> {
     let all = frames.into_iter().chain(acknowledgements);
     let all = every_variant_before(
         all.chain([of_version_8.clone()]),
-        &["DetachedPush", "Reads", "CompactPush"],
+        &["DetachedPush", "Reads", "CompactPush", "Relay"],
     );
     all.filter(|frame| *frame != of_version_8).collect()
 }
