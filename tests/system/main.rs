@@ -5,6 +5,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
+#[cfg(target_os = "linux")]
+mod applications;
 mod asyncio;
 mod bounds;
 mod console;

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use crate::support::files::{TempDir, path_in, temp_dir};
-use crate::support::{Cluster, Process, TIMEOUT, redis, tools, until};
+use crate::support::{Process, Replica, TIMEOUT, redis, tools, until};
 
 const GUIDE: &str = include_str!("../../../docs/guides/redis.md");
 
@@ -13,14 +13,14 @@ pub(crate) fn require() -> Option<()> {
     tools::require_program("haproxy", &["-v"]).map(drop)
 }
 
-/// Returns the guide's configuration that contains `directive`, for the two nodes of `cluster`.
+/// Returns the guide's configuration that contains `directive`, for two `nodes`.
 /// Waits until they pass its health check.
-pub(crate) fn recipe(directive: &str, cluster: &Cluster) -> String {
+pub(crate) fn recipe<'a>(directive: &str, nodes: impl IntoIterator<Item = &'a Replica>) -> String {
     let mut blocks = GUIDE
         .split("```")
         .filter_map(|it| it.strip_prefix("text\n"));
     let mut recipe = blocks.find(|it| it.contains(directive)).unwrap().to_owned();
-    for (name, node) in ["east-1:6379", "east-2:6379"].iter().zip(cluster.iter()) {
+    for (name, node) in ["east-1:6379", "east-2:6379"].iter().zip(nodes) {
         assert!(recipe.contains(name), "{recipe}");
         let server = format!(
             "{} port {}",

@@ -1,0 +1,205 @@
+//! Whole applications at two sites, through a cut and a rolling restart.
+//!
+//! `scenario.py` starts and checks the applications. It prints each event that it needs, and waits
+//! for a line in reply. The same scenario runs against one redis-server as the control. Everything
+//! runs in a [`Wan`], so no application can reach a real network.
+//!
+//! `scripts/redis-libraries` also runs the ignored tests.
+
+use std::convert::identity;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::SocketAddr;
+use std::process::Command;
+
+use crate::rigs::haproxy::{self, Haproxy};
+use crate::rigs::wan::{Path, Wan};
+use crate::support::files::temp_dir;
+use crate::support::python::web_python;
+use crate::support::redis::{self, Client};
+use crate::support::{Cluster, Process, TIMEOUT, eventually, ports, timeouts, tools, until};
+
+const SCENARIO: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/system/applications/scenario.py"
+);
+/// The nodes of east and of west.
+const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
+
+const LARAVEL_AND_PYTHON: &[&str] = &["laravel", "django", "flask"];
+const OTHERS: &[&str] = &[
+    "symfony-phpredis",
+    "symfony-predis",
+    "mediawiki",
+    "rails",
+    "action-cable",
+    "gitea",
+    "oauth2-proxy",
+];
+
+/// Two sites of two nodes, each behind the guide's balancer.
+struct Deployment {
+    cluster: Cluster,
+    addresses: [SocketAddr; 2],
+    _balancers: [Haproxy; 2],
+    wan: Wan,
+}
+
+impl Deployment {
+    fn start(wan: Wan) -> Self {
+        timeouts::detect_silence();
+        let nodes = [(0, "east"), (0, "east"), (1, "west"), (1, "west")].map(|(region, site)| {
+            let settings = [("zone", site), ("redis-site", site), ("evict", "redis/1/")];
+            wan.redis_node(region).settings(&settings)
+        });
+        let cluster = Cluster::spawn(nodes.into());
+        cluster.await_connected();
+        cluster.await_level(4);
+        let addresses = SITES.map(|_| ports::loopback(ports::take()));
+        let balancers = [0, 1].map(|site| {
+            let recipe = haproxy::recipe("balance roundrobin", SITES[site].map(|it| &cluster[it]))
+                .replace("127.0.0.1:6379", &addresses[site].to_string());
+            Haproxy::spawn(&recipe, identity)
+        });
+        let deployment = Self {
+            cluster,
+            addresses,
+            _balancers: balancers,
+            wan,
+        };
+        deployment.await_service();
+        deployment
+    }
+
+    fn await_service(&self) {
+        self.cluster.await_connected();
+        for (nodes, address) in SITES.into_iter().zip(self.addresses) {
+            redis::await_home_among(&self.cluster, &nodes, "site");
+            for node in nodes {
+                let line = format!("process_id:{}\r\n", self.cluster[node].pid());
+                until(TIMEOUT, "the balancer uses the node", || {
+                    let info = connect(address).try_call(&["INFO", "server"]);
+                    info.is_ok_and(|it| it.to_string().contains(&line))
+                });
+            }
+        }
+    }
+
+    fn perform(&mut self, event: &str) {
+        // A restart would erase the evidence.
+        self.assert_nothing_was_refused();
+        match event {
+            "converge" => self.cluster.await_convergence(4 * TIMEOUT),
+            "cut" => {
+                self.wan.partition(0);
+                for nodes in SITES {
+                    self.cluster.await_views(TIMEOUT, &nodes, &nodes);
+                }
+            }
+            "heal" => {
+                self.wan.heal();
+                self.await_service();
+            }
+            "restart-east" => self.restart_home(SITES[0]),
+            "restart-west" => self.restart_home(SITES[1]),
+            _ => panic!("unknown event: {event}"),
+        }
+    }
+
+    /// The other node becomes the home, so two calls restart the whole site.
+    fn restart_home(&mut self, nodes: [usize; 2]) {
+        let home = redis::await_home_among(&self.cluster, &nodes, "site");
+        self.cluster[home].stop();
+        self.cluster[home].rejoin();
+        self.await_service();
+    }
+
+    fn assert_nothing_was_refused(&self) {
+        for node in self.cluster.iter() {
+            let metrics = node.fetch("/metrics");
+            let is_refusal = |it: &&str| it.starts_with("causet_redis_refused_timestamp_seconds");
+            assert_eq!(metrics.text().lines().find(is_refusal), None);
+        }
+    }
+}
+
+fn connect(address: SocketAddr) -> Client {
+    eventually(TIMEOUT, "the server listens", || {
+        Client::open(&address.into(), TIMEOUT)
+    })
+}
+
+/// Returns `None` if the test must be skipped.
+fn network() -> Option<Wan> {
+    web_python()?;
+    haproxy::require()?;
+    tools::require_program("redis-server", &["--version"])?;
+    tools::require_program("php", &["-r", "require 'Illuminate/autoload.php';"])?;
+    Wan::two_regions(Path::round_trip_ms(80))
+}
+
+fn run_scenario(applications: &[&str], sites: [SocketAddr; 2], mut perform: impl FnMut(&str)) {
+    let dir = temp_dir();
+    let (input, mut replies) = io::pipe().unwrap();
+    // The servers and their workers end with the scenario, which is their namespace's first process.
+    let mut command = Command::new("unshare");
+    command.args(["--pid", "--kill-child"]).stdin(input);
+    command.arg(web_python().unwrap().get_program());
+    command.args(["-B", SCENARIO]).arg(dir.path());
+    command.args(sites.map(|it| it.port().to_string()));
+    command.args(applications);
+    let (scenario, events) = Process::spawn_piped(command);
+    for event in BufReader::new(events).lines() {
+        perform(&event.unwrap());
+        writeln!(replies).unwrap();
+    }
+    print!("{}", scenario.finish().expect_code(0).stderr);
+}
+
+fn check_two_sites(applications: &[&str]) {
+    let Some(mut deployment) = network().map(Deployment::start) else {
+        return;
+    };
+    run_scenario(applications, deployment.addresses, |event| {
+        deployment.perform(event);
+    });
+    deployment.assert_nothing_was_refused();
+}
+
+fn check_control(applications: &[&str]) {
+    let Some(_wan) = network() else {
+        return;
+    };
+    let address = ports::loopback(ports::take());
+    let mut command = Command::new("redis-server");
+    command.args(["--bind", "127.0.0.1", "--save", "", "--port"]);
+    command.arg(address.port().to_string());
+    let _server = Process::spawn(command);
+    let mut client = connect(address);
+    run_scenario(applications, [address; 2], |event| {
+        if event.starts_with("restart") {
+            client.run_all(["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]);
+        }
+    });
+}
+
+#[test]
+fn laravel_django_and_flask_work_at_two_sites() {
+    check_two_sites(LARAVEL_AND_PYTHON);
+}
+
+#[test]
+fn laravel_django_and_flask_work_with_redis() {
+    check_control(LARAVEL_AND_PYTHON);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn the_others_work_at_two_sites() {
+    check_two_sites(OTHERS);
+}
+
+#[test]
+#[ignore = "needs the packages of scripts/redis-libraries"]
+fn the_others_work_with_redis() {
+    check_control(OTHERS);
+}
