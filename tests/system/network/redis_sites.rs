@@ -6,24 +6,26 @@ use std::thread;
 use crate::rigs::wan::{Path, Wan};
 use crate::support::redis::{self, Client};
 use crate::support::waiting::{SetOnDrop, pause};
-use crate::support::{Cluster, Replica, TIMEOUT, timeouts, until};
+use crate::support::{Cluster, Replica, ReplicaBuilder, TIMEOUT, timeouts, until};
 
-/// The nodes of east and of west.
+const NAMES: [&str; 2] = ["east", "west"];
+/// The nodes of each site.
 const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
 const DISTANCE: Path = Path::round_trip_ms(80);
+
+fn node(wan: &Wan, region: usize) -> ReplicaBuilder {
+    let site = NAMES[region];
+    wan.redis_node(region).settings(&[
+        ("zone", site),
+        ("redis-site", site),
+        ("redis-global", "redis/0/global:"),
+    ])
+}
 
 fn two_sites(path: Path) -> Option<(Wan, Cluster)> {
     let wan = Wan::two_regions(path)?;
     timeouts::detect_silence();
-    let nodes = [(0, "east"), (0, "east"), (1, "west"), (1, "west")].map(|(region, site)| {
-        let settings = [
-            ("zone", site),
-            ("redis-site", site),
-            ("redis-global", "redis/0/global:"),
-        ];
-        wan.redis_node(region).settings(&settings)
-    });
-    let cluster = Cluster::spawn(nodes.into());
+    let cluster = Cluster::spawn([0, 0, 1, 1].map(|it| node(&wan, it)).into());
     cluster.await_connected();
     cluster.await_level(4);
     redis::await_home_among(&cluster, SITES.as_flattened(), "global");
@@ -139,7 +141,7 @@ fn commands_and_site_locks_work_through_a_cut_and_a_long_repair() {
     let mut pools = SITES.map(|nodes| Pool::of(&cluster, nodes));
     let mut serve_until = |what: &str, condition: &dyn Fn(&Replica) -> bool| {
         until(8 * TIMEOUT, what, || {
-            for (pool, name) in pools.iter_mut().zip(["east", "west"]) {
+            for (pool, name) in pools.iter_mut().zip(NAMES) {
                 pool.connection().run_all(counters("GET"));
                 pool.connection().run_all(counters("TTL"));
                 pool.view_page(name);
@@ -180,6 +182,43 @@ fn commands_and_site_locks_work_through_a_cut_and_a_long_repair() {
         assert!(sums.iter().all(|it| it.number() == Some(2)), "{sums:?}");
     }
     Pool::of(&cluster, [0, 2]).view_page("global:healed");
+}
+
+/// Each site has one node, so any forward would go to the far site.
+#[test]
+fn global_decisions_during_a_repair_send_no_command_to_a_far_owner() {
+    const PAGES: usize = 100;
+    let Some(wan) = Wan::two_regions(DISTANCE.megabits_per_second(3)) else {
+        return;
+    };
+    timeouts::detect_silence();
+    let cluster = Cluster::spawn(vec![node(&wan, 0), node(&wan, 1)]);
+    cluster.await_connected();
+    cluster.await_level(4);
+    let home = redis::await_home_among(&cluster, &[0, 1], "global");
+    wan.partition(0);
+    cluster.await_separation();
+    let mut far = Client::of(&cluster[1 - home]);
+    far.fill("page", PAGES, 20_000);
+    far.expect("SET global:job me NX", "OK");
+
+    let mut pool = Pool::of(&cluster, [home, home]);
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _guard = SetOnDrop(&is_over);
+        for client in [far, Client::of(&cluster[home])] {
+            scope.spawn(|| decide_globally(client, &is_over));
+        }
+        wan.heal();
+        until(8 * TIMEOUT, "the repair has ended", || {
+            pool.view_page("near");
+            cluster[home].digest()["keys"] == PAGES + 3
+        });
+    });
+    let forwards = cluster[home]
+        .metrics()
+        .sum(&["causet_forwards_total", "answered"]);
+    assert!(forwards < 1.0, "{forwards} commands went to the far site");
 }
 
 #[test]

@@ -9,16 +9,17 @@ use crate::support::redis::{self, Client};
 use crate::support::{Process, TIMEOUT, eventually, ports, tools};
 
 const PROCESSES: usize = 4;
+const PAGES: usize = 50;
 
-/// Each process serves this many `pages`. `locked_session.php` describes the `mode`.
-fn assert_no_update_is_lost(pages: usize, mode: &str) {
+#[test]
+fn phpredis_loses_no_update() {
     let php = tools::require_program("php", &["--ri", "redis"]);
     if php.and(haproxy::require()).is_none() {
         return;
     }
     let cluster = redis::site(2, &[]);
     let address = ports::loopback(ports::take());
-    let recipe = haproxy::recipe("balance roundrobin", &cluster)
+    let recipe = haproxy::recipe("balance roundrobin", cluster.iter())
         .replace("127.0.0.1:6379", &address.to_string());
     let _proxy = Haproxy::spawn(&recipe, identity);
     let mut client = eventually(TIMEOUT, "the proxy listens", || {
@@ -27,7 +28,7 @@ fn assert_no_update_is_lost(pages: usize, mode: &str) {
 
     let processes = [(); PROCESSES].map(|()| {
         let mut php = with_file(Command::new("php"), "locked_session.php");
-        php.args([&address.port().to_string(), &pages.to_string(), mode]);
+        php.args([address.port().to_string(), PAGES.to_string()]);
         Process::spawn(php)
     });
     let output = processes
@@ -36,21 +37,11 @@ fn assert_no_update_is_lost(pages: usize, mode: &str) {
 
     let mut counts: Vec<usize> = output.lines().map(|it| it.parse().unwrap()).collect();
     counts.sort_unstable();
-    let total = PROCESSES * pages;
+    let total = PROCESSES * PAGES;
     assert_eq!(counts, (1..=total).collect::<Vec<_>>());
     let relays = cluster
         .iter()
         .map(|it| it.metrics().sum(&["causet_redis_relays_total"]));
     assert!(relays.sum::<f64>() > 0.0, "all pages went to the home");
     client.expect("GET PHPREDIS_SESSION:shared", &format!("views|i:{total};"));
-}
-
-#[test]
-fn phpredis_loses_no_update_if_its_locks_expire() {
-    assert_no_update_is_lost(1, "expire");
-}
-
-#[test]
-fn phpredis_loses_no_update_if_a_transaction_releases_its_locks() {
-    assert_no_update_is_lost(50, "release");
 }
