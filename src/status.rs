@@ -22,6 +22,7 @@ pub(crate) mod digest;
 mod evidence;
 pub(crate) mod finding;
 pub(crate) mod gauges;
+mod home_groups;
 pub(crate) mod json;
 pub(crate) mod level;
 pub(crate) mod links;

@@ -4,11 +4,10 @@ use std::cell::{Cell, RefCell};
 
 use mlua::{Error, Lua, Result, Table, Value};
 
-use super::buffer::Charge;
+use super::ScriptEvent;
 use super::limits::{Limit, TimeMeter};
 use super::memory::Allowance;
 use super::run::Caller;
-use super::{ScriptEvent, number, resp};
 
 /// Native code checks the limits after this many steps.
 const STEPS_PER_CHECK: usize = 1024;
@@ -107,40 +106,13 @@ impl Host {
         lua.create_table_with_capacity(length, 0)
     }
 
-    /// Sends a command to the caller, and returns the reply. An error reply is a runtime error.
-    pub(super) fn call(
+    /// Sends a command to the caller, and waits for its reply.
+    pub(super) fn exchange(
         &self,
         lua: &Lua,
-        values: &Table,
-        count: usize,
+        arguments: Vec<Vec<u8>>,
         is_resp3: bool,
-    ) -> Result<Value> {
-        if count == 0 {
-            return Err(Error::runtime(
-                "ERR Please specify at least one argument for this redis lib call",
-            ));
-        }
-        let mut charge = Charge::new(self, lua);
-        charge.add(count * (size_of::<Vec<u8>>() + number::TEXT_MAX_BYTES))?;
-        let mut arguments = Vec::with_capacity(count);
-        for index in 1..=count {
-            arguments.push(match values.raw_get(index)? {
-                Value::String(string) => {
-                    let bytes = string.as_bytes();
-                    if bytes.len() > number::TEXT_MAX_BYTES {
-                        charge.add(bytes.len())?;
-                    }
-                    bytes.to_vec()
-                }
-                Value::Integer(integer) => itoa::Buffer::new().format(integer).into(),
-                Value::Number(float) => number::format(float, 17).into_bytes(),
-                _ => {
-                    return Err(Error::runtime(
-                        "ERR Lua redis lib command arguments must be strings or integers",
-                    ));
-                }
-            });
-        }
+    ) -> Result<Vec<u8>> {
         if let Some(meter) = self.meter.borrow_mut().as_mut() {
             meter.count_call();
         }
@@ -156,10 +128,6 @@ impl Host {
             })
             .ok_or_else(|| self.abort(Limit::Abandoned))?;
         self.caller.replace(Some(caller));
-        charge = Charge::new(self, lua);
-        // One loan for the reply and its copy, so that runs do not wait while holding half.
-        self.make_room(lua, 2 * reply.len())?;
-        charge.add(reply.len())?;
-        resp::decode(self, lua, &reply)
+        Ok(reply)
     }
 }

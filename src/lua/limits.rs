@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use super::ScriptEvent;
 use super::admission::{CostClass, Ticket};
 
 const ELAPSED_MAX: Duration = Duration::from_millis(3500);
@@ -32,12 +31,6 @@ pub(super) enum Limit {
     Nesting,
     #[error("the script was cancelled")]
     Abandoned,
-}
-
-impl From<Limit> for ScriptEvent {
-    fn from(limit: Limit) -> Self {
-        Self::Aborted(limit.to_string())
-    }
 }
 
 /// Measures one run on its own thread, by the system's clocks.
@@ -101,8 +94,7 @@ impl TimeMeter {
     }
 
     /// Records what the run has shown about its script.
-    pub(super) fn classify(&self, last_event: &ScriptEvent) {
-        let is_aborted = matches!(last_event, ScriptEvent::Aborted(_));
+    pub(super) fn classify(&self, is_aborted: bool) {
         self.ticket.classify(match (self.is_heavy(), is_aborted) {
             (false, false) => CostClass::Light,
             (true, false) | (false, true) => CostClass::Heavy,

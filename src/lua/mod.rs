@@ -13,6 +13,7 @@
 
 mod admission;
 mod buffer;
+mod command;
 mod host;
 mod json;
 mod limits;
@@ -25,8 +26,6 @@ mod resp;
 mod run;
 mod sandbox;
 mod script;
-#[cfg(test)]
-mod tests;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -37,4 +36,208 @@ pub(crate) use self::script::{SOURCE_MAX_BYTES, Script, ScriptHash};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::{Invocation, PoolRefusal, Script, ScriptEvent, ScriptPool, ScriptRun};
+
+    const MEMORY_BYTES: usize = 16 << 20;
+
+    fn invocation(source: &str) -> Invocation {
+        Invocation {
+            script: Arc::new(Script::new(source.as_bytes())),
+            keys: vec![b"key".to_vec()],
+            arguments: vec![b"7".to_vec()],
+            is_resp3: false,
+            only_compiles: false,
+        }
+    }
+
+    async fn outcome(pool: &ScriptPool, source: &str) -> ScriptEvent {
+        pool.start(invocation(source)).await.unwrap().next().await
+    }
+
+    async fn until_call(pool: &ScriptPool, source: &str) -> ScriptRun {
+        let mut run = pool.start(invocation(source)).await.unwrap();
+        let event = run.next().await;
+        assert!(
+            matches!(event, ScriptEvent::Call { .. }),
+            "{source}: {event:?}"
+        );
+        run
+    }
+
+    async fn until_idle(pool: &ScriptPool) {
+        let idle = async {
+            while pool.running() > 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), idle)
+            .await
+            .unwrap();
+    }
+
+    fn done(reply: &str) -> ScriptEvent {
+        ScriptEvent::Done(reply.into())
+    }
+
+    #[tokio::test]
+    async fn a_call_carries_its_arguments_and_returns_its_reply() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let source = "return redis.call('x', KEYS[1], ARGV[1] / 7, 0.1)";
+        let mut run = pool.start(invocation(source)).await.unwrap();
+        let arguments = ["x", "key", "1", "0.10000000000000001"]
+            .map(Vec::from)
+            .into();
+        assert_eq!(
+            run.next().await,
+            ScriptEvent::Call {
+                arguments,
+                is_resp3: false
+            }
+        );
+        let reply = "*4\r\n:1\r\n$-1\r\n+OK\r\n$1\r\na\r\n";
+        run.reply(reply.into());
+        assert_eq!(run.next().await, done(reply));
+    }
+
+    #[tokio::test]
+    async fn a_failed_call_keeps_its_code_and_names_its_line() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let source = "#!lua flags=no-writes\n\nreturn redis.call('x')";
+        let script = Script::new(source.as_bytes());
+        assert!(script.is_read_only());
+        let mut run = until_call(&pool, source).await;
+        run.reply(b"-NOPERM no\r\n".into());
+        let hash = hex::encode(script.hash());
+        assert_eq!(
+            run.next().await,
+            done(&format!(
+                "-NOPERM no script: {hash}, on @user_script:3.\r\n"
+            ))
+        );
+    }
+
+    #[tokio::test]
+    async fn compiling_runs_nothing_and_accepts_only_source_text() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let load = Invocation {
+            only_compiles: true,
+            ..invocation("redis.call('x')")
+        };
+        assert_eq!(pool.start(load).await.unwrap().next().await, done(""));
+        for source in [
+            "return (",
+            "\x1bLuaT",
+            "#!js\n",
+            &"(".repeat(1000),
+            &" ".repeat(1 << 20),
+        ] {
+            assert!(matches!(
+                outcome(&pool, source).await,
+                ScriptEvent::Invalid(_)
+            ));
+        }
+    }
+
+    #[tokio::test]
+    async fn no_script_changes_what_another_sees() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let probe =
+            "local seen = rawget(_G, 'x') or string.x or math[1] _ENV = nil return seen or false";
+        for source in [
+            "x = 1",
+            "rawset(string, 'x', 1)",
+            "getmetatable('').__index.x = 1",
+            "select(2, pairs(string)).x = 1",
+            "setmetatable(string, {__index = {x = 1}})",
+            "table.insert(math, 1)",
+            "redis.setresp(3)",
+        ] {
+            outcome(&pool, source).await;
+            assert_eq!(outcome(&pool, probe).await, done("$-1\r\n"), "{source}");
+        }
+        let seeded = outcome(&pool, "math.randomseed(1) return math.random(2^62)").await;
+        outcome(&pool, "math.randomseed(1)").await;
+        assert_ne!(outcome(&pool, "return math.random(2^62)").await, seeded);
+    }
+
+    #[tokio::test]
+    async fn endless_scripts_reach_a_time_limit() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let mut runs = Vec::new();
+        for body in [
+            "while true do pcall(spin) end",
+            "xpcall(spin, spin)",
+            "coroutine.resume(coroutine.create(spin))",
+            "table.sort({1, 2}, spin)",
+            "string.find(('a'):rep(99), ('a*'):rep(30) .. 'b')",
+        ] {
+            let source = format!("local function spin() while true do end end {body}");
+            runs.push(pool.start(invocation(&source)).await.unwrap());
+        }
+        assert_eq!(outcome(&pool, "return 1").await, done(":1\r\n"));
+        until_idle(&pool).await;
+        for mut run in runs {
+            let event = run.next().await;
+            assert!(
+                matches!(&event, ScriptEvent::Aborted(text) if text.contains("time limit")),
+                "{event:?}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn huge_values_end_the_script_and_free_its_memory() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        for source in [
+            "pcall(string.rep, 'x', 1e12)",
+            "pcall(function() local s = 'x' while true do s = s .. s end end)",
+            "local function f() return 1 + f() end f()",
+            "local t = {} t[1] = t return t",
+            "local t = ('x'):rep(1e4) for i = 1, 40 do t = {t, t} end return t",
+        ] {
+            assert!(
+                matches!(outcome(&pool, source).await, ScriptEvent::Aborted(_)),
+                "{source}"
+            );
+            assert_eq!(pool.memory_used(), 0);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_script_that_holds_megabytes_leaves_room_for_others() {
+        let pool = ScriptPool::new(MEMORY_BYTES);
+        let source = "local s = 'x' for i = 1, 22 do s = s .. s end redis.call('x')";
+        let greedy = until_call(&pool, source).await;
+        assert!((4 << 20..MEMORY_BYTES).contains(&pool.memory_used()));
+        assert_eq!(
+            outcome(&pool, "return #('x'):rep(5e5)").await,
+            done(":500000\r\n")
+        );
+        drop(greedy);
+        until_idle(&pool).await;
+    }
+
+    #[tokio::test]
+    async fn an_overdue_script_is_refused_until_its_thread_returns() {
+        let admission = Arc::new(super::admission::Admission::new());
+        tokio::time::pause();
+        let ticket = admission.admit([1; 20]).await.unwrap();
+        let (mut run, caller) = ScriptRun::new(ticket.overdue_reporter());
+        assert_eq!(run.next().await, ScriptEvent::Overdue);
+        assert!(caller.is_gone());
+        assert!(matches!(
+            admission.admit([1; 20]).await,
+            Err(PoolRefusal::Overdue)
+        ));
+        assert!(admission.admit([2; 20]).await.is_ok());
+        drop(ticket);
+        assert!(admission.admit([1; 20]).await.is_ok());
+    }
 }

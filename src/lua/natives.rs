@@ -9,7 +9,7 @@ use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, LuaString, Result, Table, Val
 use super::host::Host;
 use super::limits::Limit;
 use super::pattern::Matcher;
-use super::{json, script};
+use super::{command, json, script};
 
 const LOG_MAX_BYTES: usize = 1024;
 
@@ -31,7 +31,7 @@ pub(super) fn create(host: &Rc<Host>, lua: &Lua) -> Result<Table> {
     })?;
     natives.add("line", |_, lua, ()| Ok(script_line(lua)))?;
     natives.add("call", |host, lua, (values, count, is_resp3)| {
-        catchable(host.call(lua, &values, count, is_resp3))
+        catchable(command::call(host, lua, &values, count, is_resp3))
     })?;
     natives.add(
         "find",

@@ -111,7 +111,7 @@ fn serve(jobs: &Receiver<Job>, memory: Allowance, idle: &Weak<IdleThreads>) {
             lock(&idle).push(job.inbox);
         }
         if let Some(meter) = meter.filter(|_| shows_cost) {
-            meter.classify(&event);
+            meter.classify(matches!(event, ScriptEvent::Aborted(_)));
         }
         if let Some(caller) = caller {
             caller.finish(event);

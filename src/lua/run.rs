@@ -44,6 +44,12 @@ pub(crate) enum ScriptEvent {
     Overdue,
 }
 
+impl From<Limit> for ScriptEvent {
+    fn from(limit: Limit) -> Self {
+        Self::Aborted(limit.to_string())
+    }
+}
+
 #[derive(Debug)]
 struct Step {
     event: ScriptEvent,

@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::digest::{Digest, Lag};
 use super::gauges::Gauges;
+use super::home_groups::{HomeGroup, groups_of};
 use super::links::{allowance, longest_round_trip};
 use super::report::{ClusterStatus, CredentialFailure, NodeReport};
-use super::sites::{self, HomeGroup};
 use crate::core::id::Address;
 
 /// A member that takes longer than this to respond is treated as not responding. A query takes a
@@ -259,7 +259,7 @@ impl ClusterResponses {
     fn has_disputed_home(&self) -> bool {
         let members = self.members.iter();
         let gauges = members.map(|(address, it)| (*address, &it.report.gauges));
-        sites::groups_of(gauges).values().any(HomeGroup::is_split)
+        groups_of(gauges).values().any(HomeGroup::is_split)
     }
 
     fn digests(&self) -> impl Iterator<Item = &Digest> {

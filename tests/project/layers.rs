@@ -48,7 +48,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("checker", ""),
     (
         "simulator",
-        "actors checker config core disk messages node service time transport",
+        "actors checker config core disk messages node redis service time transport",
     ),
     ("terminal", ""),
     (
