@@ -3,6 +3,7 @@
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis
   sites       CPU time at a site's home and at a relaying node, beside a cluster without a site; one run
+  scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis; one run
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis; one run
   collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis; one run
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
@@ -57,6 +58,7 @@ from . import (
     redis_port,
     results,
     scale_out,
+    scripting,
     sites,
     small_keys,
     strings,
@@ -70,6 +72,7 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "redis-port": redis_port.measure,
     "sites": sites.measure,
+    "scripting": scripting.measure,
     "strings": strings.measure,
     "collections": collection_costs.measure,
     "batches": batches.measure,

@@ -33,8 +33,8 @@ class Setup(TypedDict):
 class Section(TypedDict):
     """Two runs that share no server process. `units` is indexed by column.
 
-    A section of maxima has only one run, with a scenario in place of each subject. `sites`, `strings` and
-    `collections` have one run too, in which a subject may lack some columns.
+    A section of maxima has only one run, with a scenario in place of each subject. `sites`, `scripting`,
+    `strings` and `collections` have one run too, in which a subject may lack some columns.
     """
 
     setup: Setup
@@ -45,8 +45,8 @@ class Section(TypedDict):
 Results = dict[str, Section]
 
 SECTIONS = (
-    "costs", "redis-port", "sites", "strings", "collections", "batches", "patches", "large", "scale-out", "visibility", "footprint",
-    "memory", "small-keys", "pauses", "eviction", "python", "django",
+    "costs", "redis-port", "sites", "scripting", "strings", "collections", "batches", "patches", "large", "scale-out", "visibility",
+    "footprint", "memory", "small-keys", "pauses", "eviction", "python", "django",
 )
 
 

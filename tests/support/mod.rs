@@ -7,6 +7,7 @@
 //! All tests are threads of one process. A helper must therefore not change the environment or the
 //! working directory, and must release its ports and descriptors when its test ends.
 
+pub(crate) mod bad_scripts;
 pub(crate) mod client_cases;
 pub(crate) mod cluster;
 pub(crate) mod contents;

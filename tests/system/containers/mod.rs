@@ -22,6 +22,7 @@ mod overload;
 mod partition;
 mod project;
 mod redis_limits;
+mod redis_scripts;
 mod restart;
 mod secured;
 mod shards;
