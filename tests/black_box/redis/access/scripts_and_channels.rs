@@ -132,15 +132,17 @@ fn a_revoked_grant_ends_subscriptions_and_queued_scripts() {
             holder(node, &narrowed).call("EVAL return 0").code() == Some("NOPERM")
         });
     }
+    let mut listeners = Vec::new();
     // The home checks a relayed transaction as it queues the commands again.
     for (clients, refusal) in connections.into_iter().zip(["[-NOPERM", "-EXECABORT"]) {
         let [by_name, by_pattern, mut changing, mut queueing] = clients;
         let reply = queueing.call("EXEC").to_string();
         assert!(reply.starts_with(refusal), "{reply}");
         changing.expect(&format!("AUTH {narrowed}"), "OK");
-        Client::of(&cluster[0]).run_all(["PUBLISH news secret"]);
-        for mut listener in [by_name, by_pattern, changing] {
-            assert!(listener.gets_closed());
-        }
+        listeners.extend([by_name, by_pattern, changing]);
+    }
+    Client::of(&cluster[0]).run_all(["PUBLISH news secret"]);
+    for mut listener in listeners {
+        assert!(listener.gets_closed());
     }
 }
