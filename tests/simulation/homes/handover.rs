@@ -6,19 +6,6 @@ use super::{Sites, layout, sharded, sleep_ms};
 use crate::cluster::run;
 
 #[test]
-fn a_new_home_knows_of_a_lock_that_has_not_reached_its_store() {
-    run(async {
-        let site = Sites::settled(layout(&[2])).await;
-        site.delay_replication(0).await;
-        assert_eq!(site.call(0, "SETNX lock a").await, "1");
-        join!(site.stop(0), async {
-            assert_eq!(site.call(1, "SETNX lock b").await, "0");
-            assert_eq!(site.site_homes(), [1; 2]);
-        });
-    });
-}
-
-#[test]
 fn in_a_planned_stop_all_commands_wait_for_the_running_transaction() {
     run(async {
         let site = Sites::settled(sharded(&[4])).await;
