@@ -101,6 +101,7 @@ pub struct Node {
     memory_measured: [Edge<MemoryMeasured>; 2],
     disk: Option<Rc<dyn Disk>>,
     flush_timeout: Duration,
+    seed: u64,
     /// The new connections of the links, until the Redis port takes them. `None` without a site.
     relay_connections: RefCell<Option<mpsc::UnboundedReceiver<RelayOpened>>>,
 }
@@ -277,6 +278,7 @@ impl Node {
             ],
             disk: initial.disk,
             relay_connections: RefCell::new(has_site.then_some(relay_connections)),
+            seed: environment.seed,
             flush_timeout: Duration::from_millis(settings.replication.flush_ms),
         }
     }
@@ -303,7 +305,12 @@ impl Node {
         let handle = self.handle.clone();
         let transport = self.transport.clone();
         let new_router = move || Router::new(handle.clone(), transport.clone());
-        EmbeddedPort::start(settings, new_router, self.relay_connections.take())
+        EmbeddedPort::start(
+            self.seed,
+            settings,
+            new_router,
+            self.relay_connections.take(),
+        )
     }
 
     /// Takes over a connection that a peer has opened for a link. No byte must have been read from
@@ -323,7 +330,8 @@ impl Node {
             condition: ClusterCondition::WritesReplicated,
             reply,
         });
-        if tokio::time::timeout(self.flush_timeout, replicated)
+        let finished = futures::future::join(self.handle.finish_forwarded_writes(), replicated);
+        if tokio::time::timeout(self.flush_timeout, finished)
             .await
             .is_err()
         {

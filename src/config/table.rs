@@ -271,7 +271,7 @@ pub static SETTINGS: &[Setting] = &[
     file!("tokens-file", "TOKENS_FILE", tokens_file, "File from `causet token add`; every request but /health and /ready then needs a token. Reloaded when it changes"),
 
     number!("heartbeat-ms", "HEARTBEAT_MS", Millis, 10..=DAY_MS, U64 replication.heartbeat_ms, "Time between heartbeats, which report progress to peers and test the links"),
-    number!("link-break-ms", "LINK_BREAK_MS", Millis, 20..=DAY_MS, U64 replication.link_break_ms, "How long a peer on a fast network may be silent before its link counts as broken; the time grows with the round trip. At least two heartbeats"),
+    number!("link-break-ms", "LINK_BREAK_MS", Millis, 20..=DAY_MS, U64 replication.link_break_ms, "How long a peer on a fast network may be silent before its link counts as broken; the time grows with the round trip. At least two heartbeats; --redis-site raises the default to 1000"),
     number!("outage-long-ms", "OUTAGE_LONG_MS", Millis, 1..=DAY_MS, U64 replication.outage_long_ms, "After an outage of this length a link settles for the whole settle time; after a shorter one, for twice the outage's length"),
     number!("settle-ms", "SETTLE_MS", Millis, 0..=DAY_MS, U64 replication.settle_ms, "How long a link must work after a long outage before it carries data again"),
     number!("settle-at-most-ms", "SETTLE_AT_MOST_MS", Millis, 0..=DAY_MS, U64 replication.settle_at_most_ms, "A link that keeps flapping is used for repairs anyway, this long after its first response"),

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{ScriptHash, lock};
 
 pub(super) const THREADS_MAX: usize = 16;
-/// A run that becomes heavy while this many others are heavy is aborted.
+/// A run that becomes heavy while this many others are heavy is soon aborted.
 const HEAVY_RUNS_MAX: usize = THREADS_MAX / 2;
 /// Beyond this many scripts, all count as unknown again.
 const CLASSES_MAX: usize = 3000;
@@ -138,13 +138,13 @@ impl Ticket {
 
     /// Counts the run as heavy. Returns false if too many are.
     pub(super) fn try_become_heavy(&mut self) -> bool {
-        if matches!(self.class, CostClass::Unknown | CostClass::Light) {
-            self.classify(CostClass::Heavy);
-            self.place = None;
-        }
         self.heavy = Arc::clone(&self.admission.heavy_runs)
             .try_acquire_owned()
             .ok();
+        if matches!(self.class, CostClass::Unknown | CostClass::Light) {
+            self.classify(CostClass::Heavy);
+            self.place.take_if(|_| self.heavy.is_some());
+        }
         self.is_heavy()
     }
 

@@ -10,6 +10,8 @@ const ELAPSED_MAX: Duration = Duration::from_millis(3500);
 const CPU_MAX: Duration = Duration::from_secs(1);
 /// Beyond this, a run is heavy.
 const LIGHT_CPU_MAX: Duration = Duration::from_millis(10);
+/// A heavy run that finds too many others ends after this much CPU time.
+const SURPLUS_CPU_MAX: Duration = Duration::from_millis(50);
 /// A run beyond both of these is heavy too: a loop of slow calls holds a thread with little CPU.
 const LIGHT_CALLS_MAX: u32 = 100;
 const LIGHT_ELAPSED_MAX: Duration = Duration::from_millis(250);
@@ -81,8 +83,12 @@ impl TimeMeter {
         self.next_check = elapsed + CHECK_INTERVAL;
         let cpu = read(ClockId::ThreadCPUTime).saturating_sub(self.cpu_at_start);
         let calls_for_long = self.calls > LIGHT_CALLS_MAX && elapsed > LIGHT_ELAPSED_MAX;
-        if cpu > LIGHT_CPU_MAX || calls_for_long {
-            self.become_heavy()?;
+        // Ending a run leaves half of its writes, so one without a place goes on for a while.
+        if (cpu > LIGHT_CPU_MAX || calls_for_long)
+            && self.become_heavy().is_err()
+            && cpu > SURPLUS_CPU_MAX
+        {
+            return Err(Limit::HeavyRuns);
         }
         if cpu > CPU_MAX {
             Err(Limit::Cpu)

@@ -218,7 +218,7 @@ impl Subscriber<'_> {
         let limit = self.channels.memory.subscriptions;
         if table.bytes + topic.weight(name) > limit {
             return Err(CommandError::unsupported(format!(
-                "the node's subscriptions exceed {limit} bytes (--bodies-max-bytes)"
+                "the node's subscriptions exceed {limit} bytes (1/8 of --bodies-max-bytes)"
             )));
         }
         let recipients = match topic {

@@ -280,6 +280,7 @@ impl<S: ClientStream> Connection<'_, S> {
             self.session.end_pipeline();
         }
         if let Some(deadline) = self.stop.deadline()
+            && !self.session.has_doubts()
             && (is_at_end && self.session.is_idle() || deadline <= Instant::now())
         {
             self.session.is_closing = true;

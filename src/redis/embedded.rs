@@ -44,6 +44,7 @@ impl fmt::Debug for EmbeddedPort {
 
 impl EmbeddedPort {
     pub(crate) fn start(
+        run: u64,
         settings: &Settings,
         new_router: impl Fn() -> Router + Clone + 'static,
         connections: Option<UnboundedReceiver<RelayOpened>>,
@@ -51,7 +52,13 @@ impl EmbeddedPort {
         let limit = settings.limits.bodies_max_bytes;
         let bodies = BodyBudget::with_limit(limit);
         let responses = ResponseBudget::with_limit(limit);
-        let port = Arc::new(Port::new(settings, Security::default(), bodies, responses));
+        let port = Arc::new(Port::new(
+            run,
+            settings,
+            Security::default(),
+            bodies,
+            responses,
+        ));
         let site = connections.map(|it| spawn_local(join_site(port.clone(), new_router(), it)));
         Self {
             new_router: Box::new(new_router.clone()),

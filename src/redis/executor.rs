@@ -69,7 +69,10 @@ impl Checked {
         let is_one_edit = matches!(self.handler(), Handler::Edit(_))
             && context.store.is_known_to_have_strings()
             && request.weight() <= FREE_WEIGHT;
-        !is_one_edit && self.usage.is_exclusive(self.keys.len())
+        // Another owner may stand in for a home at any moment, and would repeat a number.
+        let draws_number = self.usage == Usage::Count && context.port.site.is_some();
+        draws_number
+            || !is_one_edit && self.usage.is_exclusive(self.keys.len())
             || self.usage.writes() && context.has_remote_owners_in_site(&self.keys)
     }
 

@@ -29,6 +29,9 @@ use crate::time::Uptime;
 const ITEMS_MIN: usize = 100_000;
 const ITEMS_MAX: usize = 1 << 20;
 
+/// This leaves the node time to pass on its writes and sync its disk before its stop is overdue.
+const SITE_STOP_TIME: Duration = Duration::from_secs(6);
+
 /// The Redis port of one node.
 #[derive(Debug)]
 pub(crate) struct Port {
@@ -52,7 +55,9 @@ pub(crate) struct Port {
 }
 
 impl Port {
+    /// The number `run` must differ from those of the earlier processes at this address.
     pub(crate) fn new(
+        run: u64,
         settings: &Settings,
         security: Security,
         bodies: BodyBudget,
@@ -63,7 +68,7 @@ impl Port {
             limits: settings.limits,
             evictable: settings.evict.clone(),
             local: settings.redis_local.clone(),
-            site: Site::new(settings, uptime),
+            site: Site::new(settings, run, uptime),
             has_directory: settings.storage.data_dir.is_some(),
             security,
             bodies,
@@ -88,14 +93,18 @@ impl Port {
 
     /// Hands the homes over, lets the running commands finish, and closes all connections.
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) {
-        if let Some(site) = &self.site {
-            site.leave().await;
-        }
         let store = SharedClient::new(router, self.metadata.clone());
-        self.shutdown.run(&store, refuse_connections).await;
-        if let Some(site) = &self.site {
+        let closing = self.shutdown.run(&store, refuse_connections);
+        let Some(site) = &self.site else {
+            return closing.await;
+        };
+        let steps = async {
+            site.leave().await;
+            closing.await;
             site.publisher.drain().await;
-        }
+        };
+        let _ = tokio::time::timeout(SITE_STOP_TIME, steps).await;
+        self.shutdown.end_relays().await;
     }
 
     pub(super) fn cursors(&self) -> MutexGuard<'_, Cursors> {

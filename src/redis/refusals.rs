@@ -51,7 +51,7 @@ const REFUSED: &[(&str, &str)] = &[
         "PUBLISH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE",
     ),
     (
-        "use PUBLISH and SUBSCRIBE with --redis-site, or follow keys with GET /watch over HTTP",
+        "a site has only PUBLISH, (P)SUBSCRIBE and (P)UNSUBSCRIBE; follow keys with GET /watch over HTTP",
         "SPUBLISH SSUBSCRIBE PUBSUB MONITOR",
     ),
     (

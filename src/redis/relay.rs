@@ -148,6 +148,9 @@ impl Shipment<'_> {
                 Err(route) if route != Route::HereSoon && context.relayed_in == Some(scope) => {
                     return Some(Placement::Moved);
                 }
+                Err(_) if context.port.shutdown.is_overdue() => {
+                    return Some(Placement::Failed(error));
+                }
                 Err(Route::Fallback) => return None,
                 Err(_) if Instant::now() >= deadline => {
                     return is_decision.then_some(Placement::Failed(error));
@@ -214,7 +217,11 @@ impl Shipment<'_> {
         if self.all.is_decision {
             site.scripting.share(&channel).await;
         }
-        let result = channel.relay(self.encode(&head, bytes)).await;
+        let result = tokio::select! {
+            biased;
+            result = channel.relay(self.encode(&head, bytes)) => result,
+            () = context.port.shutdown.overdue() => Err(RelayFailure::Unanswered),
+        };
         context.out.unpin();
         let attempt = match result {
             Ok(message) => self.receive(&head, &message.bytes, context),

@@ -32,6 +32,8 @@ pub(super) const PIPELINE_TIME: Duration = Duration::from_secs(2);
 /// The node stops after this time, even if commands are still running.
 const CLOSING_TIME: Duration = Duration::from_secs(3);
 
+const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
+
 /// An accepted connection has this long for its first command.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -39,6 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Shutdown {
     has_begun: AtomicBool,
     is_closing: SharedValue<bool>,
+    is_overdue: SharedValue<bool>,
     serving: Count,
 }
 
@@ -53,6 +56,23 @@ impl Shutdown {
         while self.serving.get() > 0 && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Makes the commands that still wait for their home reply, because that home may yet run them.
+    pub(super) async fn end_relays(&self) {
+        self.is_overdue.set(true);
+        let deadline = Instant::now() + LAST_REPLIES_TIME;
+        while self.serving.get() > 0 && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        *self.is_overdue.get()
+    }
+
+    pub(super) async fn overdue(&self) {
+        self.is_overdue.wait_for(|it| *it).await;
     }
 
     pub(super) fn has_begun(&self) -> bool {

@@ -92,7 +92,7 @@ impl Drop for Stay<'_> {
 
 impl Site {
     /// Returns `None` for a node without a site.
-    pub(super) fn new(settings: &Settings, uptime: Uptime) -> Option<Self> {
+    pub(super) fn new(settings: &Settings, run: u64, uptime: Uptime) -> Option<Self> {
         let name = settings.redis_site.clone()?;
         let address = settings.address.to_string();
         let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
@@ -113,7 +113,7 @@ impl Site {
             memory,
             scripting: Scripting::new(memory),
             channels: Channels::new(memory),
-            publisher: Publisher::new(name.clone(), memory.transit),
+            publisher: Publisher::new(name.clone(), run, memory.transit),
             name,
             global: settings.redis_global.clone(),
             uptime,

@@ -121,6 +121,7 @@ pub fn serve(
     let redis = listeners.redis.as_ref().map(|_| {
         let security = shared.security.clone();
         Arc::new(redis::Port::new(
+            rand::random(),
             settings,
             security,
             shared.client_bodies.clone(),

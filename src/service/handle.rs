@@ -116,6 +116,8 @@ pub(crate) struct HandleParts {
 pub struct NodeHandle {
     parts: HandleParts,
     is_stopping: SharedValue<bool>,
+    /// Each write that a peer has forwarded holds a read lock while it runs.
+    pub(super) forwarded_writes: std::sync::Arc<tokio::sync::RwLock<()>>,
     identity: IdentityCheck,
     last_probe: LastProbe,
     pausable_exports: Arc<Semaphore>,
@@ -131,6 +133,7 @@ impl NodeHandle {
         let metrics = parts.metrics.clone();
         Self {
             is_stopping: SharedValue::new(false),
+            forwarded_writes: std::sync::Arc::default(),
             identity: IdentityCheck::new(identity, metrics, parts.uptime),
             last_probe: LastProbe::default(),
             pausable_exports: Arc::new(Semaphore::new(PAUSABLE_EXPORTS_MAX)),
@@ -196,6 +199,11 @@ impl NodeHandle {
     /// forwarded request or a reshard get an error.
     pub(crate) fn begin_shutdown(&self) {
         self.is_stopping.set(true);
+    }
+
+    /// Waits for the forwarded writes that have begun, which a goodbye would leave in doubt.
+    pub(crate) async fn finish_forwarded_writes(&self) {
+        drop(self.forwarded_writes.write().await);
     }
 
     pub(super) fn is_stopping(&self) -> bool {

@@ -150,6 +150,8 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
     if let Some(refusal) = find_refusal(handle, &request).await {
         return refusal;
     }
+    let is_write = !request.operation.is_repeatable();
+    let _running = is_write.then(|| handle.forwarded_writes.try_read());
     let result = execute_for(handle, request.from, request.operation).await;
     match result {
         Ok(response) => response,

@@ -10,6 +10,9 @@ use crate::core::store::KeyPrefixes;
 /// Sessions need touches.
 const LEVEL: u64 = 3;
 
+/// A broken link moves a home and leaves commands in doubt, which a short stall must not cause.
+const SITE_LINK_BREAK_MS: u64 = 1_000;
+
 pub(super) fn port(given: &RawSetting, settings: &Settings) -> Result<Option<u16>, SettingsError> {
     // Kubernetes sets the variable in this form beside a service with the name `causet-redis`.
     let is_service_link =
@@ -141,6 +144,9 @@ pub(super) fn raise_defaults(
     settings.level = settings.level.max(LEVEL);
     if find(given, "key-max-chars").is_none() {
         settings.limits.key_max_chars = Key::MAX_CHARS;
+    }
+    if settings.redis_site.is_some() && find(given, "link-break-ms").is_none() {
+        settings.replication.link_break_ms = SITE_LINK_BREAK_MS;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub(in crate::redis) async fn publish(context: &mut Context<'_>, call: Call<'_>)
     let limit = site.publisher.message_max_bytes();
     if payload.len() > limit {
         return Err(CommandError::unsupported(format!(
-            "the message exceeds {limit} bytes (--bodies-max-bytes)"
+            "the message exceeds {limit} bytes (1/16 of --bodies-max-bytes)"
         )));
     }
     let metadata = context

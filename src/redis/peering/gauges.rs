@@ -94,7 +94,11 @@ impl<'a> SiteGauges<'a> {
             ("missed", &channels.closed_missed),
         ] {
             let counter = metrics.redis_subscribers_closed.with_label_values(&[cause]);
-            counter.inc_by(count.get() - counter.get());
+            let closed = count.get() - counter.get();
+            if closed > 0 {
+                log::info!("closed {closed} Redis subscribers that have lost messages ({cause})");
+                counter.inc_by(closed);
+            }
         }
         metrics
             .redis_subscribers

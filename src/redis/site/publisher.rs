@@ -47,11 +47,10 @@ pub(in crate::redis) struct Publisher {
 }
 
 impl Publisher {
-    pub(super) fn new(site: Zone, bytes_max: usize) -> Self {
+    pub(super) fn new(site: Zone, run: u64, bytes_max: usize) -> Self {
         Self {
             site,
-            // Equal lengths keep simulations repeatable.
-            run: rand::random::<u64>() | 1 << 63,
+            run,
             bytes_max,
             queues: Mutex::default(),
         }

@@ -21,7 +21,8 @@ fn each_site_behaves_like_one_redis() {
         "reshard: site locks granted",
         "recovered: global locks granted",
     ];
-    assert_occur(&run_all(1..9), &events);
+    // Seed 24 stops an owner during a slow save. In seed 10001, a starting home forwards an INCR.
+    assert_occur(&run_all([9, 11, 13, 15, 24, 10_001]), &events);
 }
 
 #[test]

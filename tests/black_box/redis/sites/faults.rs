@@ -169,3 +169,21 @@ fn only_global_keys_wait_for_another_site() {
     cluster[home].thaw();
     assert_eq!(global.receive().unwrap().to_string(), "a");
 }
+
+#[test]
+fn a_stopping_node_replies_to_the_writes_that_their_home_may_still_run() {
+    let cluster = redis::site(2, &[]);
+    let [home, node] = home_first(&cluster).map(|it| &cluster[it]);
+    let [mut pipeline, mut transaction] = [(); 2].map(|()| Client::of(node));
+    pipeline.expect("GET n", "nil");
+    transaction.expect_all(&[("MULTI", "OK"), ("INCR n", "QUEUED")]);
+    home.freeze();
+    pipeline.send("INCR n\r\nGET n\r\nINCR n\r\n").unwrap();
+    transaction.send("EXEC\r\n").unwrap();
+    node.terminate();
+    for code in ["INDOUBT", "TRYAGAIN", "INDOUBT"] {
+        assert_eq!(pipeline.receive().unwrap().code(), Some(code));
+    }
+    assert_eq!(transaction.receive().unwrap().code(), Some("INDOUBT"));
+    home.thaw();
+}

@@ -59,6 +59,8 @@ impl Containers {
                 ),
                 ("CAUSET_REDIS_PORT", &redis::PORT.to_string()),
                 ("CAUSET_REDIS_SITE", &service[..4]),
+                // On a busy machine, a stall would be a fault that the drill does not know of.
+                ("CAUSET_LINK_BREAK_MS", "2000"),
                 ("CAUSET_REDIS_GLOBAL", &format!("redis/0/{GLOBAL_PREFIX}")),
             ]);
             flags.extend(docker::env_flags(variables));
