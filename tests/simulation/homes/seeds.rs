@@ -35,6 +35,6 @@ mod long {
     #[test]
     #[ignore = "second tier"]
     fn more_sites_behave_like_one_redis() {
-        assert_eq!(super::run_all(9..49).home_coverage_gaps(), [""; 0]);
+        assert_eq!(super::run_all(9..90).home_coverage_gaps(), [""; 0]);
     }
 }
