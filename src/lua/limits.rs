@@ -114,9 +114,9 @@ fn read(clock: ClockId) -> Duration {
 }
 
 /// Only on Linux does each thread have a nice value of its own. With 10 more, all heavy runs
-/// together weigh less than one ordinary thread.
+/// together weigh less than one ordinary thread. Forty threads of unit tests would starve them.
 fn lower_priority() {
-    if cfg!(target_os = "linux")
+    if cfg!(all(target_os = "linux", not(test)))
         && let Err(error) = rustix::process::nice(10)
     {
         log::debug!("cannot lower the priority of a slow script: {error}");

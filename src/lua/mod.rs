@@ -202,9 +202,12 @@ mod tests {
             "local t = {} t[1] = t return t",
             "local t = ('x'):rep(1e4) for i = 1, 40 do t = {t, t} end return t",
         ] {
+            let mut run = pool.start(invocation(source)).await.unwrap();
+            until_idle(&pool).await;
+            let event = run.next().await;
             assert!(
-                matches!(outcome(&pool, source).await, ScriptEvent::Aborted(_)),
-                "{source}"
+                matches!(event, ScriptEvent::Aborted(_)),
+                "{source}: {event:?}"
             );
             assert_eq!(pool.memory_used(), 0);
         }

@@ -331,7 +331,7 @@ impl Client {
     #[track_caller]
     pub(crate) fn eval(&mut self, source: &str, arguments: &str) -> Reply {
         let words = ["EVAL", source].into_iter().chain(arguments.split(' '));
-        self.try_call(&Vec::from_iter(words)).unwrap()
+        self.try_call(&words.collect::<Vec<_>>()).unwrap()
     }
 
     /// Asserts the printed form of the next reply or message.

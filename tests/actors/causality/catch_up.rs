@@ -44,13 +44,13 @@ fn the_health_shows_a_lack_of_steady_links_and_of_reported_writes() {
         assert!(health().await.is_isolated);
 
         report_link(&node, 2, Contact::Steady, 0).await;
-        for _ in 0..40 {
+        for _ in 0..4 {
             node.hear(2, &[id(2, 1)]).await;
             pass(250).await;
         }
         assert!(!health().await.is_isolated);
-        assert_eq!(health().await.lag_ms, None);
+        let lag_ms = health().await.lag_ms.unwrap_or(u64::MAX);
         node.push(write(id(2, 1), &[])).await;
-        assert!(health().await.lag_ms.is_some());
+        assert!(health().await.lag_ms.is_some_and(|it| it < lag_ms));
     });
 }

@@ -119,7 +119,7 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
                     println!(
                         "{} {kind} scripts",
                         clients.run_bad_scripts(sources, &key, first)
-                    )
+                    );
                 });
             }
         }
@@ -128,7 +128,7 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
                 println!(
                     "{} different scripts",
                     clients.generate_scripts(depth, &"x".repeat(bytes))
-                )
+                );
             });
         }
         for (channel, bytes) in [("small", 4_000), ("large", 1_000_000)] {
@@ -136,7 +136,7 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
                 println!(
                     "{} slow subscribers",
                     clients.flood_subscribers(channel, bytes)
-                )
+                );
             });
         }
         println!("{} pages", clients.serve_pages(&hash));

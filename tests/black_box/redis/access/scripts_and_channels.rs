@@ -77,7 +77,7 @@ fn a_channel_needs_a_grant_and_a_pattern_needs_one_for_all_that_it_can_match() {
     let credentials = Credentials::new();
     let grants =
         "--read redis/channels/in: --write redis/channels/out: --read redis/0/ --write redis/0/";
-    let token = credentials.add_token("app", &Vec::from_iter(grants.split(' ')));
+    let token = credentials.add_token("app", &grants.split(' ').collect::<Vec<_>>());
     let cluster = secured_site(&credentials, &credentials);
     for node in cluster.iter() {
         let mut client = holder(node, &token);

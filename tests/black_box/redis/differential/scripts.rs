@@ -55,9 +55,8 @@ fn compare_in(protocol: u64) {
     let text = COMMANDS
         .replace("$hash", &hash)
         .replace("$HASH", &hash.to_uppercase());
-    pair.compare(&Vec::from_iter(
-        text.split("; ").map(|it| command(it.split(' '))),
-    ));
+    let commands: Vec<_> = text.split("; ").map(|it| command(it.split(' '))).collect();
+    pair.compare(&commands);
 
     let mut names = commands_of(node);
     names.retain(|it| !it.starts_with("eval") && it != "role");

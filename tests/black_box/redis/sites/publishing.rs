@@ -130,17 +130,17 @@ fn the_largest_messages_arrive_whole_between_replies_while_a_slow_subscriber_is_
                 .try_call(&[&b"PUBLISH"[..], b"news", payload])
                 .unwrap()
         };
-        let mut published = 0;
+        let mut sent = 0;
         until(4 * TIMEOUT, "the slow subscriber is closed", || {
             assert_eq!(publish(&payload).code(), None);
-            published += 1;
+            sent += 1;
             let mut replies = [quick.call("PING"), quick.receive().unwrap()];
             replies.sort();
             assert!(replies[0].items()[2].bytes() == payload, "{replies:?}");
             assert_eq!(replies[1].to_string(), "[pong ]");
             counted(node, &["subscribers_closed_total", "slow"]) == 1
         });
-        assert!((0..published).any(|_| slow.gets_closed()));
+        assert!((0..sent).any(|_| slow.gets_closed()));
         assert_eq!(
             publish(&redis::noise(MESSAGE_MAX_BYTES + 1)).code(),
             Some("UNSUPPORTED")
@@ -155,7 +155,12 @@ fn the_largest_messages_arrive_whole_between_replies_while_a_slow_subscriber_is_
 fn a_subscription_beyond_a_limit_or_in_a_transaction_has_no_effect() {
     let cluster = redis::site(1, SMALL_BUDGETS);
     let mut client = Client::of(&cluster[0]);
-    let names = |count: usize| Vec::from_iter((0..count).map(|it| it.to_string())).join(" ");
+    let names = |count: usize| {
+        (0..count)
+            .map(|it| it.to_string())
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
     for command in [
         format!("SUBSCRIBE 0 {}", "x".repeat(1_025)),
         format!("SUBSCRIBE {}", names(10_000)),
