@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::health::HealthTracker;
 use crate::core::Millis;
-use crate::core::id::Address;
 pub use crate::core::id::Scope;
+use crate::core::id::{Address, Zone};
 use crate::core::replica::ReplicaHealth;
 use crate::core::wire::relay::{Condition, HomeRole, Seniority, SiteMember, SiteReport};
 
@@ -319,6 +319,15 @@ impl Homes {
             .filter(|it| it.is_linked)?
             .report
             .as_ref()
+    }
+
+    /// True if `peer` has no link, and no cut from its whole `site` explains that: another node of
+    /// the site is within reach, or the peer is no longer a member.
+    pub fn is_gone(&self, peer: Address, site: &Zone) -> bool {
+        let linked = self.members.iter().filter_map(|it| self.report_of(*it));
+        let mut within_reach = linked.chain([&self.report]);
+        self.report_of(peer).is_none()
+            && (within_reach.any(|it| it.member.site == *site) || !self.members.contains(&peer))
     }
 
     /// Returns the report for the peers.

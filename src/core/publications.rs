@@ -2,20 +2,69 @@
 
 use std::collections::BTreeMap;
 
-use crate::core::id::Address;
+use crate::core::Millis;
+use crate::core::id::{Address, Zone};
 use crate::core::wire::relay::Publication;
+
+/// A publisher counts as lost after this time. The links to a site do not all return at once.
+const LOSS_MS: Millis = 3_000;
+
+/// A peer's latest message.
+#[derive(Debug)]
+struct Position {
+    site: Zone,
+    run: u64,
+    number: u64,
+    presence: Presence,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Expected,
+    GoneSince(Millis),
+    /// The end of its run has been reported as a gap.
+    Lost,
+}
 
 /// The run and the number of each peer's latest message.
 #[derive(Debug, Default)]
-pub struct PublicationCounts(BTreeMap<Address, (u64, u64)>);
+pub struct PublicationCounts(BTreeMap<Address, Position>);
 
 impl PublicationCounts {
     /// Records a head from `peer`. Returns true if earlier messages may be missing.
     pub fn follows_gap(&mut self, peer: Address, head: &Publication) -> bool {
         let earlier = head.number.saturating_sub(head.channel.is_some().into());
-        let known = self.0.insert(peer, (head.run, head.number));
-        // If a run that was publishing has crashed, its last messages are unknown.
-        known.filter(|it| it.1 > 0).unwrap_or((head.run, 0)) != (head.run, earlier)
+        let position = Position {
+            site: head.site.clone(),
+            run: head.run,
+            number: head.number,
+            presence: Presence::Expected,
+        };
+        match self.0.insert(peer, position) {
+            Some(known) if known.run == head.run => known.number != earlier,
+            // If a run that was publishing has crashed, its last messages are unknown.
+            Some(known) if known.number > 0 && known.presence != Presence::Lost => true,
+            _ => earlier > 0,
+        }
+    }
+
+    /// Returns true once for each publisher that has been gone for a while. It may never return to
+    /// tell the number of its last message.
+    pub fn detect_loss(&mut self, is_gone: impl Fn(Address, &Zone) -> bool, now: Millis) -> bool {
+        let mut is_loss = false;
+        for (peer, known) in self.0.iter_mut().filter(|(_, it)| it.number > 0) {
+            known.presence = match known.presence {
+                Presence::Lost => Presence::Lost,
+                _ if !is_gone(*peer, &known.site) => Presence::Expected,
+                Presence::Expected => Presence::GoneSince(now),
+                Presence::GoneSince(since) if now < since + LOSS_MS => known.presence,
+                Presence::GoneSince(_) => {
+                    is_loss = true;
+                    Presence::Lost
+                }
+            };
+        }
+        is_loss
     }
 
     /// Records that `peer` has stopped as planned, after it has sent all its messages.
@@ -30,16 +79,39 @@ mod tests {
     use crate::core::metadata::Metadata;
     use crate::core::testing::member;
 
-    #[test]
-    fn a_skipped_number_and_a_crash_are_gaps_but_a_reconnection_and_a_planned_restart_are_not() {
-        let peer = member(2).address();
-        let head = |run, number, is_message: bool| Publication {
+    fn head(run: u64, number: u64, is_message: bool) -> Publication {
+        Publication {
             site: "east".parse().unwrap(),
             run,
             number,
             metadata: Metadata::default(),
             channel: is_message.then(|| "news".into()),
-        };
+        }
+    }
+
+    #[test]
+    fn a_publisher_that_stays_away_is_one_gap() {
+        let [publisher, silent] = [2, 3].map(|it| member(it).address());
+        let mut counts = PublicationCounts::default();
+        counts.follows_gap(publisher, &head(7, 1, true));
+        counts.follows_gap(silent, &head(8, 0, false));
+        let steps = [
+            (true, false),
+            (false, false),
+            (true, false),
+            (true, true),
+            (true, false),
+        ];
+        for (step, (is_gone, is_loss)) in (0..).zip(steps) {
+            let found = counts.detect_loss(|peer, _| is_gone || peer == silent, step * LOSS_MS);
+            assert_eq!(found, is_loss, "{step}");
+        }
+        assert!(!counts.follows_gap(publisher, &head(9, 0, false)));
+    }
+
+    #[test]
+    fn a_skipped_number_and_a_crash_are_gaps_but_a_reconnection_and_a_planned_restart_are_not() {
+        let peer = member(2).address();
         let mut counts = PublicationCounts::default();
         for (head, is_gap) in [
             (head(6, 0, false), false),

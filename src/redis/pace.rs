@@ -3,7 +3,7 @@
 use tokio::sync::Mutex;
 
 /// The work of one step, in bytes that are scanned or copied: about a millisecond.
-const STEP_WORK: usize = 256 << 10;
+pub(super) const STEP_WORK: usize = 256 << 10;
 
 /// The work for a command, a key or a part, apart from its bytes.
 const ITEM_WORK: usize = 64;

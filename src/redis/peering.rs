@@ -88,6 +88,7 @@ impl SiteNode {
         loop {
             self.site().update(Homes::tick);
             *self.port.metadata.slow_owners.lock() = self.site().read(Homes::slow_peers);
+            self.arrivals.report_losses(self.site());
             gauges.update(self.running.get());
             gauges.update_memory(self.arrivals.budget.used());
             sleep(TICK).await;

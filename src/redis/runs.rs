@@ -2,17 +2,18 @@
 //!
 //! Reads share one snapshot, and so one round trip to each shard. Writes share one only while they
 //! go to the same other shard: each must depend on the one before, whose write ID that owner assigns.
+//! Published messages share one round trip to the site's other nodes, and one write to each subscriber.
 
 use super::call::{Call, Context, deletion};
 use super::commands::edits::EditCommand;
 use super::commands::expiry::TimeUnit::{Millis, Seconds};
 use super::commands::questions::{KeyFact, Question};
-use super::commands::{answers, expiry, set};
+use super::commands::{answers, expiry, publishing, set};
 use super::error::{CommandError, CommandResult};
 use super::executor::{self, Checked, Executor};
 use super::input::{FREE_WEIGHT, Input};
 use super::output::Output;
-use super::request::Request;
+use super::request::{Request, is_word};
 use super::table::{self, COMMANDS, Command, Handler};
 use crate::core::id::{Key, ShardId};
 use crate::core::request::{ClientWrite, KeyOutcome};
@@ -23,11 +24,18 @@ const READS_MIN: usize = 3;
 const WRITES_MIN: usize = 2;
 const LENGTH_MAX: usize = 64;
 
-/// The next ready requests of a connection, which all read or all write.
+/// The next ready requests of a connection, which are all of one kind.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Run {
     pub(super) length: usize,
-    is_read: bool,
+    kind: RunKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RunKind {
+    Reads,
+    Writes,
+    Messages,
 }
 
 /// The reply that a command of a run still needs.
@@ -60,7 +68,16 @@ impl Run {
         if length > 0 {
             return (length >= READS_MIN).then_some(Self {
                 length,
-                is_read: true,
+                kind: RunKind::Reads,
+            });
+        }
+        let length = small_requests(input)
+            .take_while(|it| is_word(it.argument(0), "PUBLISH"))
+            .count();
+        if length >= WRITES_MIN {
+            return Some(Self {
+                length,
+                kind: RunKind::Messages,
             });
         }
         let topology = context.store.handle().topology();
@@ -72,7 +89,7 @@ impl Run {
         let length = 1 + shards.take_while(|it| *it == Some(first)).count();
         (length >= WRITES_MIN).then_some(Self {
             length,
-            is_read: false,
+            kind: RunKind::Writes,
         })
     }
 
@@ -86,7 +103,9 @@ impl Run {
         let mut commands: Vec<(&Request, Checked)> = Vec::with_capacity(self.length);
         for request in small_requests(input).take(self.length) {
             match executor::check(context, request, context.client.database).await {
-                Ok(checked) if checked.keys.len() == 1 => commands.push((request, checked)),
+                Ok(checked) if checked.keys.len() == 1 || self.kind == RunKind::Messages => {
+                    commands.push((request, checked));
+                }
                 _ => return Vec::new(),
             }
         }
@@ -106,21 +125,32 @@ impl Run {
             .iter()
             .map(|(request, it)| (it.call(request, context), it.handler()))
             .collect();
-        let keys: Vec<_> = calls.iter().map(|(call, _)| call.key().clone()).collect();
-        let is_exclusive = !self.is_read && context.has_remote_owners_in_site(&keys);
+        let keys: Vec<_> = calls
+            .iter()
+            .flat_map(|(call, _)| call.keys)
+            .cloned()
+            .collect();
+        let is_exclusive = self.kind == RunKind::Writes && context.has_remote_owners_in_site(&keys);
         let Ok(_turn) =
             executor::take_turn(context.port, context.port.turns.hashes(&keys), is_exclusive).await
         else {
             return Vec::new();
         };
         let start = context.out.mark();
-        let replies = if !self.is_read {
-            write_in_order(context, &calls).await
-        } else if share_read(context, &calls, &keys).await.is_some() {
-            calls.iter().map(|_| RunReply::Written).collect()
-        } else {
-            context.out.rewind(start);
-            Vec::new()
+        let written = |count| (0..count).map(|_| RunReply::Written).collect();
+        let replies = match self.kind {
+            RunKind::Writes => write_in_order(context, &calls).await,
+            RunKind::Messages => {
+                let calls: Vec<_> = calls.iter().map(|(call, _)| *call).collect();
+                written(publishing::publish_some(context, &calls).await.unwrap_or(0))
+            }
+            RunKind::Reads if share_read(context, &calls, &keys).await.is_some() => {
+                written(calls.len())
+            }
+            RunKind::Reads => {
+                context.out.rewind(start);
+                Vec::new()
+            }
         };
         for (_, checked) in &commands[..replies.len()] {
             executor.count(checked);

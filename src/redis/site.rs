@@ -8,7 +8,7 @@
 
 pub(super) mod assembly;
 pub(super) mod channel;
-mod publisher;
+pub(super) mod publisher;
 pub(super) mod scripting;
 mod scripts;
 

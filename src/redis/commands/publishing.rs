@@ -7,10 +7,15 @@ use crate::redis::error::{CommandError, CommandResult};
 use crate::redis::glob::Pattern;
 use crate::redis::names::without_unfinished_character;
 use crate::redis::output::{Aggregate, Output};
+use crate::redis::pace::STEP_WORK;
 use crate::redis::port::ClientState;
 use crate::redis::signature::Usage;
+use crate::redis::site::publisher::Message;
 
 const GRANT_ROOT: &str = "redis/channels/";
+
+/// A pipeline waits for the site's other nodes after so many bytes, so that their queues stay short.
+const BURST_BYTES: usize = 16 << 10;
 
 /// Clients of Sentinel subscribe to these. They need no grant, because no client can publish there.
 const SENTINEL_CHANNELS: [&[u8]; 4] = [
@@ -21,6 +26,49 @@ const SENTINEL_CHANNELS: [&[u8]; 4] = [
 ];
 
 pub(in crate::redis) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    publish_some(context, &[call]).await.map(drop)
+}
+
+/// Publishes the first messages of `calls` in one step, so that each subscriber gets them in one
+/// write. Returns their number. After an error, nothing was published.
+pub(in crate::redis) async fn publish_some(
+    context: &mut Context<'_>,
+    calls: &[Call<'_>],
+) -> CommandResult<usize> {
+    let site = context.site()?;
+    let (subscribers, _) = site.channels.size();
+    let mut messages = Vec::with_capacity(calls.len());
+    let mut work = 0;
+    let mut bytes = 0;
+    for call in calls {
+        let message = checked_message(context, *call)?;
+        messages.push(message);
+        work += site.channels.work(message.channel, &[], subscribers);
+        bytes += call.request.size();
+        if work >= STEP_WORK || bytes >= BURST_BYTES {
+            break;
+        }
+    }
+    let metadata = context
+        .store
+        .available_part(context.store.metadata())
+        .await?;
+    let deliver_here = |it: &Message| site.channels.deliver(it.channel, it.payload);
+    let counts = site
+        .publisher
+        .publish(&messages, &metadata, deliver_here)
+        .await;
+    context.has_published = true;
+    for (message, count) in messages.iter().zip(counts) {
+        // The subscribers may share this thread, and must not fall behind a pipeline.
+        let work = site.channels.work(message.channel, message.payload, count);
+        context.pace.spend(work).await;
+        context.out.integer(count);
+    }
+    Ok(messages.len())
+}
+
+fn checked_message<'c>(context: &Context, call: Call<'c>) -> CommandResult<Message<'c>> {
     let site = context.site()?;
     let channel = call.argument(1);
     let payload = call.argument(2);
@@ -39,23 +87,7 @@ pub(in crate::redis) async fn publish(context: &mut Context<'_>, call: Call<'_>)
             "the message exceeds {limit} bytes (1/16 of --bodies-max-bytes)"
         )));
     }
-    let metadata = context
-        .store
-        .available_part(context.store.metadata())
-        .await?;
-    let deliver_here = || site.channels.deliver(channel, payload);
-    let count = site
-        .publisher
-        .publish(channel, payload, metadata, deliver_here)
-        .await;
-    context.has_published = true;
-    // The subscribers may share this thread, and must not fall behind a pipeline.
-    context
-        .pace
-        .spend(site.channels.work(channel, payload, count))
-        .await;
-    context.out.integer(count);
-    Ok(())
+    Ok(Message { channel, payload })
 }
 
 pub(in crate::redis) async fn subscribe(

@@ -22,6 +22,7 @@ use crate::core::wire::relay::{Publication, RelayId, RelayedHistory, decode_head
 use crate::redis::channels::SubscriberId;
 use crate::redis::relay;
 use crate::redis::session::Session;
+use crate::redis::site::Site;
 use crate::redis::site::channel::RelayChannel;
 
 /// Messages whose writes take longer than this count as missed.
@@ -61,6 +62,14 @@ impl Arrivals {
             counts: RefCell::default(),
             next: RefCell::default(),
             budget: ResponseBudget::with_limit(bytes_max),
+        }
+    }
+
+    /// Closes the subscribers if a publisher has gone without a word.
+    pub(super) fn report_losses(&self, site: &Site) {
+        let mut counts = self.counts.borrow_mut();
+        if site.read(|homes, now| counts.detect_loss(|peer, name| homes.is_gone(peer, name), now)) {
+            site.channels.close_after_gap(SubscriberId::MAX);
         }
     }
 

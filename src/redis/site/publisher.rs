@@ -23,6 +23,13 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 /// The memory of a queued message beyond its length.
 const MESSAGE_BYTES: usize = 256;
 
+/// The arguments of a PUBLISH.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::redis) struct Message<'a> {
+    pub(in crate::redis) channel: &'a [u8],
+    pub(in crate::redis) payload: &'a [u8],
+}
+
 #[derive(Debug)]
 struct PeerQueue {
     channel: Arc<RelayChannel>,
@@ -70,41 +77,55 @@ impl Publisher {
             .unwrap_or(0)
     }
 
-    /// Sends a message to all peers, in the order of the calls to `deliver_here`. Returns the number
-    /// of its recipients in this site.
+    /// Sends messages to all peers, in the order of the calls to `deliver_here`. Returns the number
+    /// of each one's recipients in this site.
     pub(in crate::redis) async fn publish(
         &self,
-        channel: &[u8],
-        payload: &[u8],
-        metadata: Metadata,
-        deliver_here: impl FnOnce() -> usize,
-    ) -> usize {
+        messages: &[Message<'_>],
+        metadata: &Metadata,
+        deliver_here: impl Fn(&Message) -> usize,
+    ) -> Vec<usize> {
         let links: Vec<_>;
-        let mut counts = Vec::new();
-        let mut total = {
+        let mut questions = Vec::new();
+        let mut totals = Vec::with_capacity(messages.len());
+        {
             let mut queues = self.lock();
-            queues.published += 1;
-            let message = self.encode(queues.published, metadata, Some(channel), payload);
             links = queues.peers.iter().map(|it| it.channel.clone()).collect();
-            for (peer, link) in queues.peers.iter_mut().zip(&links) {
-                let (reply, count) = oneshot::channel();
-                let registration = peer.is_in_site.then(|| link.register(reply)).flatten();
-                peer.push(
-                    registration.as_ref().map_or(0, |it| it.1),
-                    message.clone(),
-                    self.bytes_max,
-                );
-                counts.extend(registration.map(|it| (it, count)));
-            }
-            deliver_here()
-        };
-        let deadline = Instant::now() + COUNT_TIME;
-        for (_registration, count) in counts {
-            if let Ok(Ok(Ok(message))) = timeout_at(deadline, count).await {
-                total = total.saturating_add(decode_head(&message.bytes).map_or(0, |it| it.0));
+            for (index, message) in messages.iter().enumerate() {
+                queues.published += 1;
+                let channel = Some(message.channel);
+                let bytes =
+                    self.encode(queues.published, metadata.clone(), channel, message.payload);
+                // One count serves all messages to the same channel.
+                let is_last = messages[index + 1..]
+                    .iter()
+                    .all(|it| it.channel != message.channel);
+                for (peer, link) in queues.peers.iter_mut().zip(&links) {
+                    let mut id = 0;
+                    if peer.is_in_site && is_last {
+                        let (reply, count) = oneshot::channel();
+                        if let Some(registration) = link.register(reply) {
+                            id = registration.1;
+                            questions.push((message.channel, registration, count));
+                        }
+                    }
+                    peer.push(id, bytes.clone(), self.bytes_max);
+                }
+                totals.push(deliver_here(message));
             }
         }
-        total
+        let deadline = Instant::now() + COUNT_TIME;
+        for (channel, _registration, count) in questions {
+            if let Ok(Ok(Ok(response))) = timeout_at(deadline, count).await
+                && let Some((count, _)) = decode_head::<usize>(&response.bytes)
+            {
+                let all = messages.iter().zip(&mut totals);
+                for (_, total) in all.filter(|(it, _)| it.channel == channel) {
+                    *total = total.saturating_add(count);
+                }
+            }
+        }
+        totals
     }
 
     /// Tells a peer the number of the messages so far, and then sends each new one.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{SMALL_BUDGETS, clients, counted, home_first, restart_home, two_sites};
 use crate::redis::name_in;
 use crate::support::redis::{self, Client, await_home_among};
-use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
+use crate::support::{Cluster, Replica, TIMEOUT, slots, timeouts, until};
 
 /// The largest message with [`SMALL_BUDGETS`].
 const MESSAGE_MAX_BYTES: usize = 1 << 20;
@@ -87,6 +87,44 @@ fn after_a_cut_only_the_subscribers_that_have_missed_a_message_are_closed() {
     west.run_all(["PUBLISH news after"]);
     for text in ["before", "during", "after"] {
         near.expect_next(&format!("[message news {text}]"));
+    }
+}
+
+#[test]
+fn a_subscriber_is_closed_if_a_publisher_crashes_and_stays_down() {
+    timeouts::detect_silence();
+    let mut cluster = redis::site(2, &[]);
+    let [home, other] = home_first(&cluster);
+    let mut listener = subscriber(&cluster[other], "news");
+    Client::of(&cluster[home]).run_all(["PUBLISH news last"]);
+    listener.expect_next("[message news last]");
+    cluster[home].kill();
+    assert!(listener.gets_closed());
+    await_closed(&cluster[other], "missed", 1);
+}
+
+#[test]
+fn each_message_of_a_pipeline_gets_its_own_count_or_error() {
+    let cluster = redis::site(2, &[]);
+    let mut listeners = [0, 1].map(|it| subscriber(&cluster[it], "a"));
+    let _third = subscriber(&cluster[1], "b");
+    for mut publisher in clients::<2>(&cluster) {
+        for middle in [
+            ("PUBLISH c 0", "0"),
+            ("PUBLISH +sentinel 0", "-UNSUPPORTED"),
+            ("PUBLISH a", "-ERR"),
+        ] {
+            publisher.expect_all(&[
+                ("PUBLISH a 1", "2"),
+                ("PUBLISH b 0", "1"),
+                middle,
+                ("PUBLISH a 2", "2"),
+            ]);
+            for listener in &mut listeners {
+                listener.expect_next("[message a 1]");
+                listener.expect_next("[message a 2]");
+            }
+        }
     }
 }
 
