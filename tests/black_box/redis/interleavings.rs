@@ -1,6 +1,6 @@
 //! Runs short, seeded command sequences at two sites in a cut, each on a key of its own. After the
 //! heal, a key must be as `redis-server` leaves it after some interleaving of the two sequences, or
-//! belong to the [`classes`] that `docs/guides/redis.md` explains.
+//! belong to the [`classes`] that `docs/reference/redis.md` explains.
 //!
 //! No key expires here; `strings.rs` and `parts.rs` cover that.
 //!
@@ -21,7 +21,7 @@ use super::story::{EAST, let_the_clock_advance};
 use crate::support::redis::{Client, TwoSites};
 use crate::support::{TIMEOUT, slots};
 
-const GUIDE: &str = include_str!("../../../docs/guides/redis.md");
+const MANUAL: &str = include_str!("../../../docs/reference/redis.md");
 
 /// Runs commands on the key of the case with this number, and returns its state after them.
 fn run(client: &mut Client, database: u8, number: usize, commands: &[String]) -> KeyState {
@@ -109,7 +109,7 @@ fn the_guide_has_a_true_example_for_each_class() {
     let mut oracle = Oracle(redis);
     let rows = Class::ALL.map(|class| {
         let start = format!("| **{}", class.title());
-        let row = GUIDE
+        let row = MANUAL
             .lines()
             .find(|it| it.starts_with(&start))
             .expect(&start);

@@ -85,7 +85,7 @@ fn compare_in(protocol: u64) {
             }
         }
         let pipeline = [generator.draw(&[FOR_PUBLISHERS])];
-        // The guide lists this difference: in Redis, `*` does not match the empty channel.
+        // The manual lists this difference: in Redis, `*` does not match the empty channel.
         if matches!(&pipeline[0][..], [.., channel, _] if channel.is_empty()) {
             continue;
         }

@@ -10,9 +10,9 @@ use crate::support::waiting::now;
 
 /// One script on each line.
 const SCRIPTS: &str = include_str!("scripts.txt");
-const GUIDE: &str = include_str!("../../../../docs/guides/redis.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/redis.md");
 
-/// Hides two differences that the guide lists: integers beyond 53 bits, and the sign of a zero.
+/// Hides two differences that the manual lists: integers beyond 53 bits, and the sign of a zero.
 const CALL: &str = "redis.setresp(ARGV[1] + 0)
                     local reply = redis.pcall(unpack(ARGV, 2))
                     if type(reply) == 'table' and reply.double == 0 then reply.double = 0 end
@@ -94,7 +94,7 @@ fn each_difference_in_the_guide_has_its_two_results() {
     let Some(mut pair) = Pair::start(&cluster[0]) else {
         return;
     };
-    let (_, table) = GUIDE
+    let (_, table) = MANUAL
         .split_once("| script | Redis 7.0 | causet |\n")
         .unwrap();
     for row in table.lines().skip(1).take_while(|it| !it.is_empty()) {

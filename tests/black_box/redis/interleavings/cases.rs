@@ -246,7 +246,7 @@ impl KeyState {
     }
 }
 
-/// Prints the state as the guide does.
+/// Prints the state as the manual does.
 impl fmt::Display for KeyState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.contents(), self.ttl) {
@@ -278,7 +278,7 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// Reads two cells of the guide's table. Commands are in backticks, after the name of the site.
+    /// Reads two cells of the manual's table. Commands are in backticks, after the name of the site.
     pub(super) fn parse(before: &str, during: &str) -> Self {
         let step = |text: &str| Step {
             site: text.to_lowercase().starts_with("west").into(),

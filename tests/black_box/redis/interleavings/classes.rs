@@ -48,7 +48,7 @@ impl Class {
         Self::TwoDeadlines,
     ];
 
-    /// Returns the start of the class's row in the guide.
+    /// Returns the start of the class's row in the manual.
     pub(super) fn title(self) -> &'static str {
         match self {
             Self::NoEffect => "A command without effect",
