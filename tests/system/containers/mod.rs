@@ -23,6 +23,7 @@ mod partition;
 mod project;
 mod redis_limits;
 mod redis_scripts;
+mod regions;
 mod restart;
 mod secured;
 mod shards;
