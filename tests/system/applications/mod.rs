@@ -4,6 +4,8 @@
 //! for a line in reply. The same scenario runs against one redis-server as the control. Everything
 //! runs in a [`Wan`], so no application can reach a real network.
 //!
+//! `move.py` takes two of the applications from redis-server to the sites and back.
+//!
 //! `scripts/redis-libraries` also runs the ignored tests.
 
 use std::convert::identity;
@@ -16,12 +18,11 @@ use crate::rigs::wan::{Path, Wan};
 use crate::support::files::temp_dir;
 use crate::support::python::web_python;
 use crate::support::redis::{self, Client};
-use crate::support::{Cluster, Process, TIMEOUT, eventually, ports, timeouts, tools, until};
+use crate::support::{
+    Cluster, Process, TIMEOUT, causet, eventually, ports, timeouts, tools, until,
+};
 
-const SCENARIO: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/system/applications/scenario.py"
-);
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/applications");
 /// The nodes of east and of west.
 const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
 
@@ -137,16 +138,22 @@ fn network() -> Option<Wan> {
     Wan::two_regions(Path::round_trip_ms(80))
 }
 
-fn run_scenario(applications: &[&str], sites: [SocketAddr; 2], mut perform: impl FnMut(&str)) {
+fn run_scenario(
+    script: &str,
+    arguments: &[&str],
+    sites: [SocketAddr; 2],
+    mut perform: impl FnMut(&str),
+) {
     let dir = temp_dir();
     let (input, mut replies) = io::pipe().unwrap();
     // The servers and their workers end with the scenario, which is their namespace's first process.
     let mut command = Command::new("unshare");
     command.args(["--pid", "--kill-child"]).stdin(input);
     command.arg(web_python().unwrap().get_program());
-    command.args(["-B", SCENARIO]).arg(dir.path());
+    command.args(["-B", &format!("{FOLDER}/{script}")]);
+    command.arg(dir.path());
     command.args(sites.map(|it| it.port().to_string()));
-    command.args(applications);
+    command.args(arguments);
     let (scenario, events) = Process::spawn_piped(command);
     for event in BufReader::new(events).lines() {
         perform(&event.unwrap());
@@ -159,7 +166,7 @@ fn check_two_sites(applications: &[&str]) {
     let Some(mut deployment) = network().map(Deployment::start) else {
         return;
     };
-    run_scenario(applications, deployment.addresses, |event| {
+    run_scenario("scenario.py", applications, deployment.addresses, |event| {
         deployment.perform(event);
     });
     deployment.assert_nothing_was_refused();
@@ -175,7 +182,7 @@ fn check_control(applications: &[&str]) {
     command.arg(address.port().to_string());
     let _server = Process::spawn(command);
     let mut client = connect(address);
-    run_scenario(applications, [address; 2], |event| {
+    run_scenario("scenario.py", applications, [address; 2], |event| {
         if event.starts_with("restart") {
             client.run_all(["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]);
         }
@@ -190,6 +197,20 @@ fn laravel_django_and_flask_work_at_two_sites() {
 #[test]
 fn laravel_django_and_flask_work_with_redis() {
     check_control(LARAVEL_AND_PYTHON);
+}
+
+#[test]
+fn a_move_from_redis_and_back_loses_no_login_or_logout() {
+    let Some(mut deployment) = network().map(Deployment::start) else {
+        return;
+    };
+    let command = causet(&[]);
+    let node = deployment.cluster[0].url();
+    let arguments = [command.get_program().to_str().unwrap(), node.as_str()];
+    run_scenario("move.py", &arguments, deployment.addresses, |event| {
+        deployment.perform(event);
+    });
+    deployment.assert_nothing_was_refused();
 }
 
 #[test]
