@@ -22,6 +22,7 @@ lint:
     cargo clippy --all-targets -- -D warnings
     cargo clippy --test system -- -D warnings
     scripts/lint-js
+    scripts/manual --install
     scripts/lint-py
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps -p causet -p causet-client
 
@@ -32,6 +33,14 @@ image:
 # Install the packaged crates, the git repository and the wheel, and run the README's example
 package-check:
     scripts/package-check
+
+# Build the manual as a site in target/manual, and check its links
+manual:
+    scripts/manual
+
+# Build the files of a release in target/release-files, without publishing them
+release:
+    scripts/release
 
 # Measure beside Redis and etcd, and rewrite the performance page
 benchmark:
