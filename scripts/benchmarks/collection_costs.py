@@ -19,7 +19,7 @@ from .collection_load import HASH, SET, SORTED_SET, PartCommands, Pipelines
 from .plan import Plan
 from .processes import Servers
 from .results import Section
-from .rows import Figures, cpu_rounds, has_programs, matching, section_of
+from .rows import Figures, cpu_rounds, has_programs, isolated, matching, section_of
 from .string_load import Shape, await_replicas, scaled, store
 from .string_servers import CausetServers, RedisServers, Subjects, beside_redis
 
@@ -106,16 +106,17 @@ def measure_rows(plan: Plan, rows: list[Row]) -> Figures:
     subjects = beside_redis(plan)
     commands = [it for it in rows if isinstance(it, CommandCpu)]
     if on_parts := [it for it in commands if isinstance(it.load, PartCommands)]:
-        yield from measure_commands(plan, {name: it.plain() for name, it in subjects.items()}, on_parts)
+        plain = {name: it.plain() for name, it in subjects.items()}
+        yield from isolated(plan, [it.title for it in on_parts], measure_commands(plan, plain, on_parts))
     for row in rows:
         if isinstance(row, FlushCpu):
-            yield from measure_flush(plan, subjects, row)
+            yield from isolated(plan, [row.title], measure_flush(plan, subjects, row))
     if pipelines := [it for it in commands if isinstance(it.load, Pipelines)]:
         causet = CausetServers(plan.causet)
         layouts = {"causet, unsharded": causet.in_pairs(), "causet, 2 shards": causet.in_pairs(shards=2)}
         if plan.has_redis():
             layouts["Redis, unsharded"] = RedisServers().in_pairs()
-        yield from measure_commands(plan, layouts, pipelines)
+        yield from isolated(plan, [it.title for it in pipelines], measure_commands(plan, layouts, pipelines))
 
 
 def select(patterns: list[str]) -> list[Row]:

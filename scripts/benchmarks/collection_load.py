@@ -12,7 +12,7 @@ from .processes import Servers
 from .sockets import connect, receive
 from .string_load import RANDOM, TTL_SECONDS, await_replicas, scaled
 
-CONNECTIONS, WRITERS, WAVES = 8, 2, 800
+CONNECTIONS, WRITERS, WAVES = 8, 2, 400
 PIPELINE_KEYS = 10_000
 
 

@@ -1,45 +1,47 @@
-"""Measures causet beside Redis and etcd, and writes the performance page.
+"""Measures causet beside Redis, Valkey and etcd, and writes the performance page.
 
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
-  redis-port  CPU time for a command at the Redis port, beside Redis
-  sites       CPU time at a site's home and at a relaying node, beside a cluster without a site; one run
-  scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis; one run
-  strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis; one run
-  collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis; one run
+  redis-port  CPU time for a command at the Redis port, beside Redis and Valkey
+  sites       CPU time at a site's home and at a relaying node, beside a cluster without a site
+  scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis and Valkey
+  strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis and Valkey
+  collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis
   batches     CPU time for a key in batches of 50 to 1,000, on six nodes
   patches     CPU time for an increment of one key, an add to a set and a touch, beside a PUT
   large       CPU time for a PUT of 100 KB, and the traffic of a page between zones
   scale-out   PUTs a second of 3 and of 12 nodes, each limited to a tenth of a core; needs Docker
   visibility  time until a write is acknowledged, and until a peer returns it
   footprint   memory, files and start time of one server with a million keys
-  memory      memory of one server for a session with a TTL, a touched one, a member of a set, and a page
+  memory      memory of one server for a session with a TTL, a touched one, and a member of a set
   small-keys  memory of one server for a counter, a small object or set, and a saved session
-  pauses      the longest pause during background work on three million keys; one run
+  pauses      the longest pause during background work on a million keys
   eviction    hit rate of a cache with room for a fifth of the keys, beside Redis' allkeys-lru
   python      CPU time of a read in a Python program, beside redis-py
   django      time of a Django request that reads or writes its session, beside Redis
 
-Each section makes two runs, and extends both until they agree within a tenth. That takes one to two
-hours after the build, and needs Linux and a quiet machine. Peers that are not installed
-(redis-server, webdis, nutcracker, etcd) are left out. All traffic stays on 127.0.0.1.
+Allow half an hour after the build. The script needs Linux and a quiet machine. Peers that are not
+installed (redis-server, valkey-server, etcd) are left out. All traffic stays on 127.0.0.1.
+If a section fails, the others are still measured and written, and the exit code is 1.
+After an interruption, --render writes the finished sections, and --only adds the others.
 
 New results replace those of the same sections in target/benchmark/results.json. The script then rewrites
 the sections of docs/reference/performance.md that this file has, and leaves the others as they are. The
-chart needs `costs`, and each summary, such as the headline in README.md, needs all sections that it draws on.
+chart and the headline in README.md need `strings`.
 """
 
 # mypy: allow-untyped-calls
 
 import argparse
-import os
+import copy
+import logging
 import resource
 import signal
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from local_cluster import REPOSITORY, TARGET, binary, run
+from local_cluster import REPOSITORY, TARGET, Violation, binary, run
 
 from . import (
     batches,
@@ -66,7 +68,6 @@ from . import (
 )
 from .plan import Plan, progress
 from .results import SECTIONS, Results, Section
-from .summaries import HEADLINE_SECTIONS
 
 MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
@@ -111,12 +112,15 @@ def parse_arguments() -> argparse.Namespace:
         f" with --against: {' '.join(strings.BESIDE_A_BUILD)})",
     )
     parser.add_argument("--binary", help="the causet to run (default: built from this tree)")
-    parser.add_argument("--passes", type=int, default=4, help="the most passes of a run (default 4)")
+    parser.add_argument("--commit", help="the commit from which --binary was built, for the page")
+    parser.add_argument("--passes", type=int, default=1, help="extend two runs that differ by over a tenth up to this many passes (default 1)")
     parser.add_argument("--output", type=Path, metavar="DIR", help="keep the results and write the pages in DIR, not in the repository")
     parser.add_argument("--quick", action="store_true", help="try the script with a tenth of the durations and keys; needs --output")
     options = parser.parse_args()
     if options.passes < 1:
         parser.error("--passes must be at least 1")
+    if options.commit and not options.binary:
+        parser.error("--commit needs --binary")
     if options.instructions and not options.against:
         parser.error("--instructions needs --against")
     if options.strings is not None and (options.only or options.render or options.instructions or options.output):
@@ -132,8 +136,6 @@ def prepare_process() -> None:
     # An exception ends the servers, and the default action of SIGTERM would leave them running.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    # Debian installs nutcracker there.
-    os.environ["PATH"] += os.pathsep + "/usr/sbin"
     # The usual temporary directory may be in memory, where syncs cost nothing.
     scratch = TARGET / "benchmark"
     scratch.mkdir(parents=True, exist_ok=True)
@@ -144,19 +146,40 @@ def planner(options: argparse.Namespace) -> Callable[[str], Plan]:
     """Builds causet if necessary. Returns a function that gives the plan of a section."""
     prepare_process()
     causet, scale = binary(options.binary).resolve(), 0.1 if options.quick else 1
-    return lambda section: Plan(section, causet, scale, options.passes, machine.describe(causet, is_built_here=not options.binary))
+    commit = options.commit if options.binary else machine.head_commit()
+    # A run that passes midnight keeps one date.
+    setup = machine.describe(causet, commit)
+    return lambda section: Plan(section, causet, scale, options.passes, copy.deepcopy(setup))
 
 
-def measure(options: argparse.Namespace, file: Path) -> Results:
-    """Saves the results after each section, so that a failure does not lose the earlier ones."""
-    plan_of = planner(options)
-    saved = results.read(file) if options.only and file.exists() else {}
-    for section in options.only or SECTIONS:
-        saved[section] = MEASUREMENTS[section](plan_of(section))
-        results.save(file, saved)
-        print(page.section_text(saved[section], section), end="\n\n", flush=True)
-    progress(f"saved {file}")
-    return saved
+def has_failed_rows(section: Section) -> bool:
+    return results.FAILED in section["setup"]["missing"].values()
+
+
+def print_rows(section: Section, name: str) -> None:
+    print(page.section_text(section, name))
+    if has_failed_rows(section):
+        raise Violation("some rows have no figures")
+
+
+def measure(sections: Sequence[str], plan_of: Callable[[str], Plan], saved: Results, file: Path) -> list[str]:
+    """Adds each section to `saved`, and writes that to `file`. Returns those with a failure."""
+    failed = []
+    for name in sections:
+        try:
+            section = MEASUREMENTS[name](plan_of(name))
+            # A section that cannot be rendered would prevent the whole page.
+            print(page.section_text(section, name), end="\n\n", flush=True)
+        except Exception:
+            logging.getLogger(__name__).exception("%s: FAILED", name)
+            failed.append(name)
+        else:
+            saved[name] = section
+            results.save(file, saved)
+            progress(f"{name}: saved in {file}")
+            if has_failed_rows(section):
+                failed.append(name)
+    return failed
 
 
 def measure_strings(options: argparse.Namespace) -> Section:
@@ -168,24 +191,25 @@ def measure_strings(options: argparse.Namespace) -> Section:
 def benchmark() -> None:
     options = parse_arguments()
     if options.strings is not None:
-        print(page.section_text(measure_strings(options), "strings"))
+        print_rows(measure_strings(options), "strings")
         return
     if options.collections is not None:
         rows = collection_costs.select(options.collections)
-        print(page.section_text(collection_costs.measure(planner(options)("collections"), rows), "collections"))
+        print_rows(collection_costs.measure(planner(options)("collections"), rows), "collections")
         return
     if options.against:
         compare, other = instructions.against if options.instructions else costs.against, binary(options.against).resolve()
         print(page.section_text(compare(planner(options)("comparison"), other)))
         return
     file = (options.output or TARGET / "benchmark") / "results.json"
-    saved = results.read(file) if options.render else measure(options, file)
+    saved = results.read(file) if options.render or (options.only and file.exists()) else {}
+    failed = [] if options.render else measure(options.only or SECTIONS, planner(options), saved, file)
     if absent := [section for section in SECTIONS if section not in saved]:
         progress(f"the page keeps its figures for these sections: {' '.join(absent)}")
-    if set() < saved.keys() & HEADLINE_SECTIONS < HEADLINE_SECTIONS:
-        progress(f"the headline in the README is out of date until all these are measured: {' '.join(sorted(HEADLINE_SECTIONS))}")
     for path in page.write(saved, REPOSITORY, options.output or REPOSITORY):
         progress(f"wrote {path}")
+    if failed:
+        raise Violation(f"some sections lack new figures; repeat them with --only {' '.join(failed)}")
 
 
 def main() -> None:

@@ -11,7 +11,7 @@ from .processes import Servers
 from .results import GET_64, PUT_1, PUT_64, Run, Section, record
 from .subjects import Subject
 
-ROUNDS, SECONDS = 4, 2
+ROUNDS, SECONDS = 2, 1
 # Peers apply and persist the last writes of a load within this time.
 SETTLE_SECONDS = 0.03
 
@@ -46,8 +46,8 @@ def compare(plan: Plan, candidates: list[Subject]) -> Section:
 
 
 def measure(plan: Plan) -> Section:
-    ours = [subjects.causet(plan.causet, *shape) for shape in ((3, None), (3, None, "interval"), (6, 2), (12, 4))]
-    theirs = [subjects.webdis(), subjects.webdis(on_disk=True), subjects.plain_redis(), subjects.sharded_redis()]
+    ours = [subjects.causet(plan.causet, *shape) for shape in ((3, None), (3, None, "interval"), (12, 4))]
+    theirs = [subjects.plain_redis(), subjects.redis_on_disk()]
     return compare(plan, [*ours, subjects.secured_causet(plan.causet), *theirs])
 
 

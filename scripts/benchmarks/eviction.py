@@ -17,7 +17,7 @@ from .processes import free_addresses
 from .results import Run, Section, record
 from .sockets import connect
 
-KEYS, READS = 25_000, 200_000
+KEYS, READS = 25_000, 100_000
 VALUE = "v" * 1000
 EXPONENTS = {"Zipf 0.8": 0.8, "Zipf 0.99": 0.99}
 READS_AT_ONCE = 10
@@ -135,4 +135,4 @@ def measure(plan: Plan) -> Section:
                     plan.report(f"{name} holds {cache.count()} keys")
         return run
 
-    return plan.until_agreed(dict.fromkeys(EXPONENTS, "%"), measure_pass)
+    return plan.once(dict.fromkeys(EXPONENTS, "%"), measure_pass)

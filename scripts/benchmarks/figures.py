@@ -11,7 +11,7 @@ TOLERANCE = 0.1
 
 @dataclass(frozen=True)
 class Spread:
-    """The ratio over all rounds, and the lower and the higher of the two runs' own."""
+    """The ratio over all rounds, and the lowest and the highest of a single run or round."""
 
     median: float
     low: float
@@ -38,6 +38,11 @@ def pooled(section: Section) -> Run:
 def spread(section: Section, subject: str, column: str) -> Spread:
     each = [ratio(run, subject, column) for run in section["runs"]]
     return Spread(ratio(pooled(section), subject, column), min(each), max(each))
+
+
+def spread_of_rounds(run: Run, subject: str, column: str) -> Spread:
+    each = ratios(run, subject, column)
+    return Spread(statistics.median(each), min(each), max(each))
 
 
 def disagreement(section: Section) -> float:

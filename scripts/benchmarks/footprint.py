@@ -17,7 +17,7 @@ from .plan import Plan, turns
 from .processes import free_addresses, resident_bytes
 from .results import Run, Section, record
 
-KEYS, STARTS = 1_000_000, 5
+KEYS, STARTS = 1_000_000, 3
 # Writes take up to 6 s to become stable. Pruning their dependencies, and returning the free pages,
 # take a second each.
 SETTLE_SECONDS = 10
@@ -88,4 +88,4 @@ def measure(plan: Plan) -> Section:
                 record(run, it.name, START, 1e3 * it.start())
         return run
 
-    return plan.until_agreed({MEMORY: "bytes", FILES: "bytes", START: "ms"}, measure_pass)
+    return plan.once({MEMORY: "bytes", FILES: "bytes", START: "ms"}, measure_pass)

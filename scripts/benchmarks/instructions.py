@@ -19,6 +19,7 @@ from local_cluster import VALUE, Cluster, Violation
 from .footprint import SETTLE_SECONDS
 from .load import Generator, Load, chunks, write_batches
 from .plan import Plan
+from .processes import CLIENT_SECONDS_MAX
 from .results import GET_64, PUT_64, Run, Section, record
 from .subjects import BUILDS
 
@@ -57,8 +58,12 @@ def fill(cluster: Cluster, load: Load) -> None:
 
 def control(pids: list[int], flag: str) -> None:
     """Asks all processes at once, because an idle one takes a while to respond."""
+
+    def ask(pid: int) -> None:
+        subprocess.run(["callgrind_control", flag, str(pid)], capture_output=True, check=True, timeout=CLIENT_SECONDS_MAX)
+
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda pid: subprocess.run(["callgrind_control", flag, str(pid)], capture_output=True, check=True), pids))
+        list(pool.map(ask, pids))
 
 
 def count_during(pids: list[int], dumps: Path, send: Callable[[], int]) -> float:

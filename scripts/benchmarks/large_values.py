@@ -14,11 +14,11 @@ from local_cluster import REPOSITORY, Cluster, Violation
 from . import subjects
 from .plan import Plan, turns
 from .processes import Servers
-from .results import PAGE_TRAFFIC, SESSION_TRAFFIC, Run, Section, record
+from .results import PAGE_TRAFFIC, Run, Section, record
 from .sockets import connect, exchange, request
 
 CPU = "CPU for a PUT of JSON records"
-BYTES, ROUNDS, WRITES = 100_000, 4, 1_000
+BYTES, ROUNDS, WRITES = 100_000, 2, 1_000
 SETTLE_SECONDS = 0.3
 
 
@@ -91,7 +91,6 @@ def measure(plan: Plan) -> Section:
                 record(run, it.name, CPU, 1e6 * (servers.cpu_seconds() - before) / count)
                 far = zones if it.api == "causet" else servers
                 record(run, it.name, PAGE_TRAFFIC, 100 * traffic_bytes(it.api, far, page(), WRITES // 10) / BYTES)
-                record(run, it.name, SESSION_TRAFFIC, traffic_bytes(it.api, far, json.dumps("x" * 228).encode(), WRITES))
         return run
 
-    return plan.until_agreed({CPU: "µs", PAGE_TRAFFIC: "% of its size", SESSION_TRAFFIC: "bytes"}, measure_pass)
+    return plan.until_agreed({CPU: "µs", PAGE_TRAFFIC: "% of its size"}, measure_pass)

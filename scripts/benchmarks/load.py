@@ -18,7 +18,7 @@ from typing import TypeVar
 
 from local_cluster import VALUE, Violation, wait_until
 
-from .processes import Servers
+from .processes import CLIENT_SECONDS_MAX, Servers
 from .sockets import connect, exchange, request
 
 KEYS = 10_000
@@ -97,7 +97,7 @@ class Generator:
     def _bench(self, *flags: str) -> str:
         command = [str(self.program), "bench", f"--node={self.url}", f"--api={self.api}", "--keep", "--warmup=0", "--json"]
         environment = os.environ | (self.credentials or {})
-        done = subprocess.run([*command, *flags], env=environment, text=True, capture_output=True, check=False)
+        done = subprocess.run([*command, *flags], env=environment, text=True, capture_output=True, check=False, timeout=CLIENT_SECONDS_MAX)
         if done.returncode:
             raise Violation(f"causet bench has failed: {done.stderr.strip() or done.stdout}")
         return done.stdout
@@ -109,7 +109,7 @@ class Generator:
         command = ["redis-benchmark", "-h", host, "-p", port, "--csv", *flags]
         command += ["-c", str(load.connections), "-n", str(requests), "-r", str(load.keys)]
         command += ["GET", key] if load.is_read else ["SET", key, VALUE]
-        done = subprocess.run(command, text=True, capture_output=True, check=False)
+        done = subprocess.run(command, text=True, capture_output=True, check=False, timeout=CLIENT_SECONDS_MAX)
         if done.returncode:
             raise Violation(f"redis-benchmark has failed: {done.stderr.strip()}")
         [row] = csv.DictReader(done.stdout.splitlines())

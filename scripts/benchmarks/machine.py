@@ -34,20 +34,20 @@ def hardware() -> str:
     )
 
 
-def versions(causet: Path, is_built_here: bool) -> list[str]:
-    """The commit is known only for a binary that was built from this tree."""
-    commit = output("git", "-C", REPOSITORY, "rev-parse", "--short", "HEAD") if is_built_here else ""
+def head_commit() -> str:
+    return output("git", "-C", REPOSITORY, "rev-parse", "--short", "HEAD")
+
+
+def versions(causet: Path, commit: str | None) -> list[str]:
     found = [output(causet, "--version").partition("\n")[0] + (f" at commit {commit}" if commit else "")]
     peers = {
         "Redis": output("redis-server", "--version"),
-        # webdis has no flag that prints its version.
-        "webdis": output("dpkg-query", "--show", "--showformat=${Version}", "webdis"),
-        "nutcracker": output("dpkg-query", "--show", "--showformat=${Version}", "nutcracker"),
+        "Valkey": output("valkey-server", "--version"),
         "etcd": output("etcd", "--version"),
     }
     return found + [f"{name} {match[0]}" for name, text in peers.items() if (match := re.search(r"\d+\.\d+\.\d+", text))]
 
 
-def describe(causet: Path, is_built_here: bool) -> Setup:
+def describe(causet: Path, commit: str | None) -> Setup:
     today = time.strftime("%Y-%m-%d", time.gmtime())
-    return Setup(date=today, machine=hardware(), versions=versions(causet, is_built_here), settings={}, missing={})
+    return Setup(date=today, machine=hardware(), versions=versions(causet, commit), settings={}, missing={})

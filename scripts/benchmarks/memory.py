@@ -2,11 +2,13 @@
 
 # mypy: allow-untyped-calls
 
+import contextlib
 import json
 import random
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
 from local_cluster import VALUE
 
@@ -15,10 +17,9 @@ from .footprint import SETTLE_SECONDS
 from .load import chunks, write_batches
 from .plan import Plan
 from .processes import free_addresses, resident_bytes
-from .results import CACHED_PAGE, SESSION, Run, Section, record
+from .results import Run, Section, record
 
-PAGES, PAGE = 20_000, "x" * 10_000
-TOUCHED, MEMBER = "a touched session", "a member of a set"
+SESSION, TOUCHED, MEMBER = "a session", "a touched session", "a member of a set"
 SESSIONS, TTL_SECONDS = 500_000, 3_600
 SETS, MEMBERS, MEMBERS_IN_ADD = 100, 9_000, 900
 
@@ -37,25 +38,51 @@ def set_adds(sets: int) -> Iterator[tuple[str, Sequence[str]]]:
         yield from ((f"set-{number}", some) for some in chunks(members, MEMBERS_IN_ADD))
 
 
-def causet_growth(plan: Plan, batches: Sequence[Sequence[str]], nodes: int = 1) -> int:
-    """Sends the batches to each of the nodes, and returns the growth of the first."""
-    with subjects.causet(plan.causet, nodes).start() as servers:
-        pid = servers.pids[0]
-        empty = resident_bytes(pid)
-        for address in servers.addresses:
-            write_batches(address, batches)
-        time.sleep(SETTLE_SECONDS * plan.scale)
-        return resident_bytes(pid) - empty
+@dataclass(frozen=True)
+class Filling:
+    """The writes of one column, which create `count` keys or members. Each node gets all batches."""
+
+    column: str
+    count: int
+    batches: Sequence[Sequence[str]]
+    commands: Sequence[str]
+    nodes: int = 1
 
 
-def redis_growth(plan: Plan, commands: Sequence[str]) -> int:
+def fill_causet(plan: Plan, filling: Filling, stack: contextlib.ExitStack) -> tuple[int, int]:
+    """Returns the first node's process id, and its resident size before the writes."""
+    servers = stack.enter_context(subjects.causet(plan.causet, filling.nodes).start())
+    empty = resident_bytes(servers.pids[0])
+    for address in servers.addresses:
+        write_batches(address, filling.batches)
+    return servers.pids[0], empty
+
+
+def fill_redis(filling: Filling, stack: contextlib.ExitStack) -> tuple[int, int]:
+    """Returns the server's process id, and its resident size before the writes."""
     [address] = free_addresses(1)
-    with tempfile.TemporaryDirectory(prefix="redis-") as directory, redis.server(address, directory, redis.IN_MEMORY) as pid:
-        empty = resident_bytes(pid)
-        redis.pipe(address, commands)
+    directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-"))
+    pid = stack.enter_context(redis.server(address, directory, redis.IN_MEMORY))
+    empty = resident_bytes(pid)
+    redis.pipe(address, filling.commands)
+    return pid, empty
+
+
+def measure_growth(plan: Plan, fillings: Iterable[Filling]) -> Section:
+    """Each column has its own servers. All keep running, so that they settle during one wait."""
+    run: Run = {}
+    with contextlib.ExitStack() as stack:
+        filled = []
+        for it in fillings:
+            plan.report(it.column)
+            filled.append(("causet", it.column, it.count, fill_causet(plan, it, stack)))
+            if plan.has_redis():
+                filled.append(("Redis", it.column, it.count, fill_redis(it, stack)))
         # Redis also finishes its hash tables and returns free pages in the background.
         time.sleep(SETTLE_SECONDS * plan.scale)
-        return resident_bytes(pid) - empty
+        for name, column, count, (pid, empty) in filled:
+            record(run, name, column, (resident_bytes(pid) - empty) / count)
+    return Section(setup=plan.setup, units=dict.fromkeys(run["causet"], "bytes"), runs=[run])
 
 
 def measure(plan: Plan) -> Section:
@@ -71,18 +98,4 @@ def measure(plan: Plan) -> Section:
     }
     batches[TOUCHED] = [*batches[SESSION], *chunks([json.dumps({"key": key, "expire": TTL_SECONDS}) for key in keys])]
     commands[TOUCHED] = [*commands[SESSION], *(f"EXPIRE {key} {TTL_SECONDS}" for key in keys)]
-    pages = keys[: int(PAGES * plan.scale)]
-    counts[CACHED_PAGE] = len(pages)
-    batches[CACHED_PAGE] = list(chunks([json.dumps({"key": key, "value": PAGE, "ttl": TTL_SECONDS}) for key in pages], 20))
-    commands[CACHED_PAGE] = [f"SET {key} {PAGE} EX {TTL_SECONDS}" for key in pages]
-    has_redis = plan.has_redis()
-
-    def measure_pass() -> Run:
-        run: Run = {}
-        for column, count in counts.items():
-            record(run, "causet", column, causet_growth(plan, batches[column]) / count)
-            if has_redis:
-                record(run, "Redis", column, redis_growth(plan, commands[column]) / count)
-        return run
-
-    return plan.until_agreed(dict.fromkeys(counts, "bytes"), measure_pass)
+    return measure_growth(plan, (Filling(it, count, batches[it], commands[it]) for it, count in counts.items()))

@@ -15,7 +15,7 @@ from .markdown import (
     replace_block,
     table,
 )
-from .results import SECTIONS, Results, Run, Section
+from .results import SECTIONS, SESSION_TRAFFIC, Results, Run, Section
 
 PAGE, README, CHART = "docs/reference/performance.md", "README.md", "docs/images/benchmark.svg"
 
@@ -64,7 +64,7 @@ def section_text(section: Section, section_name: str = "") -> str:
         return paragraph(" ".join(notes))
     if section_name in ("sites", "scripting", "strings", "collections"):
         return blocks(*transposed_tables(run, units), paragraph(" ".join(notes)))
-    if len(section["runs"]) == 1:
+    if section_name == "pauses":
         return blocks(maxima_table(section), paragraph(" ".join(notes)))
     unit, *others = run
     rows = [[unit, *(f"{number(statistics.median(run[unit][it]))} {units[it]}".strip() for it in units)]]
@@ -72,10 +72,14 @@ def section_text(section: Section, section_name: str = "") -> str:
     return blocks(table(["", *units], rows), paragraph(" ".join(notes)))
 
 
-def chart(costs: Section) -> charts.Chart:
-    panels = {load: {name: figures.spread(costs, name, load) for name in costs["runs"][0]} for load in costs["units"]}
-    note = "Summed over all server processes, with all load at one of them. Lines span the two runs. Each panel has its own scale."
-    return charts.Chart("CPU time for a request, relative to three replicas of causet in memory (less is better)", note, panels)
+def chart(strings: Section) -> charts.Chart:
+    run = figures.pooled(strings)
+    panels = {
+        heading: {name: figures.spread_of_rounds(run, name, column) for name in run}
+        for column, (_, heading) in summaries.HEADLINE_ROWS.items()
+    }
+    note = "Each store has three servers. Lines span the rounds. Each panel has its own scale."
+    return charts.Chart(f"A session and a cached page, relative to {next(iter(run))} (less is better)", note, panels)
 
 
 def parse_setup(text: str) -> tuple[dict[str, str], dict[str, str]]:
@@ -108,16 +112,17 @@ def render(results: Results, page: str, readme: str) -> dict[str, str]:
     """The new content of each file that `results` affect, by its path in the repository."""
     for name, section in results.items():
         page = replace_block(page, name, section_text(section, name))
-    if results.keys() >= summaries.SIZING_SECTIONS:
+    # A section lacks the rows whose tools are not installed.
+    strings = results["strings"]["units"] if "strings" in results else {}
+    if SESSION_TRAFFIC in strings and results.keys() >= summaries.SIZING_SECTIONS:
         page = replace_block(page, "sizing", summaries.sizing(results))
     if results.keys() >= set(SECTIONS):
         page = replace_block(page, "noise", summaries.noise(results))
     files = {PAGE: replace_block(page, "setup", setup_text(results, find_block(page, "setup")[1]))}
-    if "costs" in results:
-        drawn = chart(results["costs"])
+    if strings.keys() >= summaries.HEADLINE_ROWS.keys():
+        drawn = chart(results["strings"])
         files[CHART] = charts.draw(drawn)
-        if results.keys() >= summaries.HEADLINE_SECTIONS:
-            files[README] = replace_block(readme, "headline", blocks(summaries.headline(results), f"![{drawn.title}]({CHART})"))
+        files[README] = replace_block(readme, "headline", blocks(summaries.headline(results["strings"]), f"![{drawn.title}]({CHART})"))
     return files
 
 

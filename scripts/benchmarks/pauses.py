@@ -1,4 +1,4 @@
-"""Measures the longest pause of two servers with three million keys, during each kind of background work.
+"""Measures the longest pause of two servers with a million keys, during each kind of background work.
 
 The scenarios follow each other on the same servers, because writing the keys takes most of the time.
 """
@@ -19,8 +19,8 @@ from .pairs import REDIS_FLAGS, STEP_BUCKETS, CausetPair, Pair, RedisPair
 from .plan import Plan
 from .results import Run, Section, record
 
-KEYS = 3_000_000
-PATIENCE_SECONDS, POLL_SECONDS = 600, 0.25
+KEYS = 1_000_000
+PATIENCE_SECONDS, POLL_SECONDS = 180, 0.25
 # The time until the keys expire, as a multiple of the time that writing them is expected to take.
 EXPIRY_LEAD = 1.3
 COPY, COMPACTION, DELETE = "a new replica's copy", "compaction", "mass delete"

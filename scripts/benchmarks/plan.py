@@ -46,6 +46,10 @@ class Plan:
             self.setup["missing"]["Redis"] = "it is not installed"
         return "Redis" not in self.setup["missing"]
 
+    def once(self, units: dict[str, str], measure_pass: Callable[[], Run]) -> Section:
+        """One run of one pass, for figures that depend little on the machine's speed."""
+        return Section(setup=self.setup, units=units, runs=[measure_pass()])
+
     def until_agreed(self, units: dict[str, str], measure_pass: Callable[[], Run]) -> Section:
         """Adds a pass to each of two runs until they agree. A pass starts its own servers, and none is discarded."""
         section = Section(setup=self.setup, units=units, runs=[{}, {}])

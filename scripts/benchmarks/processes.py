@@ -10,6 +10,9 @@ from pathlib import Path
 
 from local_cluster import cpu_seconds, free_port
 
+# A client program that takes longer is ended, so that a stuck server cannot stall the whole run.
+CLIENT_SECONDS_MAX = 120
+
 
 @dataclass(frozen=True)
 class Servers:

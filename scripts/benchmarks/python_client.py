@@ -9,6 +9,7 @@ from local_cluster import REPOSITORY
 
 from . import subjects
 from .plan import Plan
+from .processes import CLIENT_SECONDS_MAX
 from .results import Run, Section
 
 PYTHON = REPOSITORY / "target/web-tools/bin/python"
@@ -24,7 +25,8 @@ def measure_program(plan: Plan, module: str, calls: int, columns: list[str]) -> 
             arguments = str(round(calls * plan.scale)), servers.addresses[0], *nodes.addresses
             environment = {**os.environ, "PYTHONPATH": f"{REPOSITORY}/clients/python/src:{REPOSITORY}/scripts"}
             command = [str(PYTHON), "-B", "-m", f"benchmarks.{module}", *arguments]
-            return cast(Run, json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout))
+            done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True, timeout=CLIENT_SECONDS_MAX)
+            return cast(Run, json.loads(done.stdout))
 
     redis = plan.available(subjects.plain_redis())
     subprocess.run([REPOSITORY / "scripts/web-tools"], check=True)
@@ -32,8 +34,8 @@ def measure_program(plan: Plan, module: str, calls: int, columns: list[str]) -> 
 
 
 def measure_reads(plan: Plan) -> Section:
-    return measure_program(plan, "python_reads", 2_000, ["a blocking read", "a read in asyncio"])
+    return measure_program(plan, "python_reads", 500, ["a blocking read", "a read in asyncio"])
 
 
 def measure_django(plan: Plan) -> Section:
-    return measure_program(plan, "django_requests", 500, ["reading the session", "writing it"])
+    return measure_program(plan, "django_requests", 150, ["reading the session", "writing it"])

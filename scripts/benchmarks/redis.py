@@ -1,36 +1,27 @@
-"""Runs Redis with two replicas, alone, behind webdis, or in shards behind nutcracker."""
+"""Runs Redis or Valkey, alone or with replicas, and sends commands to them."""
 
 # mypy: allow-untyped-calls
 
 import contextlib
-import json
-import os
 import shlex
 import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
 
-from local_cluster import Client, Violation, wait_until
+from local_cluster import Violation, wait_until
 
-from .processes import Servers, free_addresses, running
+from .processes import CLIENT_SECONDS_MAX, Servers, free_addresses, running
 from .sockets import connect
 
-COMMON = "--save '' --loglevel warning --repl-diskless-sync-delay 0"
+# The backlog has Redis' default size. Valkey's 10 MB would count as memory of the keys.
+COMMON = "--save '' --loglevel warning --repl-diskless-sync-delay 0 --repl-backlog-size 1mb"
 IN_MEMORY = f"{COMMON} --appendonly no"
 ON_DISK = f"{COMMON} --appendonly yes --appendfsync everysec"
-# Few threads with one connection each let webdis send the most commands to Redis in one write. On two
-# cores, a second thread only adds CPU time.
-THREADS = max(1, len(os.sched_getaffinity(0)) // 2)
-WEBDIS_SETTINGS = {"threads": THREADS, "pool_size": 1, "verbosity": 0, "daemonize": False}
+REDIS_SERVER, VALKEY_SERVER = "redis-server", "valkey-server"
 
 
 def describe(flags: str) -> str:
     return f"A primary and two replicas (`--replicaof`), each `redis-server {flags}`"
-
-
-def describe_with_webdis(flags: str) -> str:
-    return f"{describe(flags)}. One webdis before the primary, with `{json.dumps(WEBDIS_SETTINGS)}`"
 
 
 def ask(address: str, command: str) -> bytes:
@@ -68,7 +59,8 @@ def benchmark(address: str, arguments: str, value: bytes | None = None) -> None:
 
 def run_client(program: str, address: str, arguments: str, stdin: bytes | None) -> None:
     host, port = address.split(":")
-    done = subprocess.run([program, "-h", host, "-p", port, *arguments.split()], input=stdin, capture_output=True, check=False)
+    command = [program, "-h", host, "-p", port, *arguments.split()]
+    done = subprocess.run(command, input=stdin, capture_output=True, check=False, timeout=CLIENT_SECONDS_MAX)
     if done.returncode:
         raise Violation(f"{program} has failed: {(done.stderr or done.stdout)[:500].decode(errors='replace').strip()}")
 
@@ -81,23 +73,23 @@ def is_at_rest(address: str) -> bool:
 
 
 @contextlib.contextmanager
-def server(address: str, directory: str, flags: str, wrapper: Sequence[str] = ()) -> Iterator[int]:
+def server(address: str, directory: str, flags: str, wrapper: Sequence[str] = (), program: str = REDIS_SERVER) -> Iterator[int]:
     """Yields the process id of one server once it responds. It may still be loading its files."""
     host, port = address.split(":")
-    with running(*wrapper, "redis-server", "--bind", host, "--port", port, "--dir", directory, *shlex.split(flags)) as pid:
-        wait_until(60 if wrapper else 10, "Redis responds", lambda: ask(address, "PING"))
+    with running(*wrapper, program, "--bind", host, "--port", port, "--dir", directory, *shlex.split(flags)) as pid:
+        wait_until(60 if wrapper else 10, f"{program} responds", lambda: ask(address, "PING"))
         yield pid
 
 
 @contextlib.contextmanager
-def redis_cluster(flags: str, wrapper: Sequence[str] = (), size: int = 3) -> Iterator[Servers]:
+def redis_cluster(flags: str, wrapper: Sequence[str] = (), size: int = 3, program: str = REDIS_SERVER) -> Iterator[Servers]:
     """Yields the primary and its replicas, once these receive its writes. `wrapper` precedes each command line."""
     with contextlib.ExitStack() as stack:
         primary, *replicas = addresses = free_addresses(size)
 
         def start(address: str, role: str = "") -> int:
             directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-"))
-            return stack.enter_context(server(address, directory, f"{flags} {role}", wrapper))
+            return stack.enter_context(server(address, directory, f"{flags} {role}", wrapper, program))
 
         pids = [start(primary), *(start(replica, f"--replicaof {primary.replace(':', ' ')}") for replica in replicas)]
         # After the first copy, the primary holds back writes until the replica's next acknowledgement.
@@ -106,49 +98,6 @@ def redis_cluster(flags: str, wrapper: Sequence[str] = (), size: int = 3) -> Ite
         ask(primary, "DEL started")
         wait_until(10, "the replicas follow", lambda: all(ask(it, "DBSIZE") == b":0\r\n" for it in replicas))
         yield Servers(addresses, pids)
-
-
-@contextlib.contextmanager
-def webdis(redis: str) -> Iterator[Servers]:
-    [address] = free_addresses(1)
-    settings: dict[str, object] = {**WEBDIS_SETTINGS, "logfile": os.devnull}
-    for side, (host, port) in {"redis": redis.split(":"), "http": address.split(":")}.items():
-        settings |= {f"{side}_host": host, f"{side}_port": int(port)}
-
-    def responds() -> bool:
-        with contextlib.suppress(OSError), contextlib.closing(Client(address)) as client:
-            return "PONG" in client.text("GET", "/PING")[1]
-        return False
-
-    with tempfile.TemporaryDirectory(prefix="webdis-") as directory:
-        file = Path(directory, "webdis.json")
-        file.write_text(json.dumps(settings))
-        with running("webdis", file) as pid:
-            wait_until(10, "webdis responds", responds)
-            yield Servers([address], [pid])
-
-
-@contextlib.contextmanager
-def redis_behind_webdis(flags: str, gateways: int = 1) -> Iterator[Servers]:
-    """Yields the addresses of the gateways: the first serves the primary, and the others a replica each."""
-    with redis_cluster(flags) as redis, contextlib.ExitStack() as stack:
-        fronts = [stack.enter_context(webdis(address)) for address in redis.addresses[:gateways]]
-        yield Servers([it.addresses[0] for it in fronts], redis.pids + [it.pids[0] for it in fronts])
-
-
-@contextlib.contextmanager
-def redis_behind_nutcracker(shards: int) -> Iterator[Servers]:
-    """Yields the address of one proxy before several primaries, each with two replicas."""
-    with tempfile.TemporaryDirectory(prefix="nutcracker-") as directory, contextlib.ExitStack() as stack:
-        clusters = [stack.enter_context(redis_cluster(IN_MEMORY)) for _ in range(shards)]
-        address, statistics = free_addresses(2)
-        servers = "".join(f"    - {it.addresses[0]}:1\n" for it in clusters)
-        file = Path(directory, "nutcracker.yml")
-        file.write_text(f"pool:\n  listen: {address}\n  redis: true\n  distribution: modula\n  servers:\n{servers}")
-        host, port = statistics.split(":")
-        pid = stack.enter_context(running("nutcracker", "--conf-file", file, "--stats-addr", host, "--stats-port", port))
-        wait_until(10, "nutcracker listens", lambda: is_listening(address))
-        yield Servers([address], [pid, *(it for cluster in clusters for it in cluster.pids)])
 
 
 def is_listening(address: str) -> bool:

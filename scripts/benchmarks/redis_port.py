@@ -13,7 +13,7 @@ from .plan import Plan, turns
 from .processes import Servers
 from .results import Run, Section, record
 
-KEYS, REQUESTS, ROUNDS = 10_000, 100_000, 2
+KEYS, REQUESTS, ROUNDS = 10_000, 25_000, 2
 VALUE, SESSION = "x" * 100, "x" * 218
 GET, SET = "GET key:__rand_int__", f"SET key:__rand_int__ {VALUE}"
 # Each column's command and the depth of its pipelines. Writes come first, so that reads find their keys.
@@ -21,7 +21,6 @@ LOADS = {
     "SET": (SET, 1),
     "GET": (GET, 1),
     "session, same bytes": (f"SETEX idle:__rand_int__ 3600 {SESSION}{'0' * 12}", 1),
-    "session, changed": (f"SETEX busy:__rand_int__ 3600 {SESSION}__rand_int__", 1),
     "SET, pipelines of 16": (SET, 16),
     "GET, pipelines of 16": (GET, 16),
 }
@@ -61,7 +60,7 @@ def cpu_us(servers: Servers, command: str, depth: int, requests: int) -> float:
 
 def measure(plan: Plan) -> Section:
     own = replace(subjects.causet(plan.causet), start=lambda: with_port(Cluster(plan.causet)), programs=("redis-benchmark",))
-    present, requests = plan.available(subjects.plain_redis(), own), int(REQUESTS * plan.scale)
+    present, requests = plan.available(subjects.plain_redis(), subjects.valkey(), own), int(REQUESTS * plan.scale)
 
     def measure_pass() -> Run:
         run: Run = {}

@@ -6,15 +6,17 @@ from typing import TypedDict, cast
 
 # The subjects and columns that the summaries refer to.
 CAUSET = "causet, 3 replicas"
-SHARDED = "causet, 12 nodes in 4 shards"
-REDIS = "Redis, own protocol"
-WEBDIS = "Redis + webdis"
+REDIS, VALKEY = "Redis", "Valkey"
 
 GET_64, PUT_64, PUT_1 = "GET, 64 connections", "PUT, 64 connections", "PUT, 1 connection"
 PUT_RATE = "PUTs a second"
-SESSION, CACHED_PAGE = "a session", "a page of 10 KB"
-COUNTER_WITH_TTL, SAVED_SESSION = "counter with a TTL", "saved session"
-PAGE_TRAFFIC, SESSION_TRAFFIC = "traffic of a page, for each replica", "traffic of a session"
+COUNTER_WITH_TTL = "counter with a TTL"
+SESSION_CPU, PAGE_CPU = "CPU of a changed save of 230 bytes", "CPU of a GET of 100 KB, a page"
+SESSION_MEMORY, PAGE_MEMORY = "Memory of a changed session of 230 bytes", "Memory of a page"
+SESSION_TRAFFIC, PAGE_TRAFFIC = "Traffic of a changed save of 230 bytes", "traffic of a page, for each replica"
+
+# The reason in `Setup.missing` for a row that should have had figures.
+FAILED = "its measurement has failed"
 
 # `run[subject][column]` has one value for each round. The first subject is the unit of all ratios.
 Run = dict[str, dict[str, list[float]]]
@@ -31,10 +33,10 @@ class Setup(TypedDict):
 
 
 class Section(TypedDict):
-    """Two runs that share no server process. `units` is indexed by column.
+    """One run, or two that share no server process. `units` is indexed by column.
 
-    A section of maxima has only one run, with a scenario in place of each subject. `sites`, `scripting`,
-    `strings` and `collections` have one run too, in which a subject may lack some columns.
+    `pauses` has a scenario in place of each subject. In `sites`, `scripting`, `strings` and
+    `collections`, a subject may lack some columns.
     """
 
     setup: Setup
@@ -44,8 +46,9 @@ class Section(TypedDict):
 
 Results = dict[str, Section]
 
+# The order of a run. `strings` is first, so that an interrupted run has the README's headline.
 SECTIONS = (
-    "costs", "redis-port", "sites", "scripting", "strings", "collections", "batches", "patches", "large", "scale-out", "visibility",
+    "strings", "costs", "redis-port", "sites", "scripting", "collections", "batches", "patches", "large", "scale-out", "visibility",
     "footprint", "memory", "small-keys", "pauses", "eviction", "python", "django",
 )
 

@@ -1,15 +1,16 @@
 """Selects, measures and records the rows of the sections `sites`, `scripting`, `strings` and `collections`."""
 
 import fnmatch
+import logging
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol, TypeVar
 
 from local_cluster import Violation
 
 from .plan import Plan, turns
 from .processes import Servers
-from .results import Run, Section, record
+from .results import FAILED, Run, Section, record
 
 ROUNDS = 3
 
@@ -32,23 +33,36 @@ def matching(rows: Mapping[str, T], patterns: Sequence[str]) -> list[T]:
     return [row for name, row in rows.items() if any(fnmatch.fnmatch(name, it) for it in patterns)]
 
 
+def quoted(title: str) -> str:
+    return f"“{title}”"
+
+
 def has_programs(plan: Plan, title: str, *further: str) -> bool:
     """True if a row's tools are installed. Otherwise records that it is left out."""
     for program in ["redis-cli", "redis-benchmark", *further]:
         if not shutil.which(program):
-            plan.setup["missing"][f"“{title}”"] = f"`{program}` not found on the PATH"
+            plan.setup["missing"][quoted(title)] = f"`{program}` not found on the PATH"
             return False
     return True
 
 
-def cpu_rounds(plan: Plan, started: Sequence[tuple[str, Servers]], title: str, load: Load) -> Figures:
+def cpu_rounds(plan: Plan, started: Sequence[tuple[str, Servers]], title: str, load: Load, rounds: int = ROUNDS) -> Figures:
     """The subjects take turns. A figure is the CPU time for one request, in microseconds."""
     for _, servers in started:
         load.prepare(servers, plan.scale)
-    for name, servers in turns(started, ROUNDS):
+    for name, servers in turns(started, rounds):
         before = servers.cpu_seconds()
         requests = load.run(servers, plan.scale)
         yield name, title, 1e6 * (servers.cpu_seconds() - before) / requests
+
+
+def isolated(plan: Plan, titles: Iterable[str], figures: Figures) -> Figures:
+    """If these rows fail, records that they are left out, so that the section keeps its others."""
+    try:
+        yield from figures
+    except Exception:
+        logging.getLogger(__name__).exception("%s: FAILED", plan.section)
+        plan.setup["missing"] |= dict.fromkeys(map(quoted, titles), FAILED)
 
 
 def section_of(plan: Plan, units: dict[str, str], figures: Figures) -> Section:
@@ -56,4 +70,5 @@ def section_of(plan: Plan, units: dict[str, str], figures: Figures) -> Section:
     for name, title, figure in figures:
         plan.report(f"{title}: {name} {figure:,.1f}")
         record(run, name, title, figure)
-    return Section(setup=plan.setup, units=units, runs=[run])
+    complete = {title: unit for title, unit in units.items() if quoted(title) not in plan.setup["missing"]}
+    return Section(setup=plan.setup, units=complete, runs=[run])

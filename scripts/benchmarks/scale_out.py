@@ -10,7 +10,7 @@ from .load import Generator, Load
 from .plan import Plan, turns
 from .results import PUT_RATE, Run, Section, record
 
-ROUNDS, SECONDS = 3, 3
+ROUNDS, SECONDS = 2, 3
 # Enough to keep twelve nodes busy although each pauses for most of every period.
 CONNECTIONS = 768
 

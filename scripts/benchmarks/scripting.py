@@ -1,4 +1,4 @@
-"""Measures a limiter's script and a published message at a site's home, beside Redis."""
+"""Measures a limiter's script and a published message at a site's home, beside Redis and Valkey."""
 
 # mypy: allow-untyped-calls
 
@@ -9,7 +9,7 @@ from functools import partial
 
 from local_cluster import Cluster, Violation
 
-from . import redis, sites
+from . import redis, sites, subjects
 from .plan import Plan, turns
 from .processes import Servers
 from .results import Section
@@ -64,14 +64,14 @@ def message_us(servers: Servers, scale: float, pipelines: int, depth: int) -> fl
 ROWS: dict[str, Callable[[Servers, float], float]] = {
     "CPU of a limiter's script": partial(script_us, requests=30_000, connections=64),
     "CPU of a limiter's script, 1 connection": partial(script_us, requests=5_000, connections=1),
-    "CPU of a message to 100 subscribers": partial(message_us, pipelines=1_000, depth=1),
-    "CPU of a message to 100 subscribers, pipelines of 16": partial(message_us, pipelines=200, depth=16),
+    "CPU of a message to 100 subscribers": partial(message_us, pipelines=500, depth=1),
+    "CPU of a message to 100 subscribers, pipelines of 16": partial(message_us, pipelines=150, depth=16),
 }
 
 
 def figures(plan: Plan, titles: list[str]) -> Figures:
     with contextlib.ExitStack() as stack:
-        peers = {"Redis": stack.enter_context(redis.redis_cluster(redis.IN_MEMORY))} if plan.has_redis() else {}
+        peers = {it.name: stack.enter_context(it.start()) for it in plan.available(subjects.plain_redis(), subjects.valkey())}
         site = stack.enter_context(sites.running(sites.HOME, Cluster(plan.causet)))
         names = [*peers, "causet"]
 

@@ -5,7 +5,7 @@
 import contextlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -16,15 +16,13 @@ from .plan import Plan, turns
 from .processes import Servers
 from .redis_port import GET, SET, await_highest_level
 from .results import Section
-from .rows import ROUNDS, Figures, has_programs, section_of
+from .rows import ROUNDS, Figures, has_programs, isolated, section_of
 from .string_load import RANDOM, await_replicas, scaled
 from .string_servers import for_counting
 from .subjects import running_cluster
 
 NO_SITE, HOME, RELAY = "no site", "the home", "a relaying node"
 KEYS = 1_000
-# A round under callgrind has this share of the requests.
-COUNTED_SHARE = 0.1
 ATTEMPTS = 3
 
 
@@ -57,7 +55,8 @@ LOADS = {
     # It comes last, because it enlarges the store.
     "SET NX": Load(f"SET lock:{RANDOM} holder NX EX 3600", 15_000, keys=10**9),
 }
-COUNTED = "GET", "SET", "GET, pipelines of 16"
+# The requests of a round under callgrind. In a short round, timers would inflate the count of a GET.
+COUNTED = {"GET": 20_000, "SET": 3_000, "GET, pipelines of 16": 12_000}
 
 
 @dataclass(frozen=True)
@@ -144,13 +143,12 @@ def measure_cpu(plan: Plan, rows: dict[str, Load]) -> Figures:
 
 def measure_instructions(plan: Plan, rows: dict[str, Load]) -> Figures:
     """Timers add instructions while a round lasts. The subjects run at once, so that a slow period affects them alike."""
-    scale = plan.scale * COUNTED_SHARE
     with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
         subjects = [stack.enter_context(running(it, for_counting(plan.causet))) for it in (NO_SITE, HOME)]
         instructions.control([pid for it in subjects for pid in it.pids], "--instr=on")
         for title, load in rows.items():
-            list(pool.map(partial(Subject.warm_up, load=load, scale=scale), subjects))
-            count = partial(Subject.count_instructions, load=load, scale=scale)
+            list(pool.map(partial(Subject.warm_up, load=load, scale=plan.scale), subjects))
+            count = partial(Subject.count_instructions, load=load, scale=plan.scale)
             for _ in range(ROUNDS):
                 for subject, figure in zip(subjects, pool.map(count, subjects)):
                     yield subject.name, title, figure
@@ -158,12 +156,16 @@ def measure_instructions(plan: Plan, rows: dict[str, Load]) -> Figures:
 
 def measure(plan: Plan) -> Section:
     timed = {title: load for name, load in LOADS.items() if has_programs(plan, title := f"CPU of a {name}")}
-    counted = {title: LOADS[name] for name in COUNTED if has_programs(plan, title := f"Instructions of a {name}", "valgrind")}
+    counted = {
+        title: replace(LOADS[name], requests=requests)
+        for name, requests in COUNTED.items()
+        if has_programs(plan, title := f"Instructions of a {name}", "valgrind")
+    }
 
     def figures() -> Figures:
         if timed:
-            yield from measure_cpu(plan, timed)
+            yield from isolated(plan, timed, measure_cpu(plan, timed))
         if counted:
-            yield from measure_instructions(plan, counted)
+            yield from isolated(plan, counted, measure_instructions(plan, counted))
 
     return section_of(plan, dict.fromkeys(timed, "µs") | dict.fromkeys(counted, ""), figures())

@@ -4,9 +4,9 @@ import json
 from dataclasses import dataclass
 
 from .load import chunks
-from .memory import TTL_SECONDS, causet_growth, redis_growth, session_keys
+from .memory import TTL_SECONDS, Filling, measure_growth, session_keys
 from .plan import Plan
-from .results import COUNTER_WITH_TTL, SAVED_SESSION, Run, Section, record
+from .results import COUNTER_WITH_TTL, Section
 
 KEYS = 300_000
 FIELDS = {f"field{number}": f"value-{number}" for number in range(5)}
@@ -29,7 +29,7 @@ SHAPES = {
     "the same, from three nodes": Shape(COUNTER.writes, COUNTER.commands, nodes=3),
     "object of five fields": Shape([{"fields": FIELDS}], ["HSET {} " + " ".join(map(" ".join, FIELDS.items()))]),
     "set of five": Shape([{"add": MEMBERS}], ["SADD {} " + " ".join(MEMBERS)]),
-    SAVED_SESSION: Shape(
+    "saved session": Shape(
         [{"value": {"data": ""}, "ttl": TTL_SECONDS}, {"fields": {"data": SESSION}, "if-exists": True, "expire": TTL_SECONDS}],
         [f"SET {{}} {SESSION} EX {TTL_SECONDS}"],
     ),
@@ -37,16 +37,11 @@ SHAPES = {
 
 
 def measure(plan: Plan) -> Section:
-    keys, has_redis = [key[:30] for key in session_keys(int(KEYS * plan.scale))], plan.has_redis()
+    keys = [key[:30] for key in session_keys(int(KEYS * plan.scale))]
 
-    def measure_pass() -> Run:
-        run: Run = {}
-        for column, shape in SHAPES.items():
-            batches = [[json.dumps({"key": key, **write}) for key in some] for some in chunks(keys) for write in shape.writes]
-            record(run, "causet", column, causet_growth(plan, batches, shape.nodes) / len(keys))
-            if has_redis:
-                commands = [command.format(key) for key in keys for command in shape.commands]
-                record(run, "Redis", column, redis_growth(plan, commands) / len(keys))
-        return run
+    def filling(column: str, shape: Shape) -> Filling:
+        batches = [[json.dumps({"key": key, **write}) for key in some] for some in chunks(keys) for write in shape.writes]
+        commands = [command.format(key) for key in keys for command in shape.commands]
+        return Filling(column, len(keys), batches, commands, shape.nodes)
 
-    return plan.until_agreed(dict.fromkeys(SHAPES, "bytes"), measure_pass)
+    return measure_growth(plan, (filling(*it) for it in SHAPES.items()))

@@ -1,4 +1,4 @@
-"""Starts causet or Redis in each of the ways that the sections `strings` and `collections` need.
+"""Starts causet, Redis or Valkey in each of the ways that the sections `strings` and `collections` need.
 
 A subject has three servers, or a pair for each shard.
 """
@@ -20,28 +20,32 @@ from .plan import Plan
 from .processes import Servers
 from .redis_port import with_port
 from .string_load import EVICTABLE
+from .subjects import plain_redis, valkey
 
 
+@dataclass(frozen=True)
 class RedisServers:
+    program: str = redis.REDIS_SERVER
+
     def plain(self) -> AbstractContextManager[Servers]:
-        return redis.redis_cluster(redis.IN_MEMORY)
+        return redis.redis_cluster(redis.IN_MEMORY, program=self.program)
 
     def in_pairs(self) -> AbstractContextManager[Servers]:
-        return redis.redis_cluster(redis.IN_MEMORY, size=2)
+        return redis.redis_cluster(redis.IN_MEMORY, size=2, program=self.program)
 
     def in_zones(self) -> AbstractContextManager[Servers]:
         """Redis treats all replicas alike."""
         return self.plain()
 
     def in_256_mib(self) -> AbstractContextManager[Servers]:
-        return redis.redis_cluster(f"{redis.IN_MEMORY} --maxmemory 192mb --maxmemory-policy allkeys-lru")
+        return redis.redis_cluster(f"{redis.IN_MEMORY} --maxmemory 192mb --maxmemory-policy allkeys-lru", program=self.program)
 
     @contextlib.contextmanager
     def under_callgrind(self) -> Iterator[tuple[Servers, Path]]:
         """Also yields the directory of the dumps."""
         with (
             tempfile.TemporaryDirectory(prefix="callgrind-") as dumps,
-            redis.redis_cluster(redis.IN_MEMORY, instructions.callgrind(Path(dumps))) as servers,
+            redis.redis_cluster(redis.IN_MEMORY, instructions.callgrind(Path(dumps)), program=self.program) as servers,
         ):
             yield servers, Path(dumps)
 
@@ -80,6 +84,11 @@ Subjects = Mapping[str, RedisServers | CausetServers]
 def beside_redis(plan: Plan) -> Subjects:
     peer: Subjects = {"Redis": RedisServers()} if plan.has_redis() else {}
     return {**peer, "causet": CausetServers(plan.causet)}
+
+
+def beside_redis_and_valkey(plan: Plan) -> Subjects:
+    peers = {it.name: RedisServers(it.programs[0]) for it in plan.available(plain_redis(), valkey())}
+    return {**peers, "causet": CausetServers(plan.causet)}
 
 
 def for_counting(program: Path) -> Cluster:

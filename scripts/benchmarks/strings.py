@@ -1,4 +1,4 @@
-"""Measures the Redis port's strings beside Redis, or beside another build. Each subject has three servers.
+"""Measures the Redis port's strings beside Redis and Valkey, or beside another build. Each subject has three servers.
 
 A row has a name for `--strings`, such as `cpu-get-page`, and a title for its table.
 """
@@ -12,16 +12,27 @@ from functools import partial
 from pathlib import Path
 from typing import ClassVar
 
-from . import instructions, redis, samples
+from . import instructions, redis, results, samples
 from .footprint import SETTLE_SECONDS
 from .large_values import received_bytes
 from .plan import Plan
 from .processes import Servers, resident_bytes
 from .results import Section
-from .rows import ROUNDS, Figures, cpu_rounds, has_programs, matching, section_of
+from .rows import (
+    ROUNDS,
+    Figures,
+    cpu_rounds,
+    has_programs,
+    isolated,
+    matching,
+    section_of,
+)
 from .string_load import Commands, HttpRequests, Shape, scaled, store
-from .string_servers import CausetServers, Subjects, beside_redis
+from .string_servers import CausetServers, Subjects, beside_redis_and_valkey
 from .subjects import BUILDS
+
+# The README calls causet ahead or behind by these rows, so their medians must be steadier.
+HEADLINE_ROUNDS = 7
 
 
 @dataclass(frozen=True)
@@ -53,6 +64,7 @@ class Cpu:
     title: str
     load: Commands
     has_zones: bool = False
+    rounds: int = ROUNDS
 
 
 @dataclass(frozen=True)
@@ -81,18 +93,18 @@ def small_sets(is_cached: bool, has_ttl: bool) -> Commands:
 BESIDE_REDIS: dict[str, Row] = {
     "memory-20k": Memory("Memory of a changed session of 20 KB", SESSION_20K, 6_000, saves=2),
     "memory-20k-random": Memory("Memory of a changed session of 20 KB, random bytes", RANDOM_20K, 6_000, saves=2),
-    "memory-230": Memory("Memory of a changed session of 230 bytes", SESSION_230, 60_000, saves=2),
-    "memory-page": Memory("Memory of a page", PAGES, 3_000),
+    "memory-230": Memory(results.SESSION_MEMORY, SESSION_230, 60_000, saves=2),
+    "memory-page": Memory(results.PAGE_MEMORY, PAGES, 3_000),
     "memory-pickled": Memory("Memory of a pickled page", PICKLED_PAGES, 3_000),
     "capacity": Capacity("Pickled pages in 256 MiB (more is better)", PICKLED_PAGES),
-    "traffic-230": Traffic("Traffic of a changed save of 230 bytes", singly("SET", SESSION_230)),
+    "traffic-230": Traffic(results.SESSION_TRAFFIC, singly("SET", SESSION_230)),
     "traffic-20k": Traffic("Traffic of a changed save of 20 KB", singly("SET", SESSION_20K)),
     "traffic-20k-random": Traffic("Traffic of a changed save of 20 KB, random bytes", singly("SET", RANDOM_20K)),
     "traffic-expire": Traffic("Traffic of an EXPIRE of 20 KB, random bytes", singly("EXPIRE", RANDOM_20K)),
-    "cpu-save-230": Cpu("CPU of a changed save of 230 bytes", Commands("SET", SESSION_230, 15_000)),
+    "cpu-save-230": Cpu(results.SESSION_CPU, Commands("SET", SESSION_230, 20_000), rounds=HEADLINE_ROUNDS),
     "cpu-save-2k": Cpu("CPU of a changed save of 2,100 bytes", Commands("SET", SESSION_2K, 8_000)),
     "cpu-save-20k": Cpu("CPU of a changed save of 20 KB", Commands("SET", SESSION_20K, 2_500)),
-    "cpu-get-page": Cpu("CPU of a GET of 100 KB, a page", large("GET", PAGE_100K, 3_000)),
+    "cpu-get-page": Cpu(results.PAGE_CPU, large("GET", PAGE_100K, 4_000), rounds=HEADLINE_ROUNDS),
     "cpu-get-random": Cpu("CPU of a GET of 100 KB, random bytes", large("GET", RANDOM_100K, 3_000)),
     "cpu-set-zones": Cpu("CPU of a SET of 100 KB, random bytes, between zones", large("SET", RANDOM_100K, 600), has_zones=True),
     "instructions-get": Instructions("Instructions of a GET of 200 bytes", Commands("GET", Shape(samples.session, 200), 4_000, keys=100)),
@@ -160,7 +172,7 @@ def measure_traffic(plan: Plan, subjects: Subjects, row: Traffic) -> Figures:
 def measure_cpu(plan: Plan, subjects: Subjects, row: Cpu) -> Figures:
     with contextlib.ExitStack() as stack:
         started = [(name, stack.enter_context(it.in_zones() if row.has_zones else it.plain())) for name, it in subjects.items()]
-        yield from cpu_rounds(plan, started, row.title, row.load)
+        yield from cpu_rounds(plan, started, row.title, row.load, row.rounds)
 
 
 def measure_instructions(plan: Plan, subjects: Subjects, rows: list[Instructions]) -> Figures:
@@ -184,17 +196,19 @@ def measure_instructions(plan: Plan, subjects: Subjects, rows: list[Instructions
 
 def measure_rows(plan: Plan, subjects: Subjects, rows: list[Row]) -> Figures:
     if memory := [it for it in rows if isinstance(it, Memory)]:
-        yield from measure_memory(plan, subjects, memory)
+        yield from isolated(plan, [it.title for it in memory], measure_memory(plan, subjects, memory))
     for row in rows:
         match row:
             case Capacity():
-                yield from measure_capacity(subjects, row)
+                yield from isolated(plan, [row.title], measure_capacity(subjects, row))
             case Traffic():
-                yield from measure_traffic(plan, subjects, row)
+                yield from isolated(plan, [row.title], measure_traffic(plan, subjects, row))
             case Cpu():
-                yield from measure_cpu(plan, subjects, row)
+                yield from isolated(plan, [row.title], measure_cpu(plan, subjects, row))
     if counted := [it for it in rows if isinstance(it, Instructions)]:
-        yield from measure_instructions(plan, subjects, counted)
+        # A third subject would lengthen the rounds, and so add instructions of timers.
+        pair = {name: it for name, it in subjects.items() if name != results.VALKEY}
+        yield from isolated(plan, [it.title for it in counted], measure_instructions(plan, pair, counted))
 
 
 def is_measurable(plan: Plan, row: Row) -> bool:
@@ -215,7 +229,7 @@ def select(patterns: list[str], is_beside_redis: bool) -> list[Row]:
 
 
 def measure(plan: Plan, rows: list[Row] | None = None) -> Section:
-    return compare(plan, beside_redis(plan), rows or [*BESIDE_REDIS.values()])
+    return compare(plan, beside_redis_and_valkey(plan), rows or [*BESIDE_REDIS.values()])
 
 
 def against(plan: Plan, other: Path, rows: list[Row]) -> Section:

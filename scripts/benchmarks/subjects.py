@@ -13,7 +13,7 @@ from local_cluster import Cluster, secured
 
 from . import containers, etcd, redis
 from .processes import Servers
-from .results import REDIS, WEBDIS
+from .results import REDIS, VALKEY
 
 BUILDS = "The other build", "This build"
 
@@ -65,23 +65,20 @@ def two_builds(other: Path, own: Path) -> list[Subject]:
     return [replace(causet(program), name=name) for name, program in zip(BUILDS, (other, own))]
 
 
-def webdis(on_disk: bool = False, gateways: int = 1) -> Subject:
-    name, flags = (f"{WEBDIS}, append-only file", redis.ON_DISK) if on_disk else (WEBDIS, redis.IN_MEMORY)
-    start = partial(redis.redis_behind_webdis, flags, gateways)
-    return Subject(name, "webdis", start, redis.describe_with_webdis(flags), ("redis-server", "webdis"))
-
-
 def plain_redis() -> Subject:
-    settings = f"{redis.describe(redis.IN_MEMORY)}. The load comes from `redis-benchmark`"
+    settings = redis.describe(redis.IN_MEMORY)
     start = partial(redis.redis_cluster, redis.IN_MEMORY)
     return Subject(REDIS, "redis", start, settings, ("redis-server", "redis-benchmark"))
 
 
-def sharded_redis() -> Subject:
-    settings = "Four such primaries with their replicas, behind one nutcracker"
-    start = partial(redis.redis_behind_nutcracker, 4)
-    programs = "redis-server", "redis-benchmark", "nutcracker"
-    return Subject("Redis + nutcracker, 4 shards", "redis", start, settings, programs)
+def redis_on_disk() -> Subject:
+    start = partial(redis.redis_cluster, redis.ON_DISK)
+    return replace(plain_redis(), name=f"{REDIS}, append-only file", start=start, settings=redis.describe(redis.ON_DISK))
+
+
+def valkey() -> Subject:
+    start = partial(redis.redis_cluster, redis.IN_MEMORY, program=redis.VALKEY_SERVER)
+    return Subject(VALKEY, "redis", start, "The same as Redis, with `valkey-server`", (redis.VALKEY_SERVER, "redis-benchmark"))
 
 
 def etcd_gateway() -> Subject:

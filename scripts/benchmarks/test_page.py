@@ -2,24 +2,26 @@
 
 import contextlib
 import io
+import tempfile
 import unittest
 import zlib
 from collections import Counter
 from pathlib import Path
+from unittest import mock
 from xml.etree import ElementTree
 
 from local_cluster import Violation
 
-from . import figures, page, pauses, results, strings, summaries
+from . import command, figures, page, pauses, results, rows, strings, summaries
 from .markdown import find_block, replace_block
 from .plan import Plan
 from .results import (
     CAUSET,
     PUT_64,
     PUT_RATE,
+    REDIS,
     SECTIONS,
-    SHARDED,
-    WEBDIS,
+    VALKEY,
     Results,
     Run,
     Section,
@@ -27,10 +29,7 @@ from .results import (
 )
 
 PAGE = (Path(__file__).parents[2] / page.PAGE).read_text(encoding="utf-8")
-SUMMARIZED = (
-    "GET", "SET", results.GET_64, results.SESSION, results.SAVED_SESSION, results.COUNTER_WITH_TTL, results.CACHED_PAGE,
-    results.PAGE_TRAFFIC, results.SESSION_TRAFFIC,
-)
+SUMMARIZED = (*summaries.HEADLINE_ROWS, results.COUNTER_WITH_TTL, results.PAGE_TRAFFIC, results.SESSION_TRAFFIC)
 README = "before\n<!-- benchmark: headline -->\nstale\n<!-- /benchmark -->\nafter\n"
 
 
@@ -39,11 +38,12 @@ def setup(missing: dict[str, str]) -> Setup:
 
 
 def invented(redis: float | None) -> Results:
-    """Results in which each figure of Redis is `redis` times that of three replicas, and that of twelve nodes 3 times."""
-    factors = {CAUSET: 1, SHARDED: 3} | ({WEBDIS: redis, results.REDIS: redis} if redis else {})
+    """Results in which each figure of Redis is `redis` times that of causet, and that of Valkey 3 times."""
+    factors = {"causet": 1, VALKEY: 3} | ({REDIS: redis} if redis else {})
     units = {PUT_64: "µs", PUT_RATE: ""} | dict.fromkeys(SUMMARIZED, "")
     run: Run = {name: {column: [10 * it, 20 * it, 30 * it] for column in units} for name, it in factors.items()}
-    return dict.fromkeys(SECTIONS, Section(setup=setup({} if redis else {WEBDIS: "no webdis"}), units=units, runs=[run, run]))
+    circumstances = setup({} if redis else {REDIS: "not installed"})
+    return {it: Section(setup=circumstances, units=units, runs=[run] if it == "pauses" else [run, run]) for it in SECTIONS}
 
 
 def measured(*ratios: float) -> Section:
@@ -51,21 +51,53 @@ def measured(*ratios: float) -> Section:
     passes = iter(ratios)
     plan = Plan("costs", Path("causet"), scale=1, passes_max=len(ratios) // 2, setup=setup({}))
     with contextlib.redirect_stderr(io.StringIO()):
-        return plan.until_agreed({PUT_64: "µs"}, lambda: {CAUSET: {PUT_64: [1]}, WEBDIS: {PUT_64: [next(passes)]}})
+        return plan.until_agreed({PUT_64: "µs"}, lambda: {CAUSET: {PUT_64: [1]}, REDIS: {PUT_64: [next(passes)]}})
 
 
 class PageTest(unittest.TestCase):
     def test_a_loss_is_reported(self) -> None:
         files = page.render(invented(0.5), PAGE, README)
-        self.assertIn("| causet, 3 replicas | 20.0 µs | 20.0 |", files[page.PAGE])
-        self.assertIn("| Redis + webdis | × 0.50 | × 0.50 |", files[page.PAGE])
-        self.assertIn("takes 2.0 times the CPU of Redis", files[page.README])
+        self.assertIn("| causet | 20.0 µs | 20.0 |", files[page.PAGE])
+        self.assertIn("| Redis | × 0.50 | × 0.50 |", files[page.PAGE])
+        self.assertIn("| × 0.33, ahead | × 2.00, behind |", files[page.README])
+
+    def test_a_small_difference_is_no_win(self) -> None:
+        self.assertIn("× 0.95, about equal", page.render(invented(1.05), PAGE, README)[page.README])
+
+    def test_a_failed_section_is_reported_and_the_others_are_saved(self) -> None:
+        works = mock.Mock(return_value=invented(2)["costs"])
+        measurements = {"costs": works, "sites": mock.Mock(side_effect=KeyError), "memory": works}
+        with (
+            tempfile.TemporaryDirectory() as directory,
+            mock.patch.dict(command.MEASUREMENTS, measurements),
+            contextlib.redirect_stdout(io.StringIO()),
+            contextlib.redirect_stderr(io.StringIO()),
+            self.assertLogs(level="ERROR"),
+        ):
+            file = Path(directory, "results.json")
+            self.assertEqual(command.measure([*measurements], mock.Mock(), {}, file), ["sites"])
+            self.assertEqual([*results.read(file)], ["costs", "memory"])
+
+    def test_a_failed_row_is_named_and_its_section_keeps_the_others(self) -> None:
+        def broken() -> rows.Figures:
+            yield REDIS, "capacity", 1
+            raise Violation("no container")
+
+        def all_rows() -> rows.Figures:
+            yield from rows.isolated(plan, ["capacity"], broken())
+            yield from [(REDIS, "CPU", 10), ("causet", "CPU", 20)]
+
+        plan = Plan("strings", Path("causet"), scale=1, passes_max=1, setup=setup({}))
+        with contextlib.redirect_stderr(io.StringIO()), self.assertLogs(level="ERROR"):
+            section = rows.section_of(plan, {"capacity": "pages", "CPU": "µs"}, all_rows())
+        self.assertTrue(command.has_failed_rows(section))
+        self.assertIn("|---|\n| CPU | 10.0 µs | 20.0 µs | × 2.00 |\n\n“capacity” is left out", page.section_text(section, "strings"))
 
     def test_a_missing_peer_is_named_and_decides_nothing(self) -> None:
         files = page.render(invented(None), PAGE, README)
-        self.assertIn("Redis + webdis is left out: no webdis.", " ".join(files[page.PAGE].split()))
+        self.assertIn("Redis is left out: not installed.", " ".join(files[page.PAGE].split()))
         self.assertNotIn("Redis", files[page.README])
-        self.assertIn("Twelve nodes serve 3.0 times", files[page.README])
+        self.assertIn("| causet | against Valkey |", files[page.README])
 
     def test_a_second_run_leaves_nothing_of_the_first(self) -> None:
         first = page.render(invented(5), PAGE, README)
@@ -89,7 +121,7 @@ class PageTest(unittest.TestCase):
 
     def test_pauses_are_absolute_maxima_beside_the_broken_links(self) -> None:
         run: Run = {pauses.EXPIRY: {"causet": [4, 900], "Redis": [25, 1], pauses.STEP: [3.2], pauses.BREAKS: [2]}}
-        text = page.section_text(Section(setup=setup({}), units=pauses.UNITS, runs=[run]))
+        text = page.section_text(Section(setup=setup({}), units=pauses.UNITS, runs=[run]), "pauses")
         self.assertIn("| mass expiry | 900 ms | 25.0 ms | 3.20 ms | 2 |", text)
 
     def test_strings_have_a_row_for_each_quantity(self) -> None:
@@ -127,17 +159,17 @@ class PageTest(unittest.TestCase):
             replace_block("<!-- benchmark: a -->\nprose\n<!-- benchmark: b -->\n<!-- /benchmark -->", "a", "")
 
     def test_ratios_are_taken_within_rounds(self) -> None:
-        self.assertEqual(figures.ratio({CAUSET: {PUT_64: [10, 10, 45]}, WEBDIS: {PUT_64: [10, 40, 90]}}, WEBDIS, PUT_64), 2)
+        self.assertEqual(figures.ratio({CAUSET: {PUT_64: [10, 10, 45]}, REDIS: {PUT_64: [10, 40, 90]}}, REDIS, PUT_64), 2)
 
     def test_runs_are_extended_until_they_agree_and_keep_every_pass(self) -> None:
         section = measured(2, 3, 3, 2, 9, 9)
-        self.assertEqual([run[WEBDIS][PUT_64] for run in section["runs"]], [[2, 3], [3, 2]])
+        self.assertEqual([run[REDIS][PUT_64] for run in section["runs"]], [[2, 3], [3, 2]])
 
     def test_the_page_says_how_far_runs_differ_that_never_agree(self) -> None:
         self.assertIn("differ by up to 50 %", summaries.noise({"costs": measured(2, 3, 2, 3)}))
 
     def test_bars_are_proportional(self) -> None:
         chart = ElementTree.fromstring(page.render(invented(2), PAGE, README)[page.CHART])
-        causet, sharded, redis = (float(bar.attrib["width"]) for bar in chart.findall("{*}rect")[1:4])
-        self.assertAlmostEqual(sharded / causet, 3, places=1)
+        causet, valkey, redis = (float(bar.attrib["width"]) for bar in chart.findall("{*}rect")[1:4])
+        self.assertAlmostEqual(valkey / causet, 3, places=1)
         self.assertAlmostEqual(redis / causet, 2, places=1)

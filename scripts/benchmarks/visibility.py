@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import socket
 import statistics
 import time
 
@@ -10,10 +11,10 @@ from local_cluster import Violation
 from . import subjects
 from .plan import Plan, turns
 from .results import Run, Section, record
-from .sockets import connect, exchange, request
+from .sockets import connect, exchange, receive, request
 
 ACKNOWLEDGED, VISIBLE = "until the acknowledgement", "until a peer returns the value"
-ROUNDS, WRITES = 8, 100
+ROUNDS, WRITES = 4, 100
 PAUSE_SECONDS = 0.005
 PATIENCE_NS = 10 * 10**9
 KEY = "timed"
@@ -23,15 +24,24 @@ ETCD_KEY = base64.b64encode(KEY.encode()).decode()
 def write_request(api: str, address: str, value: str) -> bytes:
     if api == "etcd":
         return request(address, "POST", "/v3/kv/put", {"key": ETCD_KEY, "value": value})
-    if api == "webdis":
-        return request(address, "GET", f"/SET/{KEY}/{value}")
+    if api == "redis":
+        return f"SET {KEY} {value}\r\n".encode()
     return request(address, "PUT", f"/kvs/{KEY}", {"value": value})
 
 
 def read_request(api: str, address: str) -> bytes:
     if api == "etcd":
         return request(address, "POST", "/v3/kv/range", {"key": ETCD_KEY, "serializable": True})
-    return request(address, "GET", f"/GET/{KEY}" if api == "webdis" else f"/kvs/{KEY}")
+    return f"GET {KEY}\r\n".encode() if api == "redis" else request(address, "GET", f"/kvs/{KEY}")
+
+
+def ask(api: str, connection: socket.socket, message: bytes) -> tuple[bytes, int]:
+    """Returns the response and the time of its arrival."""
+    if api != "redis":
+        return exchange(connection, message)
+    connection.sendall(message)
+    # A reply this short arrives in one piece.
+    return receive(connection)
 
 
 def time_writes(api: str, addresses: list[str], count: int) -> dict[str, list[float]]:
@@ -46,14 +56,14 @@ def time_writes(api: str, addresses: list[str], count: int) -> dict[str, list[fl
             write, expected = write_request(api, addresses[0], value), value.encode()
             time.sleep(PAUSE_SECONDS)
             sent = time.time_ns()
-            response, acknowledged = exchange(writer, write)
-            if not response.startswith(b"HTTP/1.1 20"):
+            response, acknowledged = ask(api, writer, write)
+            if not response.startswith((b"+OK", b"HTTP/1.1 20")):
                 raise Violation(f"a write to {api} has failed: {response!r}")
             response, seen = b"", acknowledged
             while expected not in response:
                 if seen - acknowledged > PATIENCE_NS:
                     raise Violation(f"a write to {api} has not reached the peer: {response!r}")
-                response, seen = exchange(reader, poll)
+                response, seen = ask(api, reader, poll)
             if number >= 0:
                 delays[ACKNOWLEDGED].append((acknowledged - sent) / 1e3)
                 delays[VISIBLE].append((seen - sent) / 1e3)
@@ -61,7 +71,7 @@ def time_writes(api: str, addresses: list[str], count: int) -> dict[str, list[fl
 
 
 def measure(plan: Plan) -> Section:
-    present = plan.available(subjects.causet(plan.causet), subjects.webdis(gateways=2), subjects.etcd_gateway())
+    present = plan.available(subjects.causet(plan.causet), subjects.plain_redis(), subjects.etcd_gateway())
 
     def measure_pass() -> Run:
         run: Run = {}
