@@ -13,7 +13,9 @@ use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::terminal::progress::KeyCounter;
-use crate::tools::export::{self, Archive, ExportError, ExportScope, ExportSummary, Output};
+use crate::tools::export::{
+    self, Archive, ExportError, ExportScope, ExportSummary, Output, OutputFormat,
+};
 
 /// After a signal, a paused reader has this long to take the last line.
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,6 +34,14 @@ const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct ExportArgs {
     #[command(flatten)]
     node: NodeArgs,
+    /// The form of the output
+    #[arg(
+        long,
+        value_enum,
+        default_value = "causet",
+        conflicts_with = "directory"
+    )]
+    format: OutputFormat,
     /// Replace FILE once the export is complete, with its origin and checksum; - is standard output
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -60,9 +70,10 @@ pub(super) struct ExportArgs {
 }
 
 const AFTER_HELP: &str = "\
-Example:
+Examples:
 
   causet export --node http://127.0.0.1:8082 --output backup.jsonl
+  causet export --format redis --require-all | redis-cli -h HOST --pipe
 
 A token needs the grant admin.
 
@@ -74,7 +85,7 @@ pub(super) fn run(args: &ExportArgs, variables: &Variables) -> ExitCode {
         Err(error) => return fail(FAILED, &format_args!("cannot create --directory: {error}")),
     };
     let draft = archive.as_ref().map(Archive::draft);
-    match Output::open(draft.as_deref().or(args.output.as_deref())) {
+    match Output::open(draft.as_deref().or(args.output.as_deref()), args.format) {
         Ok(output) => block_on(run_with(&output, archive.as_ref(), args, variables)),
         Err(error) => fail(FAILED, &error),
     }

@@ -39,6 +39,14 @@ impl Variables {
         (!text.is_empty()).then_some(text)
     }
 
+    /// Like [`Self::text`], for a password, whose blanks and quotes count.
+    pub(super) fn verbatim(&self, name: &str) -> Option<&str> {
+        self.0
+            .get(name)
+            .map(String::as_str)
+            .filter(|it| !it.is_empty())
+    }
+
     /// Reads the environment variable `name` as the value of the setting whose flag is `flag`.
     /// Returns `None` if the variable is unset.
     fn setting_from(&self, flag: &'static str, name: &'static str) -> Option<RawSetting> {

@@ -2,7 +2,7 @@
 //! reply (ADR 42).
 //!
 //! It serves the commands that sessions, caches and counters need. Each behaves as in Redis 7.0,
-//! apart from the differences in `docs/guides/redis.md`. The nodes of a site run all commands at
+//! apart from the differences in `docs/reference/redis.md`. The nodes of a site run all commands at
 //! one of them, and can therefore offer locks, scripts and channels too (ADR 48, ADR 49). Any other
 //! command is refused.
 //!
@@ -26,6 +26,7 @@
 //! | `connection` | reading, writing and timeouts |
 //! | `hosting`, `peering` | the commands of other nodes; the tasks of a site |
 //! | `embedded` | the port without sockets |
+//! | `portable`, `support` | the data and the commands of a Redis server, for imports and exports |
 
 mod call;
 mod channels;
@@ -48,6 +49,7 @@ mod parser;
 mod peering;
 mod pipeline;
 mod port;
+pub(crate) mod portable;
 mod refusals;
 mod relay;
 mod request;
@@ -58,6 +60,7 @@ mod signature;
 mod site;
 mod statistics;
 mod stored;
+mod support;
 mod table;
 mod transaction;
 mod turns;
@@ -67,7 +70,9 @@ pub(crate) use self::connection::{ClientStream, Worker};
 pub use self::embedded::EmbeddedPort;
 pub(crate) use self::error::{TLS_REQUIRED, TOO_MANY_CLIENTS};
 pub(crate) use self::executor::start_series;
+pub(crate) use self::names::is_abbreviated;
 pub use self::parser::{ParseError, Parser, RequestLimits};
 pub(crate) use self::peering::join_site;
 pub(crate) use self::port::Port;
 pub use self::request::Request;
+pub(crate) use self::support::CommandSupport;

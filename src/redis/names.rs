@@ -7,6 +7,9 @@ use crate::core::store::{DATABASES, REDIS_KEY_ROOT};
 use crate::core::write::label::{escape, unescape};
 use crate::security::crypto::sha256;
 
+/// The characters of a stored key that its abbreviation keeps.
+const KEPT_CHARS: usize = 950;
+
 /// One of the numbered key spaces that SELECT chooses from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Database(u8);
@@ -79,11 +82,16 @@ pub(super) fn without_unfinished_character(start: &[u8]) -> &[u8] {
 /// Ends a text that is too long for a key with a hash of the whole `name`. Frameworks build cache
 /// keys from URLs and arguments. A listing shows the short form, which names the same key.
 pub(super) fn abbreviate(text: &mut String, name: &[u8]) {
-    const KEPT_CHARS: usize = 950;
     if text.len() > Key::MAX_CHARS && text.chars().nth(Key::MAX_CHARS).is_some() {
         *text = text.chars().take(KEPT_CHARS).collect();
         text.extend(["~", &hex::encode(sha256(name))]);
     }
+}
+
+/// True if the stored key has the form that [`abbreviate`] gives.
+pub(crate) fn is_abbreviated(text: &str) -> bool {
+    text.rsplit_once('~')
+        .is_some_and(|(start, hash)| hash.len() == 64 && start.chars().count() == KEPT_CHARS)
 }
 
 /// Returns the name of a key within its database.

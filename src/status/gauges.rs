@@ -46,8 +46,8 @@ pub(crate) struct Gauges {
     /// The part of `owned_bytes` that yields to other keys. `None` if the node evicts nothing.
     pub(super) evictable_bytes: Option<u64>,
     /// Sorted.
-    pub(super) evictable_prefixes: Vec<String>,
-    pub(super) store_limit: Option<u64>,
+    pub(crate) evictable_prefixes: Vec<String>,
+    pub(crate) store_limit: Option<u64>,
     pub(super) is_store_full: bool,
     pub(super) are_tombstones_crowded: bool,
     pub(super) has_dropped_deletes: bool,

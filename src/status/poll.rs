@@ -145,6 +145,18 @@ impl ClusterResponses {
         self.members.values().map(|member| &member.report)
     }
 
+    /// Returns the members that are up and lack a write which another had in the `earlier` poll. Each
+    /// comes with the hash of its values, which changes while it catches up.
+    pub(crate) fn lagging_behind(&self, earlier: &Self) -> Vec<(Address, String)> {
+        let up = self.status.members.iter().filter(|it| it.up);
+        let lagging = up.filter_map(|member| {
+            let digest = self.report(member.address)?.digest.as_ref()?;
+            let lags = earlier.digests().any(|it| digest.lag_behind(it).is_some());
+            lags.then(|| (member.address, digest.hash.clone()))
+        });
+        lagging.collect()
+    }
+
     /// True if a member has not responded although the selected node considers it up.
     fn has_silent_member(&self) -> bool {
         let mut members = self.status.members.iter();

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`admin`] | the HTTP client for operators' requests |
 //! | `bench` | generates load, and measures its latency |
-//! | `export`, `import`, `export_format` | copy all keys to and from a file |
+//! | `export`, `import`, `export_format` | copy all keys to and from a file or a Redis |
 //! | [`verify`] | records clients' histories, and has them checked |
 
 pub mod admin;

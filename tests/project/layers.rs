@@ -53,7 +53,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("terminal", ""),
     (
         "tools",
-        "checker config core encoding prose status terminal time",
+        "checker config core encoding prose redis status terminal time",
     ),
     (
         "cli",

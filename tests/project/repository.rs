@@ -37,7 +37,11 @@ fn cargo_install_finds_exactly_one_package() {
 /// the local image must set `pull_policy: never`, or Compose tries to pull the image.
 #[test]
 fn compose_neither_warns_nor_contacts_a_registry() {
-    let files = ["compose.yaml", "compose.secure.yaml"];
+    let files = [
+        "compose.yaml",
+        "compose.secure.yaml",
+        "examples/regions/compose.yaml",
+    ];
     let file = files
         .map(|name| fs::read_to_string(Path::new(ROOT).join(name)).unwrap())
         .concat();
@@ -57,6 +61,7 @@ fn compose_and_the_examples_publish_ports_on_loopback_only() {
         "compose.yaml",
         "compose.secure.yaml",
         "docs/guides/deploy.md",
+        "examples/regions/compose.yaml",
     ] {
         let text = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
         for start in ["ports: [\"", " -p "] {

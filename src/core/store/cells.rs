@@ -64,6 +64,7 @@ use self::lives::Lives;
 pub(super) use self::lone_string::LoneString;
 pub(super) use self::packed::PackedCells;
 use self::parts::Parts;
+pub(super) use self::parts::{SMALL_BYTES_MAX, SMALL_CELLS_MAX};
 pub(super) use self::plan::Planner;
 pub use self::query::{PatchContext, PatchQuery};
 pub use self::read::Detail;

@@ -11,7 +11,7 @@ use crate::core::write::{Value, Version};
 use super::stored_deps::INLINE_ENTRIES;
 
 /// A record, its place in the slot's hash table, and its entry in the key index.
-const RECORD: usize = 88;
+pub(super) const RECORD: usize = 88;
 /// The time at which a record expires or can be collected.
 pub(super) const MARK: usize = 10;
 /// The entry for a version's dependencies, until they are pruned.

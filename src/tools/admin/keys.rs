@@ -136,6 +136,19 @@ impl AdminClient {
         self.send_waiting(node, http, body, wait_s).await
     }
 
+    /// Asks for one page of `GET /kvs`, like [`AdminClient::send_key_request`].
+    pub(crate) async fn send_list(
+        &self,
+        node: &Endpoint,
+        query: &str,
+        metadata: &str,
+        wait_s: u64,
+    ) -> Result<Response, RequestError> {
+        let http = self.request(Method::GET, node, &format!("/kvs?{query}"));
+        let body = format!(r#"{{"causal-metadata":{metadata}}}"#);
+        self.send_waiting(node, http, body, Some(wait_s)).await
+    }
+
     async fn send_waiting(
         &self,
         node: &Endpoint,

@@ -1,24 +1,31 @@
 //! Leaves out the key lines that are outside an export's scope.
 
+use super::output::OutputFormat;
+use crate::redis::{is_abbreviated, portable};
 use crate::terminal::unused_prefixes::UnusedPrefixes;
 use crate::tools::export_format::ExportScope;
 
 pub(super) struct LineFilter<'a> {
     scope: &'a ExportScope,
+    format: OutputFormat,
     pub(super) unused: UnusedPrefixes,
+    /// The number of keys that go to Redis without their full names.
+    pub(super) abbreviated: u64,
 }
 
 impl<'a> LineFilter<'a> {
-    pub(super) fn new(scope: &'a ExportScope) -> Self {
+    pub(super) fn new(scope: &'a ExportScope, format: OutputFormat) -> Self {
         Self {
             scope,
+            format,
+            abbreviated: 0,
             unused: UnusedPrefixes::new(scope.prefixes.iter().chain(&scope.excluded)),
         }
     }
 
     /// Removes lines from `lines`, and returns their number.
     pub(super) fn apply(&mut self, lines: &mut Vec<u8>) -> u64 {
-        if *self.scope == ExportScope::default() {
+        if *self.scope == ExportScope::default() && self.format == OutputFormat::Causet {
             return 0;
         }
         let all = lines.split_inclusive(|byte| *byte == b'\n');
@@ -33,7 +40,12 @@ impl<'a> LineFilter<'a> {
         let ExportScope { prefixes, excluded } = self.scope;
         self.unused.note_key(key);
         let is_under = |prefixes: &[String]| prefixes.iter().any(|it| key.starts_with(it));
-        (prefixes.is_empty() || is_under(prefixes)) && !is_under(excluded)
+        let is_in_scope = (prefixes.is_empty() || is_under(prefixes)) && !is_under(excluded);
+        if !is_in_scope || self.format == OutputFormat::Causet {
+            return is_in_scope;
+        }
+        self.abbreviated += u64::from(is_abbreviated(key));
+        portable::split_key(key).is_some()
     }
 }
 

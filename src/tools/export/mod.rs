@@ -1,10 +1,11 @@
-//! Writes all keys of a running cluster as JSON lines.
+//! Writes all keys of a running cluster as JSON lines, or as [`commands`] for Redis.
 //!
 //! The export first takes a [`survey`] of the writes that the reachable members have. It then
 //! reads each shard from a [`source`] that has them all. The [`output`] says whether it is
 //! complete.
 
 mod archive;
+mod commands;
 mod destination;
 mod error;
 mod filter;
@@ -18,12 +19,12 @@ use time::UtcDateTime;
 pub(crate) use self::archive::Archive;
 pub(crate) use self::error::ExportError;
 use self::filter::LineFilter;
-pub(crate) use self::output::Output;
+pub(crate) use self::output::{Output, OutputFormat};
 use self::patience::Patience;
 use self::source::Sources;
 use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
-use crate::prose::format_bytes;
+use crate::prose::{format_bytes, pluralize};
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;
 use crate::terminal::unused_prefixes::UnusedPrefixes;
@@ -62,7 +63,7 @@ pub(crate) async fn export(
         output,
         requires_all,
         keys: 0,
-        filter: LineFilter::new(scope),
+        filter: LineFilter::new(scope, output.format),
         left_out: 0,
         has_warnings: false,
         counter: KeyCounter::default(),
@@ -111,6 +112,14 @@ pub(crate) async fn export(
         let warning = format!(
             "shard {shard} has lost data in the last days: unless it was restored, only an earlier \
              export has that data"
+        );
+        exporter.record_warning(warning).await?;
+    }
+    if let count @ 1.. = exporter.filter.abbreviated {
+        let keys = pluralize(count, "key");
+        let warning = format!(
+            "causet has only the start and a hash of names beyond 1,024 characters, so \
+             applications will not find {keys} in Redis"
         );
         exporter.record_warning(warning).await?;
     }

@@ -13,6 +13,7 @@ use std::sync::mpsc;
 
 use tokio::sync::oneshot;
 
+use super::commands::CommandWriter;
 use super::destination::Destination;
 use super::error::ExportError;
 use crate::terminal::escape;
@@ -23,8 +24,19 @@ use crate::tools::export_format::{Checksum, FORMAT, Marker, Origin, WARNINGS_MEM
 /// The closing brace and the line break.
 const HELD_BACK_BYTES: usize = 2;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum OutputFormat {
+    /// JSON lines, for `causet import`
+    Causet,
+    /// The keys of the Redis port, as input for `redis-cli --pipe`
+    Redis,
+}
+
+type Commands = mpsc::Receiver<(Command, oneshot::Sender<io::Result<()>>)>;
+
 /// The output of one export.
 pub(crate) struct Output {
+    pub(super) format: OutputFormat,
     /// The destination, as an error message calls it.
     name: String,
     is_shared_with_stderr: bool,
@@ -43,16 +55,20 @@ enum Command {
 impl Output {
     /// Opens the argument of `--output`, or else standard output. Only the former gets the markers
     /// of a complete export.
-    pub(crate) fn open(path: Option<&Path>) -> Result<Self, ExportError> {
+    pub(crate) fn open(path: Option<&Path>, format: OutputFormat) -> Result<Self, ExportError> {
         let name = path.filter(|path| *path != "-");
         let name = name.map_or("standard output".to_owned(), |it| it.display().to_string());
         let destination = path.map_or_else(Destination::stdout, Destination::open);
         let destination = destination.map_err(|error| ExportError::Output(name.clone(), error))?;
         let is_shared_with_stderr = destination.is_shared_with_stderr();
-        let writer = LineWriter::new(destination, path.is_some());
+        let has_markers = path.is_some();
         let (commands, received) = mpsc::channel();
-        std::thread::spawn(move || writer.serve(&received));
+        std::thread::spawn(move || match format {
+            OutputFormat::Causet => LineWriter::new(destination, has_markers).serve(&received),
+            OutputFormat::Redis => serve_redis(CommandWriter::new(destination), &received),
+        });
         Ok(Self {
+            format,
             name,
             is_shared_with_stderr,
             commands,
@@ -108,7 +124,24 @@ impl Output {
     }
 }
 
-/// The blocking half of an [`Output`].
+/// The blocking half of an [`Output`] for Redis, which has no place for an origin or warnings.
+fn serve_redis(mut writer: CommandWriter, commands: &Commands) {
+    while let Ok((command, reply)) = commands.recv() {
+        let result = match command {
+            Command::Begin(_) | Command::Warning(_) => Ok(()),
+            Command::Comment(text) => {
+                writer.comment(&text);
+                Ok(())
+            }
+            Command::Lines(lines) => writer.write(&lines),
+            Command::Commit => return drop(reply.send(writer.commit())),
+            Command::Fail(error) => return drop(reply.send(writer.fail(&error))),
+        };
+        let _ = reply.send(result);
+    }
+}
+
+/// The blocking half of an [`Output`] of JSON lines.
 struct LineWriter {
     destination: Destination,
     /// `None` if the export has no begin and end markers.
@@ -142,7 +175,7 @@ impl LineWriter {
         }
     }
 
-    fn serve(mut self, commands: &mpsc::Receiver<(Command, oneshot::Sender<io::Result<()>>)>) {
+    fn serve(mut self, commands: &Commands) {
         // The last reply follows the drop of the destination, which removes a temporary file.
         while let Ok((command, reply)) = commands.recv() {
             let result = match command {

@@ -1,6 +1,18 @@
 //! Names the formats that the import does not read, and says how to convert them.
 
+use std::path::Path;
+
 const TO_JSON_LINES: &str = r#"convert it to one {"key": KEY, "value": VALUE} on each line"#;
+
+/// A copy keeps Redis from changing the user's file. Only the user can reach the socket.
+const LOAD_RDB: &str = "copy it into an empty directory as dump.rdb, and there run \
+    `redis-server --port 0 --unixsocket r.sock --save '' --daemonize yes`, \
+    `causet import unix://$PWD/r.sock` and `redis-cli -s r.sock shutdown`";
+const LOAD_AOF: &str = "copy its whole appendonlydir into an empty directory, or a single file as \
+    appendonly.aof, and there run \
+    `redis-server --port 0 --unixsocket r.sock --save '' --appendonly yes --daemonize yes`, \
+    `causet import unix://$PWD/r.sock` and `redis-cli -s r.sock shutdown`";
+const AOF: &str = "a Redis AOF, or a list of Redis commands";
 
 /// The offset and bytes that identify a binary format, its name, and the remedy.
 #[rustfmt::skip]
@@ -16,7 +28,12 @@ const SIGNATURES: &[(usize, &[u8], &str, &str)] = &[
     (257, b"ustar\0", "a tar archive", "unpack it with: tar -xOf FILE"),
     (257, b"ustar  \0", "a tar archive", "unpack it with: tar -xOf FILE"),
     (16, b"\xED\xDA\x0C\xED", "an etcd snapshot", "restore it, and run: etcdctl get '' --prefix -w json"),
-    (0, b"REDIS00", "a Redis RDB file", TO_JSON_LINES),
+    (0, b"REDIS00", "a Redis RDB file", LOAD_RDB),
+    (0, b"VALKEY0", "an RDB file for valkey-server", LOAD_RDB),
+    (0, b"*2\r\n$", AOF, LOAD_AOF),
+    (0, b"*3\r\n$", AOF, LOAD_AOF),
+    (0, b"#TS:", AOF, LOAD_AOF),
+    (0, b"file appendonly", "the manifest of a Redis AOF", LOAD_AOF),
     (0, b"SQLite format 3\0", "an SQLite database", TO_JSON_LINES),
     (0, b"PAR1\x15", "a Parquet file", TO_JSON_LINES),
     (0, b"\xD0\xCF\x11\xE0", "a Microsoft Office document", TO_JSON_LINES),
@@ -34,10 +51,22 @@ pub(super) fn check_signature(start: &[u8]) -> Result<(), String> {
             .get(offset..)
             .is_some_and(|it: &[u8]| it.starts_with(bytes))
     };
+    // An AOF may begin with an RDB file. Loaded as one, it would lack its later commands.
+    let marks: [&[u8]; 2] = [b"aof-base\xC0\x01", b"aof-preamble\xC0\x01"];
+    let is_marked = |mark: &&[u8]| start.windows(mark.len()).any(|it| it == *mark);
     match SIGNATURES.iter().find(|it| matches(it.0, it.1)) {
+        Some((.., LOAD_RDB)) if marks.iter().any(is_marked) => Err(refusal(AOF, LOAD_AOF)),
         Some((_, _, format, remedy)) => Err(refusal(format, remedy)),
         None => Ok(()),
     }
+}
+
+/// Fails for the directory in which Redis keeps the files of an AOF.
+pub(super) fn check_directory(path: &Path) -> Result<(), String> {
+    if path.join("appendonly.aof.manifest").exists() {
+        return Err(refusal("a Redis AOF", LOAD_AOF));
+    }
+    Ok(())
 }
 
 /// Fails for a text whose lines look like entries but are not. The rows of a `CouchDB` view have a
@@ -82,7 +111,8 @@ fn format_of(record: &str) -> Option<(&'static str, &'static str)> {
     ]) {
         "SQL"
     } else if starts_with(&["*2", "*3", "SET "]) {
-        "a list of Redis commands"
+        let remedy = "send it to an empty Redis with `redis-cli --pipe`, and import redis://HOST";
+        return Some(("a list of Redis commands", remedy));
     } else if starts_with(&["[\"", "[["]) {
         "a JSON array whose elements are not objects"
     } else if record.starts_with("sep=") {

@@ -24,6 +24,7 @@ const GZIP_SIGNATURE: [u8; 2] = [0x1F, 0x8B];
 /// Opens the file at `path`, or standard input if `path` is `None` or `-`.
 pub(crate) fn open(path: Option<&Path>) -> Result<File, String> {
     if let Some(path) = path.filter(|path| *path != Path::new("-")) {
+        foreign::check_directory(path)?;
         return File::open(path).map_err(|error| format!("{}: {error}", path.display()));
     }
     let stdin = stdin_with_hint().as_fd().try_clone_to_owned();

@@ -1,4 +1,4 @@
-//! Writes the keys of an export into a running cluster.
+//! Writes the keys of an export into a running cluster. [`live`] copies a running Redis instead.
 //!
 //! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
 //! foreign format before any key is written, and finds repeated keys. The second pass
@@ -24,6 +24,7 @@ mod grants;
 mod input;
 mod kept;
 mod limit;
+pub(crate) mod live;
 mod members;
 mod origin;
 mod parts;

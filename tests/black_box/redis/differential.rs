@@ -16,11 +16,12 @@ use std::thread;
 use std::time::Duration;
 
 use self::commands::{Command, Generator, name};
+use super::reference::RedisServer;
 use super::sites::{home_first, restart_home};
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::waiting::{SetOnDrop, now};
-use crate::support::{Process, Replica, TIMEOUT, eventually, ports, slots, tools};
+use crate::support::{Replica, TIMEOUT, eventually, ports, slots, tools};
 
 /// The commands that need level 4.
 const SORTED_SET_WRITES: [&str; 5] = [
@@ -49,7 +50,7 @@ const STATEFUL_COMMANDS: [&str; 7] = [
 pub(crate) const SETTINGS: &[(&str, &str)] = &[("redis-local", "redis/"), ("evict", "redis/1/")];
 
 struct Pair {
-    _server: Process,
+    _server: RedisServer,
     causet: Client,
     redis: Client,
     /// The commands since the last FLUSHALL, for a failure's message.
@@ -253,27 +254,15 @@ fn types(reply: &Reply) -> Reply {
     }
 }
 
-pub(super) fn start_redis() -> Option<(Process, Client)> {
-    let mut command = tools::require_program("redis-server", &["--version"])?;
-    let port = ports::take();
-    command.args([
-        "--bind",
-        "127.0.0.1",
-        "--save",
-        "",
-        "--port",
-        &port.to_string(),
-    ]);
-    let process = Process::spawn(command);
-    let mut client = eventually(TIMEOUT, "Redis listens", || {
-        Client::open(&ports::loopback(port).into(), TIMEOUT)
-    });
+pub(super) fn start_redis() -> Option<(RedisServer, Client)> {
+    let server = RedisServer::start(&[])?;
+    let mut client = server.client();
     // Other versions word some errors differently.
     let is_reference = client
         .call("INFO server")
         .to_string()
         .contains("redis_version:7.0.");
-    tools::require("Redis 7.0", is_reference.then_some((process, client)))
+    tools::require("Redis 7.0", is_reference.then_some((server, client)))
 }
 
 pub(super) fn number_from(variable: &str, default: u64) -> u64 {

@@ -22,8 +22,8 @@ use crate::core::store::weights;
 use crate::core::write::cell::{CellName, FIXED_BYTES, NameRef, WRITE_ID_BYTES};
 
 /// A key with more cells or bytes is never packed, because each request would unpack all of it.
-const SMALL_CELLS_MAX: usize = 16;
-const SMALL_BYTES_MAX: usize = 3 << 10;
+pub(in crate::core::store) const SMALL_CELLS_MAX: usize = 16;
+pub(in crate::core::store) const SMALL_BYTES_MAX: usize = 3 << 10;
 
 /// Sums over the fields or members of the version that a cell overrides.
 #[derive(Debug, Clone, Copy, Default)]

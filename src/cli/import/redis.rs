@@ -1,0 +1,107 @@
+//! `causet import redis://…`: its arguments and exit codes.
+
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use crate::cli::node_args::NodeArgs;
+use crate::cli::variables::Variables;
+use crate::cli::{FAILED, USAGE_ERROR, block_on, exit_after, fail, output};
+use crate::core::store::DATABASES;
+use crate::terminal::{confirm, escape};
+use crate::tools::admin::Target;
+use crate::tools::import::live::{self, CopyOptions, Deletion, SourceAddress, SourceCredentials};
+
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+#[command(next_help_heading = "Copying a Redis")]
+pub(super) struct RedisArgs {
+    /// Also delete the earlier copies of keys that the source no longer has; asks first
+    #[arg(long)]
+    delete: bool,
+    /// Do not ask before deleting
+    #[arg(long, short, requires = "delete")]
+    yes: bool,
+    /// Also replace the keys that clients of causet have written or deleted, as after a rehearsal
+    #[arg(long)]
+    overwrite: bool,
+    /// Copy the URL's database into this one [default: the same number]
+    #[arg(long, value_name = "DATABASE", value_parser = clap::value_parser!(u32).range(..i64::from(DATABASES)))]
+    into: Option<u32>,
+    /// The CA certificates for the source, in PEM [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    source_ca_file: Option<PathBuf>,
+    /// The client certificate for a source that demands one, in PEM
+    #[arg(long, value_name = "FILE", requires = "source_key_file")]
+    source_cert_file: Option<PathBuf>,
+    /// The private key of that certificate, in PEM
+    #[arg(long, value_name = "FILE", requires = "source_cert_file")]
+    source_key_file: Option<PathBuf>,
+}
+
+impl RedisArgs {
+    pub(super) fn run(
+        &self,
+        url: &str,
+        is_dry_run: bool,
+        node: &NodeArgs,
+        variables: &Variables,
+    ) -> ExitCode {
+        let options = self.options(url, is_dry_run, variables);
+        let result = match options.and_then(|it| Ok((it, block_on(node.choose(variables))?))) {
+            Err(reason) => return fail(USAGE_ERROR, &reason),
+            Ok((options, target)) if is_dry_run => block_on(assess(&target, &options)),
+            Ok((options, target)) => {
+                block_on(live::copy(&target, &options)).map(|()| ExitCode::SUCCESS)
+            }
+        };
+        result.unwrap_or_else(|reason| fail(FAILED, &reason))
+    }
+
+    fn options(
+        &self,
+        url: &str,
+        is_dry_run: bool,
+        variables: &Variables,
+    ) -> Result<CopyOptions, String> {
+        let credentials = SourceCredentials {
+            password: variables.verbatim("REDISCLI_AUTH").map(str::to_owned),
+            ca_file: self.source_ca_file.clone(),
+            identity: self
+                .source_cert_file
+                .clone()
+                .zip(self.source_key_file.clone()),
+        };
+        let address = SourceAddress::parse(url, &credentials)?;
+        if self.into.is_some() && address.database.is_none() {
+            return Err("--into needs a URL with one database, such as redis://HOST/0".to_owned());
+        }
+        let deletion = if !self.delete || is_dry_run {
+            Deletion::Never
+        } else if self.yes {
+            Deletion::Confirmed
+        } else if io::stdin().is_terminal() {
+            Deletion::AfterQuestion
+        } else {
+            return Err(confirm::NO_TERMINAL.to_owned());
+        };
+        Ok(CopyOptions {
+            address,
+            into: self.into,
+            deletion,
+            overwrites: self.overwrite,
+        })
+    }
+}
+
+async fn assess(target: &Target, options: &CopyOptions) -> Result<ExitCode, String> {
+    let assessment = live::assess(target, options).await?;
+    let code = if assessment.has_obstacles() {
+        FAILED.into()
+    } else {
+        ExitCode::SUCCESS
+    };
+    Ok(exit_after(
+        output::print(&escape::lines(&assessment.text())),
+        code,
+    ))
+}

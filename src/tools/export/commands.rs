@@ -1,0 +1,145 @@
+//! Writes the keys of the Redis port as commands for `redis-cli --pipe`.
+//!
+//! That program takes any end of its input for a success. The first command therefore sets a key
+//! that only the last one deletes, and a failure ends the output with a command that Redis refuses.
+
+use std::borrow::Cow;
+use std::io::{self, Write};
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::destination::Destination;
+use crate::core::request::RedisType;
+use crate::redis::portable;
+
+/// This key remains in database 0 of a Redis that has received only a part of an export.
+const INCOMPLETE: &[u8] = b"causet-export-is-incomplete";
+
+/// A command for a collection ends at this many arguments or bytes.
+const COMMAND_ARGUMENTS: usize = 1_000;
+const COMMAND_BYTES: usize = 256 << 10;
+
+#[derive(Deserialize)]
+struct KeyLine<'a> {
+    key: String,
+    #[serde(borrow)]
+    value: &'a RawValue,
+    /// In seconds since 1970.
+    expires: Option<f64>,
+}
+
+pub(super) struct CommandWriter {
+    destination: Destination,
+    /// The commands that have not been written yet.
+    buffer: Vec<u8>,
+    /// `None` before the first SELECT.
+    database: Option<u8>,
+}
+
+impl CommandWriter {
+    pub(super) fn new(destination: Destination) -> Self {
+        let mut writer = Self {
+            destination,
+            buffer: Vec::new(),
+            database: None,
+        };
+        writer.select(0);
+        writer.push(&[b"SET", INCOMPLETE, b"1"]);
+        writer
+    }
+
+    pub(super) fn comment(&mut self, text: &str) {
+        self.push(&[b"ECHO", text.as_bytes()]);
+    }
+
+    /// Writes the keys of an export's lines.
+    pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            self.write_key(&serde_json::from_slice(line)?)?;
+        }
+        self.flush()
+    }
+
+    pub(super) fn commit(mut self) -> io::Result<()> {
+        self.select(0);
+        self.push(&[b"DEL", INCOMPLETE]);
+        self.flush()?;
+        self.destination.commit()
+    }
+
+    pub(super) fn fail(mut self, error: &str) -> io::Result<()> {
+        self.push(&[b"causet export failed", error.as_bytes()]);
+        self.flush()
+    }
+
+    fn write_key(&mut self, line: &KeyLine<'_>) -> io::Result<()> {
+        let Some((database, name)) = portable::split_key(&line.key) else {
+            return Ok(());
+        };
+        self.select(database);
+        let json = line.value.get();
+        match portable::type_of(json) {
+            RedisType::String => self.push(&[b"SET", &name, &portable::string_bytes(json)]),
+            kind => self.write_collection(&name, kind, json)?,
+        }
+        if let Some(seconds) = line.expires {
+            self.push(&[
+                b"PEXPIREAT",
+                &name,
+                format!("{:.0}", seconds * 1_000.0).as_bytes(),
+            ]);
+        }
+        Ok(())
+    }
+
+    fn write_collection(&mut self, name: &[u8], kind: RedisType, json: &str) -> io::Result<()> {
+        self.push(&[b"DEL", name]);
+        let command = match kind {
+            RedisType::Hash => b"HSET",
+            RedisType::SortedSet => b"ZADD",
+            _ => b"SADD",
+        };
+        let mut parts = portable::parts(kind, json).peekable();
+        while parts.peek().is_some() {
+            let mut arguments: Vec<Cow<'_, [u8]>> = vec![command.into(), name.into()];
+            let mut bytes = 0;
+            while arguments.len() < COMMAND_ARGUMENTS
+                && bytes < COMMAND_BYTES
+                && let Some((part, content)) = parts.next()
+            {
+                bytes += part.len() + content.len();
+                match kind {
+                    RedisType::Hash => arguments.extend([part.into(), content]),
+                    RedisType::SortedSet => arguments.extend([content, part.into()]),
+                    _ => arguments.push(part.into()),
+                }
+            }
+            self.push(&arguments.iter().map(AsRef::as_ref).collect::<Vec<_>>());
+            if self.buffer.len() >= COMMAND_BYTES {
+                self.flush()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn select(&mut self, database: u8) {
+        if self.database.replace(database) != Some(database) {
+            self.push(&[b"SELECT", database.to_string().as_bytes()]);
+        }
+    }
+
+    fn push(&mut self, arguments: &[&[u8]]) {
+        // Writing to a vector cannot fail.
+        let _ = write!(self.buffer, "*{}\r\n", arguments.len());
+        for argument in arguments {
+            let _ = write!(self.buffer, "${}\r\n", argument.len());
+            self.buffer.extend_from_slice(argument);
+            self.buffer.extend_from_slice(b"\r\n");
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.destination.write(&std::mem::take(&mut self.buffer))
+    }
+}

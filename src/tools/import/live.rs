@@ -1,0 +1,264 @@
+//! Copies the keys of a running Redis or Valkey into the cluster, and only reads from it (ADR 50).
+//!
+//! One run is a *pass*. A journal in the cluster lets a later pass tell the import's copies from
+//! the keys that clients of causet have written, which it leaves alone.
+//!
+//! | module | job |
+//! |---|---|
+//! | `address`, `source`, `keys` | the server's URL; a connection; its keys in bounded groups |
+//! | `cluster`, `readiness`, `writes` | a session with the cluster; its fitness; the writes' text |
+//! | `record`, `journal` | the owner of a key; the stored records |
+//! | `mirror`, `tally` | the pass over one database; the counts of all |
+//! | `survey`, `assessment` | a dry run's sums; its report |
+
+mod address;
+mod assessment;
+mod cluster;
+mod journal;
+mod keys;
+mod mirror;
+mod readiness;
+mod record;
+mod source;
+mod survey;
+mod tally;
+mod writes;
+
+use redis_client::cmd;
+use tokio::time::sleep;
+
+pub(crate) use self::address::{SourceAddress, SourceCredentials};
+use self::assessment::{Assessment, ClusterFacts, SourceFacts};
+use self::cluster::ClusterSession;
+use self::journal::Journal;
+use self::mirror::{Mirror, Pass};
+use self::source::{ServerInfo, Source};
+use self::survey::KeySurvey;
+use self::tally::{Omissions, Tally};
+use super::put::RETRY_INTERVAL;
+use crate::core::store::DATABASES;
+use crate::prose::{and_list, pluralize};
+use crate::terminal::confirm;
+use crate::terminal::progress::KeyCounter;
+use crate::terminal::ticker::Ticker;
+use crate::tools::admin::{Target, with_hint};
+
+/// The fate of the copies whose keys the source has deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deletion {
+    Never,
+    AfterQuestion,
+    Confirmed,
+}
+
+/// The user's choices for one pass.
+pub(crate) struct CopyOptions {
+    pub(crate) address: SourceAddress,
+    /// The cluster's database for the one that the address names. `None` keeps its number.
+    pub(crate) into: Option<u32>,
+    pub(crate) deletion: Deletion,
+    /// True if the source also replaces what clients of causet have written.
+    pub(crate) overwrites: bool,
+}
+
+/// A database of the source, and the one of the cluster that takes its keys.
+struct DatabasePair {
+    from: u32,
+    to: u32,
+    /// The number of keys at the source.
+    keys: u64,
+}
+
+impl CopyOptions {
+    async fn connect(&self) -> Result<(Source, ServerInfo), String> {
+        let address = &self.address;
+        let source = Source::connect(address, 0).await?;
+        let mut ticker = Ticker::start();
+        let mut info = source.info("default").await?;
+        while info.number("loading") == 1 {
+            ticker.tick(|| format!("waiting until {address} has loaded its data"));
+            sleep(RETRY_INTERVAL).await;
+            info = source.info("default").await?;
+        }
+        info.check_is_whole()
+            .map_err(|defect| format!("{address} {defect}"))?;
+        Ok((source, info))
+    }
+
+    /// Returns the databases to copy. Empty ones are among them, because they may have had keys.
+    fn pairs(&self, info: &ServerInfo, omissions: &mut Omissions) -> Vec<DatabasePair> {
+        let mut sizes = info.databases();
+        for number in (0..DATABASES.into()).chain(self.address.database) {
+            sizes.entry(number).or_default();
+        }
+        let mut pairs = Vec::new();
+        for (from, keys) in sizes {
+            let to = self.into.unwrap_or(from);
+            if self.address.database.is_some_and(|it| it != from) {
+                if keys > 0 {
+                    let keys = pluralize(keys, "key");
+                    KeyCounter::overwrite(&format!(
+                        "note: the URL leaves out database {from}, which has {keys}"
+                    ));
+                }
+                continue;
+            }
+            if to < DATABASES.into() {
+                pairs.push(DatabasePair { from, to, keys });
+            } else {
+                let reason =
+                    "causet has the databases 0 to 15; copy a higher one alone, with --into";
+                omissions.add(reason, keys, format!("all of database {from}"));
+            }
+            if let count @ 1.. = info.hashes_with_deadlines(from) {
+                let reason =
+                    "causet lacks deadlines for single fields, so these fields will not expire";
+                omissions.add(reason, count, format!("hashes in database {from}"));
+            }
+        }
+        pairs
+    }
+}
+
+/// Tells whether the source's users would work with causet. It needs no cluster, and writes nothing.
+pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Assessment, String> {
+    let (source, info) = options.connect().await?;
+    let statistics = source.info("commandstats").await?;
+    // Hosted servers often refuse CONFIG.
+    let events = source
+        .query::<(String, String)>(cmd("CONFIG").arg(&["GET", "notify-keyspace-events"]))
+        .await;
+    let has_keyspace_events = events.is_ok_and(|(_, classes)| classes.contains(['K', 'E']));
+    let mut keys = KeySurvey::default();
+    for pair in options.pairs(&info, &mut keys.omissions) {
+        if pair.keys > 0 {
+            let source = Source::connect(&options.address, pair.from).await?;
+            keys.add_database(&source, pair.to).await?;
+        }
+    }
+    let count = keys.databases.values().map(|it| it.keys).sum();
+    KeyCounter::overwrite(&format!("{} read", pluralize(count, "key")));
+    let facts = SourceFacts {
+        info,
+        statistics,
+        has_keyspace_events,
+    };
+    Ok(Assessment::of(&facts, &keys, examine(target).await))
+}
+
+async fn examine(target: &Target) -> ClusterFacts {
+    match super::check_access(target).await {
+        Err(error) if error.denial().is_none() => return ClusterFacts::Absent(error.to_string()),
+        Err(error) => return ClusterFacts::Unfit(error.to_string()),
+        Ok(()) => {}
+    }
+    if let Err(reason) = readiness::destination(target).await {
+        return ClusterFacts::Unfit(reason);
+    }
+    let store_limit = readiness::reports(target).await.ok().and_then(|responses| {
+        let least = responses
+            .reports()
+            .filter_map(|it| it.gauges.store_limit)
+            .min()?;
+        Some(least.saturating_mul(responses.status.shard_count.into()))
+    });
+    ClusterFacts::Fit {
+        store_limit,
+        evictable_prefixes: evictable_prefixes(target).await,
+    }
+}
+
+async fn evictable_prefixes(target: &Target) -> Vec<String> {
+    let gauges = target.client().gauges(&target.node).await;
+    gauges.unwrap_or_default().evictable_prefixes
+}
+
+/// Runs one pass, and reports on standard error. Fails unless the cluster then has every key.
+pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), String> {
+    let (_, info) = options.connect().await?;
+    super::check_access(target)
+        .await
+        .map_err(|error| with_hint(&error))?;
+    let mut pass = Pass {
+        cluster: ClusterSession::new(readiness::destination(target).await?),
+        tally: Tally::default(),
+        evictable_prefixes: evictable_prefixes(target).await,
+        overwrites: options.overwrites,
+    };
+    let mut mirrors = Vec::new();
+    for pair in options.pairs(&info, &mut pass.tally.omissions) {
+        let source = format!("{}/{}", options.address, pair.from);
+        let journal = Journal::load(&mut pass.cluster, pair.to, source).await?;
+        if options.deletion != Deletion::Never && !options.overwrites {
+            check_deletion(&info, pair.to, &journal)?;
+        }
+        mirrors.push((Mirror::new(pair.to, journal), pair));
+    }
+    let result = run_pass(&mut pass, &mut mirrors, options).await;
+    pass.tally.print();
+    result.map_err(|reason| format!("{reason}; the copy is incomplete, and can be repeated"))?;
+    readiness::await_replicas(target).await?;
+    match pass.tally.omissions.count() {
+        0 => Ok(()),
+        count => Err(format!(
+            "the copy differs from the source in {}",
+            pluralize(count, "key")
+        )),
+    }
+}
+
+/// Fails if the source may lack copied keys that it has never deleted.
+fn check_deletion(info: &ServerInfo, database: u32, journal: &Journal) -> Result<(), String> {
+    let others = journal.other_sources();
+    if !others.is_empty() {
+        Err(format!(
+            "database {database} has keys from {}, which --delete would remove; if that is the \
+             same data, use that address or --overwrite, or else name one database in the URL",
+            and_list(others)
+        ))
+    } else if info.databases().is_empty() && journal.names().next().is_some() {
+        Err(
+            "the source is empty, as after a restart; to delete all copies, add --overwrite"
+                .to_owned(),
+        )
+    } else {
+        Ok(())
+    }
+}
+
+async fn run_pass(
+    pass: &mut Pass,
+    mirrors: &mut [(Mirror, DatabasePair)],
+    options: &CopyOptions,
+) -> Result<(), String> {
+    let keys = pluralize(mirrors.iter().map(|(_, pair)| pair.keys).sum(), "key");
+    KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
+    let mut stale = 0;
+    for (mirror, pair) in &mut *mirrors {
+        if pair.keys > 0 {
+            let source = Source::connect(&options.address, pair.from).await?;
+            Box::pin(mirror.copy(pass, &source)).await?;
+        }
+        stale += mirror
+            .sweep(pass, options.deletion == Deletion::Confirmed)
+            .await?;
+    }
+    let keys = format!("{} that the source no longer has", pluralize(stale, "key"));
+    match options.deletion {
+        Deletion::Never if stale > 0 => {
+            KeyCounter::overwrite(&format!(
+                "note: without --delete, causet keeps {keys}, which can undo logouts"
+            ));
+        }
+        Deletion::AfterQuestion if stale > 0 => {
+            if !confirm::ask(&format!("\rDelete {keys}?")) {
+                return Err("nothing was deleted".to_owned());
+            }
+            for (mirror, _) in mirrors {
+                mirror.sweep(pass, true).await?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,314 @@
+//! The import's session with the cluster. Each request depends on all earlier ones.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
+use serde_json::value::RawValue;
+use tokio::time::{Instant, sleep};
+
+use super::record::KeyVersion;
+use crate::terminal::ticker::Ticker;
+use crate::tools::admin::{AdminError, RequestError, Response};
+use crate::tools::import::put::{Destination, RETRY_INTERVAL, RETRY_TIMEOUT};
+
+/// The most bytes of writes or keys in one request, unless it has only one.
+pub(super) const REQUEST_BYTES: usize = 128 << 10;
+
+/// A replica that wakes from a longer pause refuses the request, so it is not applied late.
+const WAIT: Duration = Duration::from_secs(5);
+
+/// The reason why a request has no results.
+pub(super) enum RequestFailure {
+    /// The values of a read exceed the limit of a response.
+    TooLarge,
+    /// A repetition may succeed. Writes may have been applied.
+    Transient(String),
+    Fatal(String),
+}
+
+/// Bounds the time for which a step is repeated.
+pub(super) struct Retries {
+    /// `None` before the first failure.
+    since: Option<Instant>,
+    ticker: Ticker,
+}
+
+impl Retries {
+    pub(super) fn new() -> Self {
+        Self {
+            since: None,
+            ticker: Ticker::start(),
+        }
+    }
+
+    /// Waits for the next attempt, or fails if there is none.
+    pub(super) async fn after(&mut self, failure: RequestFailure) -> Result<(), String> {
+        let elapsed = self.since.get_or_insert_with(Instant::now).elapsed();
+        match failure {
+            RequestFailure::Transient(reason) if elapsed <= RETRY_TIMEOUT => {
+                self.ticker.tick(|| format!("trying again: {reason}"));
+                sleep(RETRY_INTERVAL).await;
+                Ok(())
+            }
+            RequestFailure::Transient(reason) | RequestFailure::Fatal(reason) => Err(reason),
+            RequestFailure::TooLarge => {
+                Err("a request is too large; raise --body-max-bytes on the replicas".to_owned())
+            }
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Causality {
+    #[serde(rename = "causal-metadata")]
+    metadata: Box<RawValue>,
+    lost: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct Results<T> {
+    results: Vec<T>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct ReadResult<V> {
+    result: String,
+    pub(super) value: Option<V>,
+    pub(super) version: KeyVersion,
+}
+
+#[derive(Deserialize)]
+struct WriteResult {
+    status: u16,
+    #[serde(default)]
+    error: String,
+    version: Option<KeyVersion>,
+}
+
+/// The effect of one write.
+#[derive(Debug, Clone)]
+pub(super) enum WriteOutcome {
+    Applied(KeyVersion),
+    /// The key had another version. Nothing was written.
+    Conflict,
+    /// The write may have been applied.
+    Failed(String),
+}
+
+#[derive(Deserialize)]
+pub(super) struct KeyList {
+    pub(super) keys: Vec<String>,
+    /// `None` on the last page.
+    pub(super) after: Option<String>,
+}
+
+pub(super) struct ClusterSession {
+    destination: Destination,
+    /// As JSON text.
+    metadata: String,
+}
+
+impl ClusterSession {
+    pub(super) fn new(destination: Destination) -> Self {
+        Self {
+            destination,
+            metadata: "null".to_owned(),
+        }
+    }
+
+    /// True if one request can carry writes of this size to `key`.
+    pub(super) async fn has_room_for(&self, key: &str, bytes: usize) -> Result<bool, String> {
+        if bytes <= REQUEST_BYTES {
+            return Ok(true);
+        }
+        let body_bytes = bytes + self.body(r#""ordered":false,"writes":[]"#).len();
+        let mut retries = Retries::new();
+        loop {
+            // Rounding spares the probes for values of similar sizes.
+            match self
+                .destination
+                .body_limit(key, body_bytes.next_power_of_two())
+                .await
+            {
+                Ok(limit) => return Ok(body_bytes <= limit),
+                Err(error) => {
+                    retries
+                        .after(RequestFailure::Transient(error.to_string()))
+                        .await?;
+                }
+            }
+        }
+    }
+
+    /// Returns the keys that follow `after`, up to `limit`.
+    pub(super) async fn list(
+        &mut self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<KeyList, String> {
+        let mut query = form_urlencoded::Serializer::new(String::new());
+        query
+            .append_pair("prefix", prefix)
+            .append_pair("limit", &limit.to_string());
+        if !after.is_empty() {
+            query.append_pair("after", after);
+        }
+        let query = query.finish();
+        let mut retries = Retries::new();
+        loop {
+            let Destination { client, node, .. } = &self.destination;
+            let sent = client
+                .send_list(node, &query, &self.metadata, WAIT.as_secs())
+                .await;
+            match self.parse(sent) {
+                Ok(list) => return Ok(list),
+                Err(failure) => retries.after(failure).await?,
+            }
+        }
+    }
+
+    /// Returns the version of each key under `redis/`, or `None` if it is absent.
+    pub(super) async fn versions(
+        &mut self,
+        keys: &[&str],
+    ) -> Result<Vec<Option<KeyVersion>>, String> {
+        // A read of a single key can leave out its value, which may have any size.
+        let results = self.read::<IgnoredAny>(keys, r#","parts":[""]"#).await?;
+        Ok(results
+            .iter()
+            .map(|it| (it.result == "found").then_some(it.version))
+            .collect())
+    }
+
+    pub(super) async fn values(
+        &mut self,
+        keys: &[&str],
+    ) -> Result<Vec<ReadResult<Box<RawValue>>>, String> {
+        self.read(keys, "").await
+    }
+
+    /// Reads as many keys at once as the limits allow. A request for one key gets `single_members`.
+    async fn read<V: DeserializeOwned>(
+        &mut self,
+        keys: &[&str],
+        single_members: &str,
+    ) -> Result<Vec<ReadResult<V>>, String> {
+        let mut all = Vec::new();
+        let mut count = keys.len();
+        let mut retries = Retries::new();
+        while all.len() < keys.len() {
+            let keys = &keys[all.len()..keys.len().min(all.len() + count)];
+            let extra = if keys.len() == 1 { single_members } else { "" };
+            let members = format!(r#""keys":{}{extra}"#, json!(keys));
+            match self.batch("/batch/get", &members, keys.len()).await {
+                Ok(results) => {
+                    all.extend(results);
+                    count = 2 * keys.len();
+                }
+                Err(RequestFailure::TooLarge) if keys.len() > 1 => count = keys.len() / 2,
+                Err(failure) => retries.after(failure).await?,
+            }
+        }
+        Ok(all)
+    }
+
+    /// Sends each write once. The writes to one key keep their order.
+    pub(super) async fn write(&mut self, writes: &[&str]) -> Result<Vec<WriteOutcome>, String> {
+        let mut outcomes = Vec::new();
+        while outcomes.len() < writes.len() {
+            let rest = &writes[outcomes.len()..];
+            let mut bytes = 0;
+            let fitting = rest.iter().take_while(|write| {
+                bytes += write.len();
+                bytes <= REQUEST_BYTES
+            });
+            let sent = &rest[..fitting.count().max(1)];
+            let members = format!(r#""ordered":false,"writes":[{}]"#, sent.join(","));
+            match self.batch("/batch/write", &members, sent.len()).await {
+                Ok(results) => outcomes.extend(results.iter().map(|it| self.outcome(it))),
+                Err(RequestFailure::Transient(reason)) => {
+                    outcomes.resize(writes.len(), WriteOutcome::Failed(reason));
+                }
+                Err(failure) => Retries::new().after(failure).await?,
+            }
+        }
+        Ok(outcomes)
+    }
+
+    fn outcome(&self, result: &WriteResult) -> WriteOutcome {
+        match (result.status, result.version) {
+            (200 | 201, Some(version)) => WriteOutcome::Applied(version),
+            (404 | 409, _) => WriteOutcome::Conflict,
+            (status, _) => WriteOutcome::Failed(self.describe(status, &result.error)),
+        }
+    }
+
+    fn describe(&self, status: u16, error: &str) -> String {
+        let advice = if status == 507 {
+            "; --dry-run tells the memory that a node needs"
+        } else {
+            ""
+        };
+        format!(
+            "{} returned {status} {error}{advice}",
+            self.destination.node
+        )
+    }
+
+    fn body(&self, members: &str) -> String {
+        format!(r#"{{"causal-metadata":{},{members}}}"#, self.metadata)
+    }
+
+    async fn batch<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        members: &str,
+        count: usize,
+    ) -> Result<Vec<T>, RequestFailure> {
+        let Destination { client, node, .. } = &self.destination;
+        let sent = client
+            .send_batch(node, path, self.body(members), Some(WAIT.as_secs()))
+            .await;
+        match self.parse(sent)? {
+            Results { results } if results.len() == count => Ok(results),
+            _ => Err(RequestFailure::Transient(
+                self.describe(200, "with too few results"),
+            )),
+        }
+    }
+
+    fn parse<T: DeserializeOwned>(
+        &mut self,
+        sent: Result<Response, RequestError>,
+    ) -> Result<T, RequestFailure> {
+        let node = &self.destination.node;
+        let response = sent.map_err(|error| match error {
+            RequestError::Denied(_) => {
+                RequestFailure::Fatal(AdminError::at(node, error).to_string())
+            }
+            _ => RequestFailure::Transient(format!("no response from {node}: {error}")),
+        })?;
+        let reason = || {
+            let texts = response.error_text().into_iter().chain(response.detail());
+            self.describe(response.status, &texts.collect::<Vec<_>>().join(": "))
+        };
+        match response.status {
+            200 => {}
+            413 => return Err(RequestFailure::TooLarge),
+            408 | 500.. => return Err(RequestFailure::Transient(reason())),
+            _ => return Err(RequestFailure::Fatal(reason())),
+        }
+        let malformed =
+            |error| RequestFailure::Fatal(format!("{node} sent a malformed response: {error}"));
+        let causality: Causality = serde_json::from_str(&response.body).map_err(malformed)?;
+        if causality.lost.is_some() {
+            let reason = "a node has failed, and has lost some of the copied keys";
+            return Err(RequestFailure::Fatal(reason.to_owned()));
+        }
+        causality.metadata.get().clone_into(&mut self.metadata);
+        serde_json::from_str(&response.body).map_err(malformed)
+    }
+}

@@ -1,0 +1,162 @@
+//! Keeps the records of one database in the cluster, so that any machine can run the next pass.
+//!
+//! Each group of writes has a page, `redis-import/DATABASE/NUMBER-RANDOM`. It is saved with claims
+//! before the writes, and again with their results. A record in a later page replaces one in an
+//! earlier page. The random part keeps two imports from overwriting each other's pages.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::cluster::{ClusterSession, RequestFailure, Retries, WriteOutcome};
+use super::record::{CopyRecord, ENTRY_BYTES, NameHash};
+
+pub(super) const JOURNAL_ROOT: &str = "redis-import/";
+
+const FORMAT: u32 = 1;
+
+/// The pages that one request loads, about 2 MiB.
+const PAGES_AT_ONCE: usize = 100;
+
+#[derive(Serialize, Deserialize)]
+struct StoredPage {
+    format: u32,
+    /// The address and the database that were copied.
+    source: String,
+    /// In base64.
+    records: String,
+}
+
+pub(super) struct Journal {
+    prefix: String,
+    source: String,
+    /// The sources of earlier passes, other than `source`.
+    other_sources: BTreeSet<String>,
+    /// The records of the closed pages, without blank ones.
+    closed: BTreeMap<NameHash, CopyRecord>,
+    open: BTreeMap<NameHash, CopyRecord>,
+    open_number: u64,
+    random: u32,
+}
+
+impl Journal {
+    pub(super) async fn load(
+        cluster: &mut ClusterSession,
+        database: u32,
+        source: String,
+    ) -> Result<Self, String> {
+        let mut journal = Self {
+            prefix: format!("{JOURNAL_ROOT}{database}/"),
+            source,
+            other_sources: BTreeSet::new(),
+            closed: BTreeMap::new(),
+            open: BTreeMap::new(),
+            open_number: 0,
+            random: rand::random(),
+        };
+        let mut position = Some(String::new());
+        while let Some(after) = position {
+            let list = cluster.list(&journal.prefix, &after, PAGES_AT_ONCE).await?;
+            let keys: Vec<&str> = list.keys.iter().map(String::as_str).collect();
+            for (key, read) in keys.iter().zip(cluster.values(&keys).await?) {
+                let saved_ms = read.version.stamp.ms();
+                read.value
+                    .and_then(|it| journal.replay(key, it.get(), saved_ms))
+                    .ok_or_else(|| {
+                        format!("the import's record {key:?} is damaged, or from a later release")
+                    })?;
+            }
+            position = list.after;
+        }
+        Ok(journal)
+    }
+
+    fn replay(&mut self, key: &str, json: &str, saved_ms: u64) -> Option<()> {
+        let page = serde_json::from_str::<StoredPage>(json)
+            .ok()
+            .filter(|it| it.format == FORMAT)?;
+        let (number, _) = key.strip_prefix(&self.prefix)?.split_once('-')?;
+        self.open_number = number.parse().ok()?;
+        let bytes = STANDARD.decode(page.records).ok()?;
+        let records = bytes
+            .chunks(ENTRY_BYTES)
+            .map(|it| CopyRecord::decode(it, saved_ms));
+        self.open = records.collect::<Option<_>>()?;
+        self.close_page();
+        if page.source != self.source {
+            self.other_sources.insert(page.source);
+        }
+        Some(())
+    }
+
+    pub(super) fn other_sources(&self) -> &BTreeSet<String> {
+        &self.other_sources
+    }
+
+    pub(super) fn get(&self, name: NameHash) -> CopyRecord {
+        let record = self.open.get(&name).or_else(|| self.closed.get(&name));
+        record.copied().unwrap_or(CopyRecord::Blank)
+    }
+
+    /// Iterates over the keys that the closed pages have copied or claimed.
+    pub(super) fn names(&self) -> impl Iterator<Item = NameHash> {
+        self.closed.keys().copied()
+    }
+
+    /// Changes a record in the open page. A claim gets its time when the page is saved.
+    pub(super) fn set(&mut self, name: NameHash, record: CopyRecord) {
+        self.open.insert(name, record);
+    }
+
+    /// Takes back a claim whose write was not applied.
+    pub(super) fn withdraw(&mut self, name: NameHash) {
+        self.open.remove(&name);
+    }
+
+    /// Writes the open page, and thereby renews its claims.
+    pub(super) async fn save(&mut self, cluster: &mut ClusterSession) -> Result<(), String> {
+        let mut bytes = Vec::new();
+        for (name, record) in &self.open {
+            record.encode(*name, &mut bytes);
+        }
+        let page = StoredPage {
+            format: FORMAT,
+            source: self.source.clone(),
+            records: STANDARD.encode(bytes),
+        };
+        let key = format!(
+            "{}{:010}-{:08x}",
+            self.prefix, self.open_number, self.random
+        );
+        let write = json!({ "key": key, "value": page }).to_string();
+        let mut retries = Retries::new();
+        let version = loop {
+            let reason = match cluster.write(&[&write]).await?.remove(0) {
+                WriteOutcome::Applied(version) => break version,
+                WriteOutcome::Conflict => format!("the cluster has refused {key:?}"),
+                WriteOutcome::Failed(reason) => reason,
+            };
+            retries.after(RequestFailure::Transient(reason)).await?;
+        };
+        for record in self.open.values_mut() {
+            if let CopyRecord::Claimed { at_ms } = record {
+                *at_ms = version.stamp.ms();
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a new page. The open one must have been saved.
+    pub(super) fn close_page(&mut self) {
+        self.open_number += 1;
+        for (name, record) in std::mem::take(&mut self.open) {
+            match record {
+                CopyRecord::Blank => self.closed.remove(&name),
+                _ => self.closed.insert(name, record),
+            };
+        }
+    }
+}

@@ -1,0 +1,435 @@
+//! Makes one database of the cluster equal to one of the source, apart from clients' writes.
+//!
+//! Every change takes the same round: read the keys' versions, claim the keys in the journal, write
+//! them if they are unchanged, and record the results. A key whose write has failed takes another
+//! round, so no write is repeated blindly.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::cluster::{ClusterSession, RequestFailure, Retries, WriteOutcome};
+use super::journal::Journal;
+use super::keys::{GROUP_KEYS, KeyScan, Page, Pages, Scanned, SourceKey};
+use super::record::{CLAIM_MS, CopyRecord, KeyVersion, NameHash, Ownership, SourceState};
+use super::source::Source;
+use super::tally::Tally;
+use super::writes;
+use crate::core::request::RedisType;
+use crate::redis::portable;
+use crate::terminal::ticker::Ticker;
+use crate::time::{SystemClock, WallClock};
+
+const CLAIM_RENEWAL: Duration = Duration::from_millis(CLAIM_MS / 6);
+
+const KEPT: &str = "written or deleted at causet, and left so; if no application uses causet yet, \
+    repeat with --overwrite";
+const TOO_LARGE: &str =
+    "a string, field or member is too large; raise --body-max-bytes on the replicas";
+
+/// The state that all databases of a pass share.
+pub(super) struct Pass {
+    pub(super) cluster: ClusterSession,
+    pub(super) tally: Tally,
+    /// The cluster may delete the keys under these prefixes by itself.
+    pub(super) evictable_prefixes: Vec<String>,
+    /// True if clients' writes are replaced too.
+    pub(super) overwrites: bool,
+}
+
+/// The state that a key should get.
+enum Goal<'a> {
+    Absent,
+    Small(SourceKey, Page),
+    Large(SourceKey, &'a Source),
+}
+
+struct Update<'a> {
+    key: String,
+    goal: Goal<'a>,
+    /// The key's version at the start of the round, if it exists.
+    found: Option<KeyVersion>,
+    /// True if a write of an earlier round may have been applied.
+    is_in_doubt: bool,
+}
+
+impl<'a> Update<'a> {
+    fn new(key: String, goal: Goal<'a>) -> Self {
+        Self {
+            key,
+            goal,
+            found: None,
+            is_in_doubt: false,
+        }
+    }
+}
+
+/// The result of a key's writes in one round.
+enum Attempt {
+    Done(CopyRecord),
+    /// Someone else has changed the key, or it has expired.
+    Conflict,
+    /// The key may have been written in part.
+    Failed(String),
+    /// Nothing was written, because the first page is too large.
+    TooLarge,
+    /// A later page is too large. The key was deleted, so that nobody finds a part of its value.
+    Abandoned,
+    /// Nothing was written, because the source no longer has the key.
+    Vanished,
+}
+
+pub(super) struct Mirror {
+    /// The database of the cluster.
+    database: u32,
+    journal: Journal,
+    /// The keys of earlier passes that the scan has not found at the source.
+    missing: BTreeSet<NameHash>,
+}
+
+impl Mirror {
+    pub(super) fn new(database: u32, journal: Journal) -> Self {
+        let missing = journal.names().collect();
+        Self {
+            database,
+            journal,
+            missing,
+        }
+    }
+
+    /// Copies the keys that are new or have changed. Reads the next group while it writes one.
+    pub(super) async fn copy(&mut self, pass: &mut Pass, source: &Source) -> Result<(), String> {
+        let (sender, mut receiver) = mpsc::channel(1);
+        let read = async move {
+            let mut scan = KeyScan::new(source);
+            while let Some(scanned) = scan.next().await?
+                && sender.send(scanned).await.is_ok()
+            {}
+            Ok(())
+        };
+        let write = async move {
+            while let Some(scanned) = receiver.recv().await {
+                let updates = self.updates_of(pass, scanned, source);
+                self.apply(pass, updates).await?;
+            }
+            Ok(())
+        };
+        // A failure of the source lets the current round finish.
+        let (read, written) = tokio::join!(read, write);
+        written.and(read)
+    }
+
+    fn updates_of<'a>(
+        &mut self,
+        pass: &mut Pass,
+        scanned: Scanned,
+        source: &'a Source,
+    ) -> Vec<Update<'a>> {
+        match scanned {
+            Scanned::Small(group) => (group.into_iter())
+                .map(|(it, page)| Update::new(self.note_found(&it.name), Goal::Small(it, page)))
+                .collect(),
+            Scanned::Large(it) => vec![Update::new(
+                self.note_found(&it.name),
+                Goal::Large(it, source),
+            )],
+            Scanned::Uncopyable { name, reason } => {
+                omit(pass, &reason, &self.note_found(&name));
+                Vec::new()
+            }
+        }
+    }
+
+    /// Records that the source has a key of this name, and returns the cluster's key.
+    fn note_found(&mut self, name: &[u8]) -> String {
+        let key = self.key(name);
+        self.missing.remove(&NameHash::of(&key));
+        key
+    }
+
+    fn key(&self, name: &[u8]) -> String {
+        portable::key(self.database, name).expect("only the port's databases have a mirror")
+    }
+
+    /// Counts the keys of earlier passes that only the cluster still has, and perhaps deletes them.
+    pub(super) async fn sweep(&mut self, pass: &mut Pass, deletes: bool) -> Result<u64, String> {
+        let mut count = 0;
+        let mut position = (!self.missing.is_empty()).then(String::new);
+        let mut due = Vec::new();
+        while let Some(after) = position {
+            let mut list = pass
+                .cluster
+                .list(&self.key(b""), &after, 2 * GROUP_KEYS)
+                .await?;
+            position = list.after;
+            list.keys
+                .retain(|it| self.missing.contains(&NameHash::of(it)));
+            count += list.keys.len() as u64;
+            if deletes {
+                due.extend(
+                    list.keys
+                        .into_iter()
+                        .map(|it| Update::new(it, Goal::Absent)),
+                );
+            }
+            while due.len() >= GROUP_KEYS || position.is_none() && !due.is_empty() {
+                let group = due.split_off(due.len().saturating_sub(GROUP_KEYS));
+                self.apply(pass, group).await?;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Runs rounds until every key has reached its goal, or is left out.
+    async fn apply(&mut self, pass: &mut Pass, mut updates: Vec<Update<'_>>) -> Result<(), String> {
+        let mut retries = Retries::new();
+        loop {
+            let due = self.select(pass, updates).await?;
+            if due.is_empty() {
+                break;
+            }
+            for update in &due {
+                self.journal
+                    .set(NameHash::of(&update.key), CopyRecord::Claimed { at_ms: 0 });
+            }
+            self.journal.save(&mut pass.cluster).await?;
+            let attempts = match &due[..] {
+                [
+                    it @ Update {
+                        goal: Goal::Large(original, source),
+                        ..
+                    },
+                ] => {
+                    vec![
+                        self.write_large(&mut pass.cluster, it, original, source)
+                            .await?,
+                    ]
+                }
+                _ => write_small(&mut pass.cluster, &due).await?,
+            };
+            let mut failure = None;
+            updates = Vec::new();
+            for (mut update, attempt) in due.into_iter().zip(attempts) {
+                if let Err(reason) = self.record(pass, &mut update, attempt) {
+                    failure = Some(reason);
+                    updates.push(update);
+                }
+            }
+            self.journal.save(&mut pass.cluster).await?;
+            if let Some(reason) = failure {
+                retries.after(RequestFailure::Transient(reason)).await?;
+            }
+        }
+        self.journal.close_page();
+        pass.tally.show_progress();
+        Ok(())
+    }
+
+    /// Returns the updates that need a write, and counts the others.
+    async fn select<'a>(
+        &self,
+        pass: &mut Pass,
+        updates: Vec<Update<'a>>,
+    ) -> Result<Vec<Update<'a>>, String> {
+        let keys: Vec<&str> = updates.iter().map(|it| &*it.key).collect();
+        let versions = pass.cluster.versions(&keys).await?;
+        let now_ms = SystemClock.now_ms();
+        let mut due = Vec::new();
+        for (update, found) in updates.into_iter().zip(versions) {
+            let key = &update.key;
+            let is_evictable = pass.evictable_prefixes.iter().any(|it| key.starts_with(it));
+            match self.journal.get(NameHash::of(key)).ownership(found, now_ms) {
+                _ if found.is_none() && matches!(update.goal, Goal::Absent) => {
+                    pass.tally.deleted += 1;
+                }
+                Ownership::Intact(state) if update.goal.matches(state).await? => {
+                    pass.tally.unchanged += 1;
+                }
+                Ownership::DeletedByClient if is_evictable && !pass.overwrites => {
+                    pass.tally.evicted += 1;
+                }
+                Ownership::ChangedByClient | Ownership::DeletedByClient if !pass.overwrites => {
+                    omit(pass, KEPT, key);
+                }
+                _ => due.push(Update { found, ..update }),
+            }
+        }
+        Ok(due)
+    }
+
+    /// Fails if the key needs another round.
+    fn record(
+        &mut self,
+        pass: &mut Pass,
+        update: &mut Update<'_>,
+        attempt: Attempt,
+    ) -> Result<(), String> {
+        let name = NameHash::of(&update.key);
+        let is_unwritten = matches!(
+            attempt,
+            Attempt::Conflict | Attempt::TooLarge | Attempt::Vanished
+        );
+        if is_unwritten && !update.is_in_doubt {
+            self.journal.withdraw(name);
+        }
+        match attempt {
+            Attempt::Done(record) => {
+                self.journal.set(name, record);
+                match record {
+                    CopyRecord::Blank => pass.tally.deleted += 1,
+                    _ => pass.tally.copied += 1,
+                }
+            }
+            Attempt::TooLarge => omit(pass, TOO_LARGE, &update.key),
+            Attempt::Abandoned => {
+                self.journal.set(name, CopyRecord::Blank);
+                omit(pass, TOO_LARGE, &update.key);
+            }
+            Attempt::Vanished => self.missing.extend([name]),
+            Attempt::Conflict => {
+                return Err(format!(
+                    "the key {:?} keeps changing, or is evicted",
+                    update.key
+                ));
+            }
+            Attempt::Failed(reason) => {
+                update.is_in_doubt = true;
+                return Err(reason);
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_large(
+        &mut self,
+        cluster: &mut ClusterSession,
+        update: &Update<'_>,
+        original: &SourceKey,
+        source: &Source,
+    ) -> Result<Attempt, String> {
+        let key = &update.key;
+        let length = original.shape.length;
+        if original.shape.kind == RedisType::String && !cluster.has_room_for(key, length).await? {
+            return Ok(Attempt::TooLarge);
+        }
+        let mut pages = Pages::new(source, original);
+        let mut latest = None;
+        let mut checksum = 0_u64;
+        let mut written = 0;
+        let mut ticker = Ticker::start();
+        let mut claimed = Instant::now();
+        while let Some(page) = pages.next().await? {
+            let writes = match latest {
+                None => writes::replace(key, update.found, original, &page),
+                Some(version) => vec![writes::append(key, version, original, &page)],
+            };
+            if !fits(cluster, key, &writes).await? {
+                return match latest {
+                    None => Ok(Attempt::TooLarge),
+                    Some(version) => {
+                        let outcomes = cluster.write(&[&writes::delete(key, version)]).await?;
+                        Ok(last_version(&outcomes).err().unwrap_or(Attempt::Abandoned))
+                    }
+                };
+            }
+            if claimed.elapsed() > CLAIM_RENEWAL {
+                claimed = Instant::now();
+                self.journal.save(cluster).await?;
+            }
+            let writes: Vec<&str> = writes.iter().map(String::as_str).collect();
+            match last_version(&cluster.write(&writes).await?) {
+                Ok(version) => latest = Some(version),
+                Err(attempt) => return Ok(attempt),
+            }
+            checksum = checksum.wrapping_add(page.checksum());
+            if let Page::Parts(parts) = page {
+                written += parts.len();
+                ticker.tick(|| format!("key {key:?}: {written} of {length} parts written"));
+            }
+        }
+        Ok(match latest {
+            Some(it) => Attempt::Done(CopyRecord::copied(
+                SourceState::new(checksum, original.deadline_ms),
+                it,
+            )),
+            None => Attempt::Vanished,
+        })
+    }
+}
+
+impl Goal<'_> {
+    /// True if a copy of `state` needs no write.
+    async fn matches(&self, state: SourceState) -> Result<bool, String> {
+        let (original, checksum) = match self {
+            Self::Absent => return Ok(false),
+            Self::Small(original, page) => (original, page.checksum()),
+            Self::Large(original, source) => {
+                (original, Pages::new(source, original).checksum().await?)
+            }
+        };
+        Ok(state.matches(SourceState::new(checksum, original.deadline_ms)))
+    }
+}
+
+async fn write_small(
+    cluster: &mut ClusterSession,
+    updates: &[Update<'_>],
+) -> Result<Vec<Attempt>, String> {
+    let mut writes_by_key = Vec::new();
+    for Update {
+        key, goal, found, ..
+    } in updates
+    {
+        let writes = match goal {
+            Goal::Small(original, page) => writes::replace(key, *found, original, page),
+            _ => found.iter().map(|it| writes::delete(key, *it)).collect(),
+        };
+        writes_by_key.push(fits(cluster, key, &writes).await?.then_some(writes));
+    }
+    let all: Vec<&str> = writes_by_key
+        .iter()
+        .flatten()
+        .flatten()
+        .map(String::as_str)
+        .collect();
+    let mut outcomes = cluster.write(&all).await?.into_iter();
+    let attempts = updates.iter().zip(writes_by_key).map(|(update, writes)| {
+        let Some(writes) = writes else {
+            return Attempt::TooLarge;
+        };
+        let outcomes: Vec<_> = outcomes.by_ref().take(writes.len()).collect();
+        match (last_version(&outcomes), &update.goal) {
+            (Ok(version), Goal::Small(original, page)) => {
+                let state = SourceState::new(page.checksum(), original.deadline_ms);
+                Attempt::Done(CopyRecord::copied(state, version))
+            }
+            (Ok(_), _) => Attempt::Done(CopyRecord::Blank),
+            (Err(attempt), _) => attempt,
+        }
+    });
+    Ok(attempts.collect())
+}
+
+async fn fits(cluster: &ClusterSession, key: &str, writes: &[String]) -> Result<bool, String> {
+    cluster
+        .has_room_for(key, writes.last().map_or(0, String::len))
+        .await
+}
+
+/// Returns a key's version after its writes, or the reason why it has not reached its goal.
+fn last_version(outcomes: &[WriteOutcome]) -> Result<KeyVersion, Attempt> {
+    match outcomes {
+        [.., WriteOutcome::Applied(version)] => Ok(*version),
+        [WriteOutcome::Failed(reason), ..] | [.., WriteOutcome::Failed(reason)] => {
+            Err(Attempt::Failed(reason.clone()))
+        }
+        _ => Err(Attempt::Conflict),
+    }
+}
+
+fn omit(pass: &mut Pass, reason: &str, key: &str) {
+    let (database, name) = portable::split_key(key).expect("a mirror has only keys of the port");
+    pass.tally.omissions.add_key(reason, database.into(), &name);
+}

@@ -1,0 +1,133 @@
+//! Checks that the cluster can take the keys of a Redis, and waits until all its replicas have them.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::cluster::REQUEST_BYTES;
+use super::journal::JOURNAL_ROOT;
+use crate::core::id::Key;
+use crate::prose::{and_list, format_bytes};
+use crate::status::poll::ClusterResponses;
+use crate::terminal::progress::KeyCounter;
+use crate::terminal::ticker::Ticker;
+use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, Target};
+use crate::tools::import::capacity::{COLLECTION_LEVEL, Capacity};
+use crate::tools::import::probe::Prober;
+use crate::tools::import::put::{Destination, RETRY_INTERVAL};
+
+/// A new cluster raises its level by itself, once its members have met.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The import fails if the replicas that lack its writes get none for this long.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the way to a cluster whose settings suit the copy.
+pub(super) async fn destination(target: &Target) -> Result<Destination, String> {
+    let node = &target.node;
+    let to = Destination {
+        client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
+        node: node.clone(),
+        only_missing: false,
+        merges: false,
+        capacity: Rc::new(Capacity::unknown()),
+    };
+    let prober = Prober::new(node, &target.credentials);
+    if !prober
+        .may_write(JOURNAL_ROOT)
+        .await
+        .map_err(|it| it.to_string())?
+    {
+        return Err(format!(
+            "the token needs the grants read and write on redis/ and on {JOURNAL_ROOT}"
+        ));
+    }
+    let longest_key = format!("{JOURNAL_ROOT:x<0$}", Key::MAX_CHARS);
+    // Any other failure of a probe recurs in the first request, which is retried.
+    if matches!(prober.allows_key(&longest_key).await, Ok(false)) {
+        return Err(format!(
+            "{node} refuses long keys; start the nodes with --redis-port, and without --key-max-chars"
+        ));
+    }
+    let body_bytes = 2 * REQUEST_BYTES;
+    if to
+        .body_limit(JOURNAL_ROOT, body_bytes)
+        .await
+        .is_ok_and(|it| it < body_bytes)
+    {
+        return Err(format!(
+            "{node} needs a --body-max-bytes of at least {}",
+            format_bytes(body_bytes as u64)
+        ));
+    }
+    let start = Instant::now();
+    loop {
+        match to.client.level(node).await.map_err(|it| it.to_string())? {
+            COLLECTION_LEVEL.. => return Ok(to),
+            level if start.elapsed() > LEVEL_TIMEOUT => {
+                return Err(format!(
+                    "the cluster has level {level}; run `causet level {COLLECTION_LEVEL}`"
+                ));
+            }
+            _ => sleep(RETRY_INTERVAL).await,
+        }
+    }
+}
+
+pub(super) async fn reports(target: &Target) -> Result<ClusterResponses, AdminError> {
+    target
+        .client()
+        .without_timeout()
+        .reports(&target.node)
+        .await
+}
+
+/// Waits until every member that is up has all writes so far. Applications may switch to any site.
+pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
+    let mut ticker = Ticker::start();
+    let mut first = None;
+    let mut previous = Vec::new();
+    let mut progressed = Instant::now();
+    loop {
+        let responses = match reports(target).await {
+            Ok(responses) => responses,
+            Err(error) => {
+                warn(&format!(
+                    "cannot tell whether all nodes have the copy: {error}"
+                ));
+                return Ok(());
+            }
+        };
+        let lagging = responses.lagging_behind(first.get_or_insert_with(|| responses.clone()));
+        if lagging.is_empty() {
+            let members = responses.status.members.iter();
+            for member in
+                members.filter(|it| !it.up || !responses.members.contains_key(&it.address))
+            {
+                warn(&format!(
+                    "{} is unreachable, and may lack the copy",
+                    member.address
+                ));
+            }
+            return Ok(());
+        }
+        let names = and_list(lagging.iter().map(|(address, _)| address));
+        if lagging != previous {
+            previous = lagging;
+            progressed = Instant::now();
+        } else if progressed.elapsed() > CATCH_UP_TIMEOUT {
+            return Err(format!(
+                "the copy does not reach {names}; see `causet status`"
+            ));
+        }
+        ticker.tick(|| format!("waiting for the copy to reach {names}"));
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn warn(doubt: &str) {
+    KeyCounter::overwrite(&format!(
+        "warning: {doubt}; switch only when `causet status` succeeds"
+    ));
+}

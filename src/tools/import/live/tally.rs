@@ -1,0 +1,94 @@
+//! Counts the keys of a pass, shows its progress, and names what it cannot copy.
+
+use std::collections::BTreeMap;
+
+use crate::prose::pluralize;
+use crate::terminal::progress::KeyCounter;
+
+/// For each reason, only this many keys are named.
+const NAMED_MAX: usize = 20;
+const NAME_CHARS_MAX: usize = 100;
+
+/// The keys that were not copied, by reason.
+#[derive(Debug, Default)]
+pub(super) struct Omissions(BTreeMap<String, Omitted>);
+
+#[derive(Debug, Default)]
+struct Omitted {
+    count: u64,
+    examples: Vec<String>,
+}
+
+impl Omissions {
+    /// `subject` describes the `count` keys.
+    pub(super) fn add(&mut self, reason: &str, count: u64, subject: String) {
+        let omitted = self.0.entry(reason.to_owned()).or_default();
+        omitted.count += count;
+        if omitted.examples.len() < NAMED_MAX {
+            omitted.examples.push(subject);
+        } else if omitted.examples.len() == NAMED_MAX {
+            omitted.examples.push("and more".to_owned());
+        }
+    }
+
+    pub(super) fn add_key(&mut self, reason: &str, database: u32, name: &[u8]) {
+        let text = match str::from_utf8(name) {
+            Ok(text) => text.escape_debug().to_string(),
+            Err(_) => name.escape_ascii().to_string(),
+        };
+        let start: String = text.chars().take(NAME_CHARS_MAX).collect();
+        let cut = if start.len() < text.len() { "…" } else { "" };
+        self.add(
+            reason,
+            1,
+            format!("\"{start}{cut}\" in database {database}"),
+        );
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.0.values().map(|it| it.count).sum()
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (reason, omitted) in &self.0 {
+            lines.push(format!("{}: {reason}", pluralize(omitted.count, "key")));
+            lines.extend(omitted.examples.iter().map(|it| format!("  {it}")));
+        }
+        lines
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) copied: u64,
+    pub(super) unchanged: u64,
+    pub(super) deleted: u64,
+    /// The copies that have left a cache of the cluster.
+    pub(super) evicted: u64,
+    pub(super) omissions: Omissions,
+    counter: KeyCounter,
+}
+
+impl Tally {
+    pub(super) fn show_progress(&mut self) {
+        let done = self.copied + self.unchanged + self.deleted + self.evicted;
+        self.counter.update(done + self.omissions.count());
+    }
+
+    pub(super) fn print(&self) {
+        for line in self.omissions.lines() {
+            KeyCounter::overwrite(&line);
+        }
+        let mut totals = vec![format!("{} copied", pluralize(self.copied, "key"))];
+        for (count, fate) in [
+            (self.unchanged, "unchanged"),
+            (self.deleted, "deleted"),
+            (self.evicted, "evicted from the cache"),
+            (self.omissions.count(), "left out"),
+        ] {
+            totals.extend((count > 0).then(|| format!("{count} {fate}")));
+        }
+        KeyCounter::overwrite(&totals.join(", "));
+    }
+}

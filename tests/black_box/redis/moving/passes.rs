@@ -1,0 +1,223 @@
+//! Further passes: after changes at the source, after an interruption, and by mistake.
+
+use super::{Move, assert_has, fill_large, fill_mixed};
+use crate::support::process::run_with_input;
+use crate::support::redis::Client;
+use crate::support::{Process, TIMEOUT, tools, until};
+
+const LAST_PASS: &[&str] = &["--delete", "--yes"];
+
+#[test]
+fn a_further_pass_copies_changes_and_deletes_only_on_request() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    fill_mixed(&mut it.old, 20);
+    fill_large(&mut it.old, 1_000);
+    it.server.client().select(5).expect("SET emptied 1", "OK");
+    it.import(&[], 0);
+    it.old.run_all([
+        "HDEL key:0 name",
+        "SREM key:1 a",
+        "ZADD key:2 9 b",
+        "INCR key:3",
+        "EXPIRE key:4 5000",
+        "PERSIST key:6",
+        "RENAME key:10 key:7",
+        "SET key:11 text",
+        "HDEL big-hash f7",
+        "SET added 1",
+        "DEL big-set",
+    ]);
+    it.server.client().select(5).expect("FLUSHDB", "OK");
+    assert_has(
+        &it.import(&[], 0),
+        &["10 keys copied, 13 unchanged", "keeps 3 keys"],
+    );
+    assert_has(&it.import(&["--delete"], 2), &["--yes"]);
+    it.new.expect("EXISTS key:10 big-set", "2");
+    assert_has(
+        &it.import(LAST_PASS, 0),
+        &["0 keys copied, 23 unchanged, 3 deleted"],
+    );
+    it.assert_equal();
+    // Collecting the tombstones beneath the rewritten keys is no client's write.
+    it.node.await_gauge("causet_tombstones", 0);
+    it.old.expect("SET key:10 again", "OK");
+    assert_has(&it.import(LAST_PASS, 0), &["1 key copied, 23 unchanged\n"]);
+    it.assert_equal();
+}
+
+#[test]
+fn deleting_asks_first() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    it.old.run_all(["SET a 1", "SET b 1"]);
+    it.import(&[], 0);
+    it.old.expect("DEL a", "1");
+    for (answer, code, exists) in [("n\n", 1, "1"), ("y\n", 0, "0")] {
+        let Some(mut terminal) = tools::require_program("script", &["--version"]) else {
+            return;
+        };
+        let import = it.command(&["--delete"]);
+        let words = [import.get_program()].into_iter().chain(import.get_args());
+        let words: Vec<_> = words.map(|word| format!("'{}'", word.display())).collect();
+        terminal.args(["-qec", &words.join(" "), "/dev/null"]);
+        terminal.envs(
+            import
+                .get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
+        assert_has(
+            &run_with_input(terminal, answer).expect_code(code).stdout,
+            &["Delete 1 key"],
+        );
+        it.new.expect("EXISTS a", exists);
+    }
+}
+
+#[test]
+fn a_pass_after_the_switch_undoes_no_write_of_a_client() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    fill_mixed(&mut it.old, 10);
+    fill_large(&mut it.old, 1_000);
+    it.import(&[], 0);
+    it.new.run_all([
+        "HDEL key:0 name",
+        "EXPIRE key:1 50000",
+        "ZREM key:2 a",
+        "INCR key:3",
+        "DEL key:4",
+        "SET key:5 saved",
+        "SETEX key:6 50000 saved",
+        "DEL key:7",
+        "EXPIRE key:9 50000",
+        "HDEL big-hash f1",
+        "SET both new",
+        "SET login new",
+    ]);
+    let contents = |it: &Move| {
+        let export = it
+            .node
+            .cli(&["export", "--prefix", "redis/"])
+            .expect_code(0)
+            .stdout;
+        let mut lines: Vec<_> = export.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+    let before = contents(&it);
+    let written = "key:0 key:1 key:2 key:3 key:4 key:5 key:6 key:9 big-hash both";
+    let changes: Vec<_> = written
+        .split(' ')
+        .map(|key| format!("SET {key} old"))
+        .collect();
+    for commands in [vec![], changes, vec![format!("DEL {written}")]] {
+        it.old.run_all(commands);
+        assert_has(
+            &it.import(LAST_PASS, 1),
+            &["0 keys copied", "\"key:7\"", "--overwrite"],
+        );
+        assert!(contents(&it) == before);
+    }
+    it.import(&["--delete", "--yes", "--overwrite"], 0);
+    it.new.expect("DEL both login", "2");
+    it.assert_equal();
+}
+
+#[test]
+fn a_copy_that_has_expired_returns_if_the_source_has_extended_it() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    until(8 * TIMEOUT, "a pass finds the session", || {
+        it.old.expect("SET session ann PX 1500", "OK");
+        it.import(&[], 0).contains("1 key copied")
+    });
+    it.old.expect("SET session ann EX 5000", "OK");
+    until(TIMEOUT, "the copy expires", || {
+        it.new.call("EXISTS session").number() == Some(0)
+    });
+    it.import(LAST_PASS, 0);
+    it.assert_equal();
+}
+
+#[test]
+fn an_evicted_copy_is_no_failure() {
+    let Some(mut it) = Move::start(
+        &[],
+        &[("evict", "redis/0/"), ("store-max-bytes", "3000000")],
+    ) else {
+        return;
+    };
+    it.old.fill("page:", 600, 10_000);
+    it.import(&[], 0);
+    assert_has(&it.import(LAST_PASS, 0), &["0 keys copied", "evicted"]);
+}
+
+#[test]
+fn an_empty_or_another_source_deletes_nothing() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    it.old.expect("SET session ann", "OK");
+    it.import(&[], 0);
+    it.old.expect("FLUSHALL", "OK");
+    assert_has(&it.import(LAST_PASS, 1), &["the source is empty"]);
+    it.old.run_all(["SELECT 1", "SET other 1"]);
+    let url = format!("{}/1", it.server.url());
+    let other = it
+        .node
+        .cli(&["import", &url, "--into", "0", "--delete", "--yes"]);
+    assert_has(
+        &other.expect_code(1).stderr,
+        &["database 0 has keys from 127.0.0.1"],
+    );
+    it.new.expect("KEYS *", "[session]");
+}
+
+#[test]
+fn an_interrupted_copy_can_be_repeated() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    fill_mixed(&mut it.old, 6_000);
+    fill_large(&mut it.server.client().select(1), 15_000);
+    for (database, progress) in [(0, "DBSIZE"), (1, "HLEN big-hash")] {
+        let mut observer = Client::of(&it.node).select(database);
+        let mut pass = Process::spawn(it.command(&[]));
+        until(8 * TIMEOUT, "the copy begins", || {
+            observer.call(progress).number() > Some(0)
+        });
+        pass.kill();
+        // These logouts concern keys whose results the import may not have recorded.
+        let copied = it.new.call("KEYS key:*7");
+        it.old
+            .run_all(copied.items().iter().map(|name| format!("DEL {name}")));
+    }
+    it.import(LAST_PASS, 0);
+    it.assert_equal();
+}
+
+/// The fixture has only the records, so a client seems to have deleted the key `copied`.
+#[test]
+fn the_records_of_format_1_are_read() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    let fixture = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/fixtures/redis-import-1/export.jsonl"
+    );
+    it.node.cli(&["import", fixture]).expect_code(0);
+    it.old
+        .run_all(["SET copied 1", "SET deleted 1", "SET expired 1"]);
+    assert_has(
+        &it.import(&[], 1),
+        &["\"copied\"", "2 keys copied, 1 left out"],
+    );
+    it.new.expect("MGET copied deleted expired", "[nil 1 1]");
+}

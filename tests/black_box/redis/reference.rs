@@ -1,0 +1,45 @@
+//! A real `redis-server` on loopback.
+
+use crate::support::files::{TempDir, temp_dir};
+use crate::support::redis::Client;
+use crate::support::{Process, TIMEOUT, eventually, ports, tools};
+
+pub(super) struct RedisServer {
+    pub(super) process: Process,
+    pub(super) port: u16,
+    pub(super) dir: TempDir,
+}
+
+impl RedisServer {
+    pub(super) fn start(flags: &[&str]) -> Option<Self> {
+        let mut command = tools::require_program("redis-server", &["--version"])?;
+        let port = ports::take();
+        let dir = temp_dir();
+        command.args([
+            "--bind",
+            "127.0.0.1",
+            "--save",
+            "",
+            "--port",
+            &port.to_string(),
+        ]);
+        command.args(flags).current_dir(dir.path());
+        let server = Self {
+            process: Process::spawn(command),
+            port,
+            dir,
+        };
+        server.client();
+        Some(server)
+    }
+
+    pub(super) fn client(&self) -> Client {
+        eventually(TIMEOUT, "Redis listens", || {
+            Client::open(&ports::loopback(self.port).into(), TIMEOUT)
+        })
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
+    }
+}
