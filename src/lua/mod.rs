@@ -17,6 +17,7 @@ mod command;
 mod host;
 mod json;
 mod limits;
+mod loops;
 mod memory;
 mod natives;
 mod number;

@@ -9,7 +9,7 @@ use mlua::{Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, Table
 use super::buffer::{Buffer, Charge};
 use super::host::{Host, NESTING_MAX};
 use super::resp::ReplyEncoder;
-use super::{Invocation, Script, ScriptEvent, ScriptHash, natives};
+use super::{Invocation, Script, ScriptEvent, ScriptHash, loops, natives};
 
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 /// A longer script is heavy from the start, because the hook does not see the compiler.
@@ -19,8 +19,8 @@ const COMPILED_MAX: usize = 64;
 /// The most values that Rust refers to at once.
 const REFERENCES_MAX: usize = 4 * NESTING_MAX + COMPILED_MAX + 64;
 /// A local `_ENV` keeps an assignment to it from outliving the run. The variable to be closed
-/// prevents tail calls, after which an error would have no line.
-const PREFIX: &[u8] = b"local _ENV = _ENV; local _no_tail_calls <close> = nil; ";
+/// prevents tail calls, after which an error would have no line. [`loops`] uses `_number`.
+const PREFIX: &[u8] = b"local _ENV, _number = _ENV, tonumber; local _no_tail_calls <close> = nil; ";
 
 pub(super) struct Sandbox {
     compiled: HashMap<ScriptHash, Function>,
@@ -105,7 +105,7 @@ impl Sandbox {
             return Ok(Ok(function.clone()));
         }
         let source = match script.body() {
-            Ok(body) => [PREFIX, body].concat(),
+            Ok(body) => [PREFIX, &loops::with_whole_counters(body)].concat(),
             Err(reason) => return Ok(Err(reason)),
         };
         if self.compiled.len() >= COMPILED_MAX {

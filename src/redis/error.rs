@@ -52,6 +52,8 @@ pub(super) enum CommandError {
     NoRoom,
     #[error("earlier commands for the key take too long")]
     NoTurn,
+    #[error("other scripts that use keys outside KEYS take too long")]
+    NoUndeclaredTurn,
     #[error("no home has taken the command; see `causet status`")]
     NoHome,
     #[error("the command may have been applied: its home did not answer")]
@@ -157,6 +159,7 @@ impl CommandError {
             | Self::Changed
             | Self::NoRoom
             | Self::NoTurn
+            | Self::NoUndeclaredTurn
             | Self::NoHome
             | Self::NoThread(_)
             | Self::BehindFailure

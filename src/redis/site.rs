@@ -11,6 +11,7 @@ pub(super) mod channel;
 pub(super) mod publisher;
 pub(super) mod scripting;
 mod scripts;
+pub(super) mod undeclared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;

@@ -140,14 +140,55 @@ impl Forwarder {
         operation: &ForwardedOperation,
         deadline: Deadline,
     ) -> Result<ForwardResponse, ServiceError> {
-        let mut first = Round::new(OwnerChoice::Nearest);
+        self.to_any_owner_except(operation, deadline, BTreeSet::new())
+            .await
+    }
+
+    /// Like [`Forwarder::to_any_owner`], among the nearest owners and those that may stand in.
+    pub(super) async fn to_near_owner(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let topology = self.handle.topology();
+        let shard = operation.shard(&topology.map);
+        let mut far =
+            shard.map_or_else(Vec::new, |it| topology.candidates(it, OwnerChoice::Nearest));
+        let nearest = far.iter().map(|it| topology.distance_to(*it)).min();
+        far.retain(|owner| {
+            let distance = topology.distance_to(*owner);
+            Some(distance) > self.policy.stand_ins_within
+                && !distance.is_about(nearest.unwrap_or_default())
+        });
+        // An owner that becomes reachable meanwhile may be far too.
+        far.extend(
+            topology
+                .view
+                .iter()
+                .filter(|it| !topology.is_reachable(**it)),
+        );
+        self.to_any_owner_except(operation, deadline, far.into_iter().collect())
+            .await
+    }
+
+    async fn to_any_owner_except(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+        skipped: BTreeSet<Address>,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let round = || Round {
+            tried: skipped.clone(),
+            ..Round::new(OwnerChoice::Nearest)
+        };
+        let mut first = round();
         let response = self
             .run_round(operation, &mut first, || Wait::NEVER)
             .await?;
         let second = match deadline.remaining() {
             _ if !response.is_transient_refusal() => None,
             Wait::NEVER => None,
-            Wait::Stated(_) => Some(Round::new(OwnerChoice::Nearest)),
+            Wait::Stated(_) => Some(round()),
             // Even if failover has used up the time, the writes have probably arrived meanwhile.
             Wait::Short(_) => first.among_expecting(),
         };

@@ -485,7 +485,8 @@ impl SharedClient {
         Ok(is_whole)
     }
 
-    /// No other owner stands in for this node, or the token would send all callers there.
+    /// No other owner stands in for this node, or the token would send all callers there. Nor does
+    /// another site's owner count, because callers read at the nearest one even while it is behind.
     async fn await_at_shard(
         &self,
         shard_range: ShardRange,
@@ -500,7 +501,7 @@ impl SharedClient {
         } else {
             self.router
                 .forwarder
-                .to_any_owner(&operation, deadline)
+                .to_near_owner(&operation, deadline)
                 .await?
         };
         match response {

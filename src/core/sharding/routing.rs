@@ -67,7 +67,7 @@ impl Distance {
     }
 
     /// True if this distance exceeds `nearest` by no more than noise and a quarter for jitter.
-    pub(in crate::core) fn is_about(self, nearest: Self) -> bool {
+    pub(crate) fn is_about(self, nearest: Self) -> bool {
         let excess_ms = self.round_trip_ms.saturating_sub(nearest.round_trip_ms);
         excess_ms <= Self::NOISE_MS + nearest.round_trip_ms / 4
     }

@@ -4,10 +4,6 @@
 //! It could otherwise take that failure for a result.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-use tokio::sync::MutexGuard;
-use tokio::time::timeout;
 
 use super::{Checked, Executor, check, record};
 use crate::core::id::{Key, Scope};
@@ -20,10 +16,8 @@ use crate::redis::refusals;
 use crate::redis::request::Request;
 use crate::redis::signature::Usage;
 use crate::redis::site::Site;
+use crate::redis::site::undeclared::UndeclaredTurn;
 use crate::redis::table::{self, COMMANDS, Command, Handler};
-
-/// A script waits this long for the others that use undeclared keys.
-const UNDECLARED_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn evaluate(
     executor: &Executor,
@@ -71,7 +65,7 @@ struct Evaluation<'a> {
     executor: &'a Executor,
     site: &'a Site,
     declared: BTreeSet<&'a Key>,
-    undeclared: Option<MutexGuard<'a, ()>>,
+    undeclared: Option<UndeclaredTurn<'a>>,
     may_write: bool,
     has_written: bool,
 }
@@ -94,6 +88,9 @@ impl Evaluation<'_> {
                 }
                 event => return scripts::result_of(event),
             };
+            if let Some(turn) = &self.undeclared {
+                turn.check()?;
+            }
             let start = context.out.mark();
             match self.call(context, &request).await {
                 Ok(()) => {}
@@ -155,8 +152,7 @@ impl Evaluation<'_> {
             ));
         }
         if self.undeclared.is_none() {
-            let turn = timeout(UNDECLARED_WAIT, self.site.scripting.undeclared.lock()).await;
-            self.undeclared = Some(turn.map_err(|_| CommandError::NoTurn)?);
+            self.undeclared = Some(self.site.scripting.undeclared.turn().await?);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use tokio::sync::Notify;
 
 use super::channel::RelayChannel;
 use super::scripts::{ScriptCache, ScriptChange};
+use super::undeclared::UndeclaredKeys;
 use crate::config::SiteMemory;
 use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
 use crate::lua::{Script, ScriptPool};
@@ -14,8 +15,7 @@ use crate::lua::{Script, ScriptPool};
 #[derive(Debug)]
 pub(in crate::redis) struct Scripting {
     pub(in crate::redis) pool: ScriptPool,
-    /// A script holds this from its first undeclared key on. A turn at that key could deadlock.
-    pub(in crate::redis) undeclared: tokio::sync::Mutex<()>,
+    pub(in crate::redis) undeclared: UndeclaredKeys,
     cache: Mutex<ScriptCache>,
     changed: Notify,
 }
@@ -24,7 +24,7 @@ impl Scripting {
     pub(super) fn new(memory: SiteMemory) -> Self {
         Self {
             pool: ScriptPool::new(memory.lua),
-            undeclared: tokio::sync::Mutex::default(),
+            undeclared: UndeclaredKeys::default(),
             cache: Mutex::new(ScriptCache::new(memory.sources)),
             changed: Notify::new(),
         }

@@ -21,7 +21,7 @@ use super::sites::{home_first, restart_home};
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::waiting::{SetOnDrop, now};
-use crate::support::{Replica, TIMEOUT, eventually, ports, slots, tools};
+use crate::support::{Replica, slots, tools};
 
 /// The commands that need level 4.
 const SORTED_SET_WRITES: [&str; 5] = [

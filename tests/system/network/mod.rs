@@ -6,6 +6,7 @@ mod deletes;
 mod distance;
 mod haproxy;
 mod redis_heal;
+mod redis_messages;
 mod redis_sites;
 mod status;
 mod two_sites;

@@ -68,7 +68,10 @@ fn it_lists_refused_commands_flags_and_memory_without_a_cluster() {
 
 #[test]
 fn it_writes_nothing_and_finds_a_store_that_is_too_small() {
-    let Some(mut it) = Move::start(&[], &[("store-max-bytes", "2000000")]) else {
+    let Some(mut it) = Move::start(
+        &[],
+        &[("store-max-bytes", "2000000"), ("body-max-bytes", "300000")],
+    ) else {
         return;
     };
     fill_mixed(&mut it.old, 3_000);

@@ -149,7 +149,11 @@ fn a_copy_that_has_expired_returns_if_the_source_has_extended_it() {
 fn an_evicted_copy_is_no_failure() {
     let Some(mut it) = Move::start(
         &[],
-        &[("evict", "redis/0/"), ("store-max-bytes", "3000000")],
+        &[
+            ("evict", "redis/0/"),
+            ("store-max-bytes", "3000000"),
+            ("body-max-bytes", "300000"),
+        ],
     ) else {
         return;
     };
