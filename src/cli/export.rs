@@ -117,7 +117,7 @@ async fn run_with(
         Err(error) => return fail(exit_code(&error), &error),
     };
     if !output.is_shared_with_stderr() {
-        print_summary(&summary);
+        print_summary(&summary, args);
     }
     match archive.map(|it| it.file(summary.is_partial, args.keep.get())) {
         None => ExitCode::SUCCESS,
@@ -129,11 +129,15 @@ async fn run_with(
     }
 }
 
-fn print_summary(summary: &ExportSummary) {
+fn print_summary(summary: &ExportSummary, args: &ExportArgs) {
     summary.unused_prefixes.warn();
     let keys = summary.keys;
     KeyCounter::overwrite(&match summary.left_out {
         0 => format!("{keys} keys written"),
+        others if args.prefix.is_empty() && args.exclude.is_empty() => format!(
+            "{keys} keys written, which are all of the Redis port; {others} others are left out, \
+             such as an import's records"
+        ),
         left_out => format!("{keys} keys written, {left_out} left out"),
     });
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 const TO_JSON_LINES: &str = r#"convert it to one {"key": KEY, "value": VALUE} on each line"#;
 
 /// A copy keeps Redis from changing the user's file. Only the user can reach the socket.
-const LOAD_RDB: &str = "copy it into an empty directory as dump.rdb, and there run \
+const LOAD_RDB: &str = "copy it, unpacked, into an empty directory as dump.rdb, and there run \
     `redis-server --port 0 --unixsocket r.sock --save '' --daemonize yes`, \
     `causet import unix://$PWD/r.sock` and `redis-cli -s r.sock shutdown`";
 const LOAD_AOF: &str = "copy its whole appendonlydir into an empty directory, or a single file as \
@@ -29,7 +29,7 @@ const SIGNATURES: &[(usize, &[u8], &str, &str)] = &[
     (257, b"ustar  \0", "a tar archive", "unpack it with: tar -xOf FILE"),
     (16, b"\xED\xDA\x0C\xED", "an etcd snapshot", "restore it, and run: etcdctl get '' --prefix -w json"),
     (0, b"REDIS00", "a Redis RDB file", LOAD_RDB),
-    (0, b"VALKEY0", "an RDB file for valkey-server", LOAD_RDB),
+    (0, b"VALKEY0", "an RDB file of Valkey (run valkey-server for redis-server below)", LOAD_RDB),
     (0, b"*2\r\n$", AOF, LOAD_AOF),
     (0, b"*3\r\n$", AOF, LOAD_AOF),
     (0, b"#TS:", AOF, LOAD_AOF),
@@ -111,7 +111,8 @@ fn format_of(record: &str) -> Option<(&'static str, &'static str)> {
     ]) {
         "SQL"
     } else if starts_with(&["*2", "*3", "SET "]) {
-        let remedy = "send it to an empty Redis with `redis-cli --pipe`, and import redis://HOST";
+        let remedy = "if it is a part of an AOF, name its appendonlydir; or else send it to an \
+                      empty Redis with `redis-cli --pipe`, and import redis://HOST";
         return Some(("a list of Redis commands", remedy));
     } else if starts_with(&["[\"", "[["]) {
         "a JSON array whose elements are not objects"

@@ -72,7 +72,7 @@ struct DatabasePair {
 impl CopyOptions {
     async fn connect(&self) -> Result<(Source, ServerInfo), String> {
         let address = &self.address;
-        let source = Source::connect(address, 0).await?;
+        let source = Source::connect(address, address.database.unwrap_or(0)).await?;
         let mut ticker = Ticker::start();
         let mut info = source.info("default").await?;
         while info.number("loading") == 1 {
@@ -83,6 +83,35 @@ impl CopyOptions {
         info.check_is_whole()
             .map_err(|defect| format!("{address} {defect}"))?;
         Ok((source, info))
+    }
+
+    /// `doubts` are the signs that the source has lost the `count` keys, or has never had them.
+    fn may_delete(&self, count: u64, doubts: &[String]) -> Result<bool, String> {
+        let keys = format!("{} that the source no longer has", pluralize(count, "key"));
+        match self.deletion {
+            Deletion::Never => {
+                KeyCounter::overwrite(&format!(
+                    "note: without --delete, causet keeps {keys}, which can undo logouts"
+                ));
+                Ok(false)
+            }
+            Deletion::Confirmed if doubts.is_empty() || self.overwrites => Ok(true),
+            Deletion::Confirmed => Err(format!(
+                "nothing was deleted, because {}; if this is the right Redis, and it has lost no \
+                 data, confirm at a terminal without --yes",
+                and_list(doubts)
+            )),
+            Deletion::AfterQuestion => {
+                KeyCounter::overwrite("all keys of the source have been read");
+                for doubt in doubts {
+                    KeyCounter::overwrite(&format!("warning: {doubt}"));
+                }
+                let is_confirmed = confirm::ask(&format!("Delete {keys}?"));
+                is_confirmed
+                    .then_some(true)
+                    .ok_or("nothing was deleted".to_owned())
+            }
+        }
     }
 
     /// Returns the databases to copy. Empty ones are among them, because they may have had keys.
@@ -111,8 +140,7 @@ impl CopyOptions {
                 omissions.add(reason, keys, format!("all of database {from}"));
             }
             if let count @ 1.. = info.hashes_with_deadlines(from) {
-                let reason =
-                    "causet lacks deadlines for single fields, so these fields will not expire";
+                let reason = "copied without the deadlines of single fields, which causet lacks";
                 omissions.add(reason, count, format!("hashes in database {from}"));
             }
         }
@@ -143,16 +171,19 @@ pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Ass
         statistics,
         has_keyspace_events,
     };
-    Ok(Assessment::of(&facts, &keys, examine(target).await))
+    Ok(Assessment::of(&facts, &keys, examine(target, &keys).await))
 }
 
-async fn examine(target: &Target) -> ClusterFacts {
+async fn examine(target: &Target, keys: &KeySurvey) -> ClusterFacts {
     match super::check_access(target).await {
         Err(error) if error.denial().is_none() => return ClusterFacts::Absent(error.to_string()),
         Err(error) => return ClusterFacts::Unfit(error.to_string()),
         Ok(()) => {}
     }
-    if let Err(reason) = readiness::destination(target).await {
+    if let Err(reason) = readiness::destination(target, keys.largest_bytes).await {
+        return ClusterFacts::Unfit(reason);
+    }
+    if let Err(reason) = readiness::await_replicas(target).await {
         return ClusterFacts::Unfit(reason);
     }
     let store_limit = readiness::reports(target).await.ok().and_then(|responses| {
@@ -180,49 +211,35 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
         .await
         .map_err(|error| with_hint(&error))?;
     let mut pass = Pass {
-        cluster: ClusterSession::new(readiness::destination(target).await?),
+        cluster: ClusterSession::new(readiness::destination(target, 0).await?),
         tally: Tally::default(),
         evictable_prefixes: evictable_prefixes(target).await,
         overwrites: options.overwrites,
     };
+    // This node must know of every logout at the others.
+    readiness::await_replicas(target)
+        .await
+        .map_err(|reason| format!("{reason}; nothing was copied"))?;
     let mut mirrors = Vec::new();
     for pair in options.pairs(&info, &mut pass.tally.omissions) {
         let source = format!("{}/{}", options.address, pair.from);
         let journal = Journal::load(&mut pass.cluster, pair.to, source).await?;
-        if options.deletion != Deletion::Never && !options.overwrites {
-            check_deletion(&info, pair.to, &journal)?;
-        }
         mirrors.push((Mirror::new(pair.to, journal), pair));
     }
     let result = run_pass(&mut pass, &mut mirrors, options).await;
     pass.tally.print();
-    result.map_err(|reason| format!("{reason}; the copy is incomplete, and can be repeated"))?;
-    readiness::await_replicas(target).await?;
+    result.map_err(|reason| {
+        format!("{reason}; the pass is incomplete, so repeat it before you switch")
+    })?;
+    readiness::await_replicas(target)
+        .await
+        .map_err(|reason| format!("{reason}; repeat the pass before you switch"))?;
     match pass.tally.omissions.count() {
         0 => Ok(()),
         count => Err(format!(
-            "the copy differs from the source in {}",
+            "the pass is complete, apart from the {} above, of which any older copies remain",
             pluralize(count, "key")
         )),
-    }
-}
-
-/// Fails if the source may lack copied keys that it has never deleted.
-fn check_deletion(info: &ServerInfo, database: u32, journal: &Journal) -> Result<(), String> {
-    let others = journal.other_sources();
-    if !others.is_empty() {
-        Err(format!(
-            "database {database} has keys from {}, which --delete would remove; if that is the \
-             same data, use that address or --overwrite, or else name one database in the URL",
-            and_list(others)
-        ))
-    } else if info.databases().is_empty() && journal.names().next().is_some() {
-        Err(
-            "the source is empty, as after a restart; to delete all copies, add --overwrite"
-                .to_owned(),
-        )
-    } else {
-        Ok(())
     }
 }
 
@@ -231,34 +248,27 @@ async fn run_pass(
     mirrors: &mut [(Mirror, DatabasePair)],
     options: &CopyOptions,
 ) -> Result<(), String> {
-    let keys = pluralize(mirrors.iter().map(|(_, pair)| pair.keys).sum(), "key");
+    let source_keys = mirrors.iter().map(|(_, pair)| pair.keys).sum();
+    let keys = pluralize(source_keys, "key");
     KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
     let mut stale = 0;
+    let mut doubts = Vec::new();
     for (mirror, pair) in &mut *mirrors {
         if pair.keys > 0 {
             let source = Source::connect(&options.address, pair.from).await?;
             Box::pin(mirror.copy(pass, &source)).await?;
         }
-        stale += mirror
-            .sweep(pass, options.deletion == Deletion::Confirmed)
-            .await?;
+        let count = mirror.sweep(pass, false).await?;
+        doubts.extend(mirror.doubt_about_deleting(pass, count));
+        stale += count;
     }
-    let keys = format!("{} that the source no longer has", pluralize(stale, "key"));
-    match options.deletion {
-        Deletion::Never if stale > 0 => {
-            KeyCounter::overwrite(&format!(
-                "note: without --delete, causet keeps {keys}, which can undo logouts"
-            ));
+    if source_keys == 0 {
+        doubts.push("the source is empty".to_owned());
+    }
+    if stale > 0 && options.may_delete(stale, &doubts)? {
+        for (mirror, _) in mirrors {
+            mirror.sweep(pass, true).await?;
         }
-        Deletion::AfterQuestion if stale > 0 => {
-            if !confirm::ask(&format!("\rDelete {keys}?")) {
-                return Err("nothing was deleted".to_owned());
-            }
-            for (mirror, _) in mirrors {
-                mirror.sweep(pass, true).await?;
-            }
-        }
-        _ => {}
     }
     Ok(())
 }

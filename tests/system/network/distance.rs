@@ -133,7 +133,7 @@ fn a_round_robin_client_gets_no_503_when_one_node_is_20_ms_away() {
 
 #[test]
 fn forty_eight_idle_nodes_in_16_shards_keep_full_views_and_take_every_put() {
-    slots::HEAVY.take_all_slots();
+    slots::MACHINE.take_all_slots();
     let cluster = start_many(48, 16);
     let start = now();
     let mut round = 0;

@@ -7,7 +7,7 @@ use crate::rigs::haproxy::{self, Haproxy};
 use crate::rigs::wan::{Path, Wan};
 use crate::support::redis::{Client, Reply};
 use crate::support::waiting::{SetOnDrop, pause};
-use crate::support::{Cluster, TIMEOUT, eventually, ports, until};
+use crate::support::{Cluster, TIMEOUT, eventually, ports, slots, until};
 
 /// The proxy and its clients have a namespace of their own, beside those of the two nodes.
 const WEB: usize = 2;
@@ -20,6 +20,8 @@ struct Site {
 
 impl Site {
     fn start() -> Option<Self> {
+        // The recipe gives a check 250 ms to connect, which a starved relay exceeds.
+        slots::MACHINE.take_all_slots();
         haproxy::require()?;
         let path = Path::round_trip_ms(0);
         let wan = Wan::new(&[(0, 1, path), (0, WEB, path), (1, WEB, path)])?;

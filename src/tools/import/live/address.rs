@@ -1,14 +1,23 @@
 //! The URL of a Redis server, and the credentials for it.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use redis_client::{
     Client, ClientTlsConfig, ConnectionAddr, IntoConnectionInfo, ProtocolVersion, TlsCertificates,
     parse_redis_url,
 };
 
-const SCHEMES: &[&str] = &["redis", "rediss", "valkey", "valkeys", "unix", "redis+unix"];
+const SCHEMES: &[&str] = &[
+    "redis",
+    "rediss",
+    "valkey",
+    "valkeys",
+    "unix",
+    "redis+unix",
+    "tcp",
+    "tls",
+];
 
 /// The message cannot quote the URL, which may hold a password.
 const MALFORMED: &str = "the URL is malformed; expected redis[s]://[USER:PASSWORD@]HOST[:PORT]\
@@ -33,10 +42,15 @@ pub(crate) struct SourceAddress {
 }
 
 impl SourceAddress {
-    /// True if the user has named a server instead of a file.
+    /// True if the user has meant a server instead of a file, even if the URL is mistyped.
     pub(crate) fn is_url(text: &str) -> bool {
-        let scheme = text.trim().split_once("://").map(|it| it.0.to_lowercase());
-        scheme.is_some_and(|it| SCHEMES.contains(&&*it))
+        let start = text.trim().split([':', '/']).next().unwrap_or_default();
+        let has_scheme = SCHEMES.contains(&&*start.to_lowercase())
+            && (text.contains(':') || text.contains("//"));
+        let has_port = text
+            .rsplit_once(':')
+            .is_some_and(|it| it.1.parse::<u16>().is_ok());
+        (has_scheme || has_port) && !Path::new(text).exists()
     }
 
     /// Reads the files of `credentials`, and contacts no server.

@@ -59,7 +59,7 @@ impl Assessment {
         let verdict = if self.has_obstacles() {
             format!("The move needs changes: see {}.", and_list(&self.obstacles))
         } else {
-            "With these flags, causet can take all keys, and serves the applications' commands."
+            "With these flags, causet has the keys' types, and serves the applications' commands."
                 .to_owned()
         };
         format!(

@@ -18,11 +18,15 @@ use super::source::Source;
 use super::tally::Tally;
 use super::writes;
 use crate::core::request::RedisType;
+use crate::prose::and_list;
 use crate::redis::portable;
 use crate::terminal::ticker::Ticker;
 use crate::time::{SystemClock, WallClock};
 
 const CLAIM_RENEWAL: Duration = Duration::from_millis(CLAIM_MS / 6);
+
+/// A source that lacks this many times as many copied keys as it still has may have lost them.
+const SUSPECT_RATIO: u64 = 10;
 
 const KEPT: &str = "written or deleted at causet, and left so; if no application uses causet yet, \
     repeat with --overwrite";
@@ -37,6 +41,12 @@ pub(super) struct Pass {
     pub(super) evictable_prefixes: Vec<String>,
     /// True if clients' writes are replaced too.
     pub(super) overwrites: bool,
+}
+
+impl Pass {
+    fn is_evictable(&self, key: &str) -> bool {
+        self.evictable_prefixes.iter().any(|it| key.starts_with(it))
+    }
 }
 
 /// The state that a key should get.
@@ -87,6 +97,8 @@ pub(super) struct Mirror {
     journal: Journal,
     /// The keys of earlier passes that the scan has not found at the source.
     missing: BTreeSet<NameHash>,
+    /// The number of those that it has found.
+    surviving: u64,
 }
 
 impl Mirror {
@@ -96,6 +108,7 @@ impl Mirror {
             database,
             journal,
             missing,
+            surviving: 0,
         }
     }
 
@@ -145,7 +158,7 @@ impl Mirror {
     /// Records that the source has a key of this name, and returns the cluster's key.
     fn note_found(&mut self, name: &[u8]) -> String {
         let key = self.key(name);
-        self.missing.remove(&NameHash::of(&key));
+        self.surviving += u64::from(self.missing.remove(&NameHash::of(&key)));
         key
     }
 
@@ -180,6 +193,23 @@ impl Mirror {
             }
         }
         Ok(count)
+    }
+
+    /// Returns a sign that the source has not deleted the `count` keys that it lacks.
+    pub(super) fn doubt_about_deleting(&self, pass: &Pass, count: u64) -> Option<String> {
+        let database = self.database;
+        let others = self.journal.other_sources();
+        if count == 0 || pass.is_evictable(&self.key(b"")) {
+            None
+        } else if others.is_empty() {
+            (count >= SUSPECT_RATIO * self.surviving.max(1))
+                .then(|| format!("the source lacks nearly all earlier keys of database {database}"))
+        } else {
+            Some(format!(
+                "database {database} has keys from {}",
+                and_list(others)
+            ))
+        }
     }
 
     /// Runs rounds until every key has reached its goal, or is left out.
@@ -239,7 +269,7 @@ impl Mirror {
         let mut due = Vec::new();
         for (update, found) in updates.into_iter().zip(versions) {
             let key = &update.key;
-            let is_evictable = pass.evictable_prefixes.iter().any(|it| key.starts_with(it));
+            let is_evictable = pass.is_evictable(key);
             match self.journal.get(NameHash::of(key)).ownership(found, now_ms) {
                 _ if found.is_none() && matches!(update.goal, Goal::Absent) => {
                     pass.tally.deleted += 1;

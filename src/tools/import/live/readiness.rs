@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::REQUEST_BYTES;
 use super::journal::JOURNAL_ROOT;
-use crate::core::id::Key;
+use crate::core::id::{Address, Key};
 use crate::prose::{and_list, format_bytes};
 use crate::status::poll::ClusterResponses;
 use crate::terminal::progress::KeyCounter;
@@ -20,11 +20,17 @@ use crate::tools::import::put::{Destination, RETRY_INTERVAL};
 /// A new cluster raises its level by itself, once its members have met.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A member that is unreachable for longer is taken for down.
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The import fails if the replicas that lack its writes get none for this long.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns the way to a cluster whose settings suit the copy.
-pub(super) async fn destination(target: &Target) -> Result<Destination, String> {
+/// Returns the way to a cluster whose settings suit the copy, and a value of `value_bytes`.
+pub(super) async fn destination(
+    target: &Target,
+    value_bytes: usize,
+) -> Result<Destination, String> {
     let node = &target.node;
     let to = Destination {
         client: AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout(),
@@ -50,7 +56,7 @@ pub(super) async fn destination(target: &Target) -> Result<Destination, String> 
             "{node} refuses long keys; start the nodes with --redis-port, and without --key-max-chars"
         ));
     }
-    let body_bytes = 2 * REQUEST_BYTES;
+    let body_bytes = value_bytes.max(2 * REQUEST_BYTES);
     if to
         .body_limit(JOURNAL_ROOT, body_bytes)
         .await
@@ -83,33 +89,30 @@ pub(super) async fn reports(target: &Target) -> Result<ClusterResponses, AdminEr
         .await
 }
 
-/// Waits until every member that is up has all writes so far. Applications may switch to any site.
+/// Waits until every member has all writes so far, because applications may use any site.
 pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
     let mut ticker = Ticker::start();
     let mut first = None;
     let mut previous = Vec::new();
     let mut progressed = Instant::now();
     loop {
-        let responses = match reports(target).await {
-            Ok(responses) => responses,
-            Err(error) => {
-                warn(&format!(
-                    "cannot tell whether all nodes have the copy: {error}"
+        let responses = match complete_reports(target).await {
+            Ok(Ok(responses)) => responses,
+            Ok(Err(absent)) => {
+                return Err(format!(
+                    "{absent} is unreachable; wait for it, or forget it"
+                ));
+            }
+            Err(error) if error.denial().is_some() => {
+                KeyCounter::overwrite(&format!(
+                    "warning: cannot tell whether the nodes agree: {error}"
                 ));
                 return Ok(());
             }
+            Err(error) => return Err(error.to_string()),
         };
         let lagging = responses.lagging_behind(first.get_or_insert_with(|| responses.clone()));
         if lagging.is_empty() {
-            let members = responses.status.members.iter();
-            for member in
-                members.filter(|it| !it.up || !responses.members.contains_key(&it.address))
-            {
-                warn(&format!(
-                    "{} is unreachable, and may lack the copy",
-                    member.address
-                ));
-            }
             return Ok(());
         }
         let names = and_list(lagging.iter().map(|(address, _)| address));
@@ -117,17 +120,27 @@ pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
             previous = lagging;
             progressed = Instant::now();
         } else if progressed.elapsed() > CATCH_UP_TIMEOUT {
-            return Err(format!(
-                "the copy does not reach {names}; see `causet status`"
-            ));
+            return Err(format!("writes do not reach {names}; see `causet status`"));
         }
-        ticker.tick(|| format!("waiting for the copy to reach {names}"));
+        ticker.tick(|| format!("waiting for {names} to catch up"));
         sleep(RETRY_INTERVAL).await;
     }
 }
 
-fn warn(doubt: &str) {
-    KeyCounter::overwrite(&format!(
-        "warning: {doubt}; switch only when `causet status` succeeds"
-    ));
+/// Returns the reports of all members, or a member that stays unreachable.
+async fn complete_reports(
+    target: &Target,
+) -> Result<Result<ClusterResponses, Address>, AdminError> {
+    let mut since = None;
+    loop {
+        let responses = reports(target).await?;
+        let mut members = responses.status.members.iter();
+        match members.find(|it| !it.up || !responses.members.contains_key(&it.address)) {
+            None => return Ok(Ok(responses)),
+            Some(absent) if since.get_or_insert_with(Instant::now).elapsed() > ABSENCE_TIMEOUT => {
+                return Ok(Err(absent.address));
+            }
+            Some(_) => sleep(RETRY_INTERVAL).await,
+        }
+    }
 }

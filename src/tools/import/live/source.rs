@@ -85,16 +85,19 @@ impl Source {
 
 fn describe(name: &str, error: &RedisError) -> String {
     let text = error.to_string();
+    if text.contains("Parse error") {
+        return format!("{name} does not speak the Redis protocol; check the port");
+    }
     let advice =
         if error.kind() == ErrorKind::AuthenticationFailed || error.code() == Some("NOAUTH") {
-            "; give the password as REDISCLI_AUTH, or as in redis://USER:PASSWORD@HOST"
+            "; if it has a password, give it as REDISCLI_AUTH, or as in redis://USER:PASSWORD@HOST"
         } else if error.code() == Some("NOPERM") {
             "; the user needs the permissions ~* +@read +info +select"
         } else if text.contains("UnknownIssuer") {
             "; name the server's CA with --source-ca-file"
         } else if error.is_connection_refusal() {
             ""
-        } else if error.is_io_error() || error.kind() == ErrorKind::Parse {
+        } else if error.is_io_error() {
             "; check that it runs, and whether it needs redis://, rediss:// or --source-cert-file"
         } else {
             ""

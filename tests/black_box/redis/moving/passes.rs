@@ -1,8 +1,9 @@
 //! Further passes: after changes at the source, after an interruption, and by mistake.
 
 use super::{Move, assert_has, fill_large, fill_mixed};
+use crate::redis::reference::RedisServer;
 use crate::support::process::run_with_input;
-use crate::support::redis::Client;
+use crate::support::redis::{Client, TwoSites};
 use crate::support::{Process, TIMEOUT, tools, until};
 
 const LAST_PASS: &[&str] = &["--delete", "--yes"];
@@ -180,7 +181,42 @@ fn an_empty_or_another_source_deletes_nothing() {
         &other.expect_code(1).stderr,
         &["database 0 has keys from 127.0.0.1"],
     );
-    it.new.expect("KEYS *", "[session]");
+    it.new.expect("KEYS *", "[other session]");
+}
+
+#[test]
+fn a_source_that_has_lost_its_keys_and_gained_others_deletes_nothing() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    fill_mixed(&mut it.old, 50);
+    it.import(&[], 0);
+    it.old
+        .run_all(["FLUSHALL", "SET key:1 again", "SET fresh 1"]);
+    assert_has(&it.import(LAST_PASS, 1), &["nearly all earlier keys"]);
+    it.new.expect("DBSIZE", "51");
+}
+
+#[test]
+fn a_pass_in_a_cut_undoes_no_logout_at_the_other_site() {
+    let Some(server) = RedisServer::start(&[]) else {
+        return;
+    };
+    let sites = TwoSites::start();
+    let import = |code| {
+        let pass = Process::spawn(sites.cluster[0].cli_command(&["import", &server.url()]));
+        pass.finish_within(8 * TIMEOUT).expect_code(code).stderr
+    };
+    server.client().expect("SETEX session 5000 ann", "OK");
+    import(0);
+    let [_, mut west] = sites.clients(0);
+    sites.cut();
+    west.expect("DEL session", "1");
+    server.client().expect("SETEX session 5000 changed", "OK");
+    assert_has(&import(1), &["unreachable"]);
+    sites.heal();
+    assert_has(&import(1), &["\"session\""]);
+    west.expect("GET session", "nil");
 }
 
 #[test]

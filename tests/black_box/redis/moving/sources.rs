@@ -110,6 +110,21 @@ fn an_unfit_node_a_stopped_server_and_the_flags_of_files_are_refused() {
     it.node
         .cli(&["import", "backup.jsonl", "--delete"])
         .expect_code(2);
+    for url in [
+        "127.0.0.1:1",
+        "redis:/:s3cret@127.0.0.1",
+        "redis//127.0.0.1",
+        "tcp://127.0.0.1:1/0",
+    ] {
+        let message = it.node.cli(&["import", url]).expect_code(2).stderr;
+        assert!(
+            message.contains("redis[s]://") && !message.contains("s3cret"),
+            "{message}"
+        );
+    }
+    it.node
+        .cli(&["import", &format!("{}/16", it.server.url())])
+        .expect_code(1);
     it.server.process.kill();
     assert_has(&it.import(&[], 1), &["cannot read from Redis at 127.0.0.1"]);
 }
