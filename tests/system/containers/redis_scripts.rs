@@ -103,7 +103,7 @@ fn a_small_container_serves_its_users_beside_bad_scripts_and_slow_subscribers() 
     user.run_all(["SETEX login 9000 ada", &format!("EVALSHA {hash} 1 n")]);
     let seconds = number_from("CAUSET_REDIS_SECONDS");
     let value_bytes = if seconds.is_some() { 20 } else { 20_000 };
-    Loader::at(cluster.published(A)).fill("page", value_bytes, 100);
+    Loader::at(cluster.published(A)).fill("page", value_bytes, 140);
     let metrics = || Metrics::parse(cluster.fetch(A, "/metrics").text());
     until(TIMEOUT, "the cache is full", || {
         metrics().sum(&["causet_evictions_total"]) > 0.0
