@@ -9,7 +9,7 @@ use std::ops::Range;
 const BEFORE: &[u8] = b"_number((";
 const AFTER: &[u8] = b"))";
 
-/// Returns `source` with a conversion around the start and the step of each loop, on the same lines.
+/// Returns `source` with a conversion around each loop's start and step, on the same lines.
 pub(super) fn with_whole_counters(source: &[u8]) -> Vec<u8> {
     let mut output = Vec::with_capacity(source.len());
     let mut copied = 0;

@@ -91,11 +91,14 @@ impl Allowance {
         self.report(used);
     }
 
+    /// Makes room for `bytes` more, and returns false if that would take a collection or a wait.
+    pub(super) fn try_make_room(&self, lua: &Lua, bytes: usize) -> bool {
+        self.borrow(lua, bytes, Duration::ZERO).is_ok()
+    }
+
     /// Makes room for `bytes` more, if necessary by collecting garbage and waiting.
     pub(super) fn make_room(&self, lua: &Lua, bytes: usize) -> Result<(), Limit> {
-        // The margin is for the small allocations that accompany a large one.
-        let bytes = bytes.saturating_add(self.share() / 8);
-        if self.borrow(lua, bytes, Duration::ZERO).is_err() {
+        if !self.try_make_room(lua, bytes) {
             lua.gc_collect().map_err(|_| Limit::Memory)?;
             self.borrow(lua, bytes, WAIT_MAX)?;
         }
@@ -125,6 +128,8 @@ impl Allowance {
     }
 
     fn borrow(&self, lua: &Lua, bytes: usize, wait: Duration) -> Result<(), Limit> {
+        // The margin is for the small allocations that accompany a large one.
+        let bytes = bytes.saturating_add(self.share() / 8);
         let loan = self.loan_for(self.used(lua).saturating_add(bytes));
         if loan > self.budget.loan_max {
             return Err(Limit::Memory);

@@ -108,15 +108,17 @@ impl Sandbox {
             Ok(body) => [PREFIX, &loops::with_whole_counters(body)].concat(),
             Err(reason) => return Ok(Err(reason)),
         };
-        if self.compiled.len() >= COMPILED_MAX {
-            self.compiled.clear();
-        }
         if source.len() > LIGHT_SOURCE_MAX_BYTES {
             self.host.become_heavy()?;
         }
         let mut charge = Charge::new(&self.host, &self.lua);
         charge.add(source.len())?;
-        self.host.make_room(&self.lua, 12 * source.len())?;
+        let room = 12 * source.len();
+        // Earlier scripts must not make this one depend on a reserve that others have drained.
+        if self.compiled.len() >= COMPILED_MAX || !self.host.memory.try_make_room(&self.lua, room) {
+            self.compiled.clear();
+        }
+        self.host.make_room(&self.lua, room)?;
         let outcome = self
             .lua
             .load(source)

@@ -145,7 +145,7 @@ impl ClusterResponses {
         self.members.values().map(|member| &member.report)
     }
 
-    /// Returns the members that are up and lack a write which another had in the `earlier` poll. Each
+    /// Returns the members that are up and lack a write that one had in the `earlier` poll. Each
     /// comes with the hash of its values, which changes while it catches up.
     pub(crate) fn lagging_behind(&self, earlier: &Self) -> Vec<(Address, String)> {
         let up = self.status.members.iter().filter(|it| it.up);

@@ -1,4 +1,4 @@
-//! The mutex that a script holds from its first undeclared key on. A turn at that key could deadlock.
+//! A script holds this mutex from its first undeclared key on. A turn at that key could deadlock.
 
 use std::sync::Arc;
 use std::time::Duration;

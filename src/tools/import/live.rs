@@ -148,7 +148,7 @@ impl CopyOptions {
     }
 }
 
-/// Tells whether the source's users would work with causet. It needs no cluster, and writes nothing.
+/// Tells whether the source's users would work with causet. Needs no cluster, and writes nothing.
 pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Assessment, String> {
     let (source, info) = options.connect().await?;
     let statistics = source.info("commandstats").await?;

@@ -1,4 +1,4 @@
-//! Checks that the cluster can take the keys of a Redis, and waits until all its replicas have them.
+//! Checks that the cluster can take the keys of a Redis, and waits until all replicas have them.
 
 use std::rc::Rc;
 use std::time::Duration;
