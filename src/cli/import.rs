@@ -57,7 +57,8 @@ pub(super) struct ImportArgs {
     /// created since the export; needs --shard, which must name only shards that lost their data
     #[arg(long, requires = "shard")]
     merge: bool,
-    /// Count the keys that would be overwritten and list those that would be refused; write nothing.
+    /// Count the keys that would be overwritten and list those that would be refused; write
+    /// nothing.
     /// For a Redis, tell whether its applications will work, and what the nodes need
     #[arg(long)]
     dry_run: bool,

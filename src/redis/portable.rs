@@ -10,7 +10,7 @@ use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::Value;
 use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
 use crate::core::write::label::unescape;
-use crate::core::write::patch::token_ranges;
+use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 
 /// Returns the stored key for `name`, unless the port lacks that database.
@@ -76,10 +76,5 @@ pub(crate) fn parts(kind: RedisType, json: &str) -> impl Iterator<Item = (Vec<u8
 
 /// Iterates over the fields of an object, or over the items of an array with empty contents.
 fn labelled(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
-    let has_contents = json.starts_with('{');
-    let mut tokens = token_ranges(json).map(|it| &json[it]);
-    std::iter::from_fn(move || {
-        let label = boxes::text(tokens.next()?);
-        Some((label, if has_contents { tokens.next()? } else { "" }))
-    })
+    part_tokens(json).map(|(name, content)| (boxes::text(name), content.unwrap_or_default()))
 }

@@ -2,7 +2,8 @@
 //!
 //! Reads share one snapshot, and so one round trip to each shard. Writes share one only while they
 //! go to the same other shard: each must depend on the one before, whose write ID that owner assigns.
-//! Published messages share one round trip to the site's other nodes, and one write to each subscriber.
+//! Published messages share one round trip to the site's other nodes, and one write to each
+//! subscriber.
 
 use super::call::{Call, Context, deletion};
 use super::commands::edits::EditCommand;

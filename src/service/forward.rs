@@ -152,22 +152,8 @@ impl Forwarder {
     ) -> Result<ForwardResponse, ServiceError> {
         let topology = self.handle.topology();
         let shard = operation.shard(&topology.map);
-        let mut far =
-            shard.map_or_else(Vec::new, |it| topology.candidates(it, OwnerChoice::Nearest));
-        let nearest = far.iter().map(|it| topology.distance_to(*it)).min();
-        far.retain(|owner| {
-            let distance = topology.distance_to(*owner);
-            Some(distance) > self.policy.stand_ins_within
-                && !distance.is_about(nearest.unwrap_or_default())
-        });
-        // An owner that becomes reachable meanwhile may be far too.
-        far.extend(
-            topology
-                .view
-                .iter()
-                .filter(|it| !topology.is_reachable(**it)),
-        );
-        self.to_any_owner_except(operation, deadline, far.into_iter().collect())
+        let far = shard.map(|it| topology.possibly_far(it, self.policy.stand_ins_within));
+        self.to_any_owner_except(operation, deadline, far.unwrap_or_default())
             .await
     }
 

@@ -1,6 +1,6 @@
 //! Chooses which owners of a shard get a forwarded request, and in which order (ADR 12).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::Millis;
 use crate::core::id::writer::Member;
@@ -148,6 +148,18 @@ impl Topology {
         candidates
     }
 
+    /// Returns the owners of `shard` that are farther than both its nearest owner and `radius`, and
+    /// the unreachable nodes, which may turn out to be as far when they return.
+    pub fn possibly_far(&self, shard: ShardId, radius: Option<Distance>) -> BTreeSet<Address> {
+        let owners = self.candidates(shard, OwnerChoice::Nearest);
+        let nearest = owners.iter().map(|it| self.distance_to(*it)).min();
+        let far = owners.iter().filter(|owner| {
+            let distance = self.distance_to(**owner);
+            Some(distance) > radius && !distance.is_about(nearest.unwrap_or_default())
+        });
+        far.chain(&self.unreachable).copied().collect()
+    }
+
     /// Returns the distance to `node`. It counts as zero until the round trip has been measured.
     pub fn distance_to(&self, node: Address) -> Distance {
         let round_trip_ms = self.round_trips_ms.get(&node).copied().unwrap_or(0);
@@ -292,6 +304,24 @@ mod tests {
         let topology = measured([0, 85, 80], &[2]);
         assert_eq!(order_at(1, &topology), addresses(&[4, 6]));
         assert_eq!(order_at(3, &topology), addresses(&[6, 4]));
+    }
+
+    #[test]
+    fn an_owner_is_far_beyond_both_the_nearest_and_the_radius() {
+        let far =
+            |topology: Topology, radius| Vec::from_iter(topology.possibly_far(S1, Some(radius)));
+        assert_eq!(
+            far(measured([0, 5, 80], &[]), Distance::LOCAL),
+            addresses(&[6])
+        );
+        assert_eq!(
+            far(measured([0, 5, 80], &[]), Distance::ANY),
+            addresses(&[])
+        );
+        assert_eq!(
+            far(measured([0, 85, 80], &[2]), Distance::LOCAL),
+            addresses(&[2])
+        );
     }
 
     #[test]

@@ -162,6 +162,13 @@ pub fn token_ranges(json: &str) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
+/// Iterates over the names and values of a valid object, or the items of an array, as JSON text.
+pub fn part_tokens(json: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
+    let is_object = json.starts_with('{');
+    let mut tokens = token_ranges(json).map(|it| &json[it]);
+    std::iter::from_fn(move || Some((tokens.next()?, is_object.then(|| tokens.next()).flatten())))
+}
+
 /// Returns the strings of a JSON array. Returns `None` for another value, or if an item is not a
 /// string of valid Unicode.
 pub fn array_strings(json: &str) -> Option<Vec<Cow<'_, str>>> {

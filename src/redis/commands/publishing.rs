@@ -14,7 +14,7 @@ use crate::redis::site::publisher::Message;
 
 const GRANT_ROOT: &str = "redis/channels/";
 
-/// A pipeline waits for the site's other nodes after so many bytes, so that their queues stay short.
+/// A pipeline waits for the site's other nodes after so many bytes, to keep their queues short.
 const BURST_BYTES: usize = 16 << 10;
 
 /// Clients of Sentinel subscribe to these. They need no grant, because no client can publish there.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::core::store::REDIS_KEY_ROOT;
 use crate::core::write::boxes::is_box_name;
-use crate::core::write::patch::token_ranges;
+use crate::core::write::patch::part_tokens;
 use crate::core::write::score::Score;
 
 /// So many short parts fit into a push. The peers would have to fetch a larger write, and both
@@ -154,15 +154,5 @@ pub(super) fn is_summary(key: &str, json: &str) -> bool {
 
 /// Iterates over a valid object or array. Any other value has no parts.
 fn parts(json: &str) -> impl Iterator<Item = CollectionPart<'_>> {
-    let has_contents = json.starts_with('{');
-    let mut tokens = token_ranges(json).map(|it| &json[it]);
-    std::iter::from_fn(move || {
-        let name = tokens.next()?;
-        let content = if has_contents {
-            Some(tokens.next()?)
-        } else {
-            None
-        };
-        Some(CollectionPart { name, content })
-    })
+    part_tokens(json).map(|(name, content)| CollectionPart { name, content })
 }

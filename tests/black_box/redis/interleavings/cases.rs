@@ -278,7 +278,7 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// Reads two cells of the manual's table. Commands are in backticks, after the name of the site.
+    /// Reads two cells of the manual's table. Commands are in backticks, after the site's name.
     pub(super) fn parse(before: &str, during: &str) -> Self {
         let step = |text: &str| Step {
             site: text.to_lowercase().starts_with("west").into(),
