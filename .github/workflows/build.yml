@@ -27,6 +27,8 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends faketime python3-urllib3 redis-server
+          conda create --quiet --yes --prefix ~/valkey --override-channels --channel conda-forge valkey-server=9
+          sudo ln -s ~/valkey/bin/valkey-server /usr/local/bin
       - run: cargo fmt --all --check
       - run: cargo test --locked
       - run: cargo test-long

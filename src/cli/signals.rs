@@ -32,14 +32,14 @@ impl Signals {
     }
 }
 
-/// Makes SIGINT and SIGTERM end the process with exit code 0. A thread of its own waits for them, so
-/// they also end a command that is blocked on a full pipe.
-pub(super) fn exit_on_stop() -> io::Result<()> {
+/// Makes SIGINT and SIGTERM end the process, with the exit code that `finish` returns. A thread of
+/// its own waits for them, so they also end a command that is blocked on a full pipe or a question.
+pub(super) fn exit_on_stop(finish: fn() -> u8) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;
     thread::Builder::new().spawn(move || {
         runtime.block_on(signals.next());
-        process::exit(0);
+        process::exit(finish().into());
     })?;
     Ok(())
 }

@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::cli::node_args::NodeArgs;
+use crate::cli::signals::exit_on_stop;
 use crate::cli::variables::Variables;
 use crate::cli::{FAILED, USAGE_ERROR, block_on, exit_after, fail, output};
 use crate::core::store::DATABASES;
+use crate::terminal::progress::KeyCounter;
 use crate::terminal::{confirm, escape};
 use crate::tools::admin::Target;
 use crate::tools::import::live::{self, CopyOptions, Deletion, SourceAddress, SourceCredentials};
@@ -50,9 +52,7 @@ impl RedisArgs {
         let result = match options.and_then(|it| Ok((it, block_on(node.choose(variables))?))) {
             Err(reason) => return fail(USAGE_ERROR, &reason),
             Ok((options, target)) if is_dry_run => block_on(assess(&target, &options)),
-            Ok((options, target)) => {
-                block_on(live::copy(&target, &options)).map(|()| ExitCode::SUCCESS)
-            }
+            Ok((options, target)) => copy(&target, &options),
         };
         result.unwrap_or_else(|reason| fail(FAILED, &reason))
     }
@@ -91,6 +91,18 @@ impl RedisArgs {
             overwrites: self.overwrite,
         })
     }
+}
+
+fn copy(target: &Target, options: &CopyOptions) -> Result<ExitCode, String> {
+    exit_on_stop(|| {
+        KeyCounter::overwrite(
+            "interrupted; the pass is incomplete, so repeat it before you switch",
+        );
+        FAILED
+    })
+    .map_err(|error| format!("cannot handle signals: {error}"))?;
+    block_on(live::copy(target, options))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn assess(target: &Target, options: &CopyOptions) -> Result<ExitCode, String> {

@@ -62,7 +62,7 @@ Exit codes: 0 stopped by Ctrl-C, SIGTERM or a closed pipe, 1 failure, 2 bad argu
 
 /// Prints changes until a signal arrives, standard output is closed, or a node rejects the watch.
 pub(in crate::cli) fn run(args: &WatchArgs, variables: &Variables) -> ExitCode {
-    if let Err(error) = signals::exit_on_stop() {
+    if let Err(error) = signals::exit_on_stop(|| 0) {
         return fail(FAILED, &format_args!("cannot handle signals: {error}"));
     }
     args.common.run(variables, async |invocation| {

@@ -1,6 +1,6 @@
 //! The node that the user has selected for a command.
 
-use super::{AdminClient, AdminError, Credentials, Endpoint};
+use super::{AdminClient, AdminError, Credentials, Endpoint, RequestError};
 
 /// The advice to print after an error if the command cannot use the node that the user selected.
 pub(crate) const NODE_HINT: &str =
@@ -23,8 +23,13 @@ impl Target {
 /// Returns the message of `error`, followed by advice on how to select another node. A denial has
 /// its own advice.
 pub(crate) fn with_hint(error: &AdminError) -> String {
-    match error.denial() {
-        Some(_) => error.to_string(),
-        None => format!("{error}; {NODE_HINT}"),
+    match error {
+        AdminError::Denied { .. } => error.to_string(),
+        // The Redis port closes a connection that speaks HTTP.
+        AdminError::NoResponse {
+            cause: RequestError::Interrupted(_),
+            ..
+        } => format!("{error}; check that this is an HTTP port; {NODE_HINT}"),
+        _ => format!("{error}; {NODE_HINT}"),
     }
 }

@@ -6,14 +6,16 @@
 //! | module | job |
 //! |---|---|
 //! | `address`, `source`, `keys` | the server's URL; a connection; its keys in bounded groups |
+//! | `field_deadlines` | the hashes that lose the TTLs of their fields |
 //! | `cluster`, `readiness`, `writes` | a session with the cluster; its fitness; the writes' text |
 //! | `record`, `journal` | the owner of a key; the stored records |
-//! | `mirror`, `tally` | the pass over one database; the counts of all |
+//! | `mirror`, `update`, `tally` | the pass over one database; a key's change; the counts |
 //! | `survey`, `assessment` | a dry run's sums; its report |
 
 mod address;
 mod assessment;
 mod cluster;
+mod field_deadlines;
 mod journal;
 mod keys;
 mod mirror;
@@ -22,6 +24,7 @@ mod record;
 mod source;
 mod survey;
 mod tally;
+mod update;
 mod writes;
 
 use redis_client::cmd;
@@ -102,7 +105,7 @@ impl CopyOptions {
                 and_list(doubts)
             )),
             Deletion::AfterQuestion => {
-                KeyCounter::overwrite("all keys of the source have been read");
+                KeyCounter::overwrite("the source has been compared with the earlier passes");
                 for doubt in doubts {
                     KeyCounter::overwrite(&format!("warning: {doubt}"));
                 }
@@ -115,7 +118,11 @@ impl CopyOptions {
     }
 
     /// Returns the databases to copy. Empty ones are among them, because they may have had keys.
-    fn pairs(&self, info: &ServerInfo, omissions: &mut Omissions) -> Vec<DatabasePair> {
+    async fn pairs(
+        &self,
+        info: &ServerInfo,
+        omissions: &mut Omissions,
+    ) -> Result<Vec<DatabasePair>, String> {
         let mut sizes = info.databases();
         for number in (0..DATABASES.into()).chain(self.address.database) {
             sizes.entry(number).or_default();
@@ -139,12 +146,14 @@ impl CopyOptions {
                     "causet has the databases 0 to 15; copy a higher one alone, with --into";
                 omissions.add(reason, keys, format!("all of database {from}"));
             }
+        }
+        for &DatabasePair { from, .. } in &pairs {
             if let count @ 1.. = info.hashes_with_deadlines(from) {
-                let reason = "copied without the deadlines of single fields, which causet lacks";
-                omissions.add(reason, count, format!("hashes in database {from}"));
+                let source = Source::connect(&self.address, from).await?;
+                field_deadlines::report(&source, from, count, omissions).await?;
             }
         }
-        pairs
+        Ok(pairs)
     }
 }
 
@@ -158,7 +167,7 @@ pub(crate) async fn assess(target: &Target, options: &CopyOptions) -> Result<Ass
         .await;
     let has_keyspace_events = events.is_ok_and(|(_, classes)| classes.contains(['K', 'E']));
     let mut keys = KeySurvey::default();
-    for pair in options.pairs(&info, &mut keys.omissions) {
+    for pair in options.pairs(&info, &mut keys.omissions).await? {
         if pair.keys > 0 {
             let source = Source::connect(&options.address, pair.from).await?;
             keys.add_database(&source, pair.to).await?;
@@ -221,7 +230,7 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
         .await
         .map_err(|reason| format!("{reason}; nothing was copied"))?;
     let mut mirrors = Vec::new();
-    for pair in options.pairs(&info, &mut pass.tally.omissions) {
+    for pair in options.pairs(&info, &mut pass.tally.omissions).await? {
         let source = format!("{}/{}", options.address, pair.from);
         let journal = Journal::load(&mut pass.cluster, pair.to, source).await?;
         mirrors.push((Mirror::new(pair.to, journal), pair));
@@ -251,18 +260,39 @@ async fn run_pass(
     let source_keys = mirrors.iter().map(|(_, pair)| pair.keys).sum();
     let keys = pluralize(source_keys, "key");
     KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
+    // Deleting first makes room for the copies, and finds a wrong source before any write.
+    if options.deletion != Deletion::Never {
+        for (mirror, pair) in mirrors.iter_mut().filter(|(_, pair)| pair.keys > 0) {
+            let source = Source::connect(&options.address, pair.from).await?;
+            mirror.compare_names(&source).await?;
+        }
+        delete_stale(pass, mirrors, options).await?;
+        for (mirror, _) in &mut *mirrors {
+            mirror.rewind();
+        }
+    }
+    for (mirror, pair) in mirrors.iter_mut().filter(|(_, pair)| pair.keys > 0) {
+        let source = Source::connect(&options.address, pair.from).await?;
+        Box::pin(mirror.copy(pass, &source)).await?;
+    }
+    // Keys may have ended at the source during the copy.
+    delete_stale(pass, mirrors, options).await
+}
+
+/// Deletes the copies of the keys that the last scan has not found, if the user allows it.
+async fn delete_stale(
+    pass: &mut Pass,
+    mirrors: &mut [(Mirror, DatabasePair)],
+    options: &CopyOptions,
+) -> Result<(), String> {
     let mut stale = 0;
     let mut doubts = Vec::new();
-    for (mirror, pair) in &mut *mirrors {
-        if pair.keys > 0 {
-            let source = Source::connect(&options.address, pair.from).await?;
-            Box::pin(mirror.copy(pass, &source)).await?;
-        }
+    for (mirror, _) in &mut *mirrors {
         let count = mirror.sweep(pass, false).await?;
         doubts.extend(mirror.doubt_about_deleting(pass, count));
         stale += count;
     }
-    if source_keys == 0 {
+    if mirrors.iter().all(|(_, pair)| pair.keys == 0) {
         doubts.push("the source is empty".to_owned());
     }
     if stale > 0 && options.may_delete(stale, &doubts)? {

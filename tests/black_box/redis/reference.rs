@@ -12,7 +12,11 @@ pub(super) struct RedisServer {
 
 impl RedisServer {
     pub(super) fn start(flags: &[&str]) -> Option<Self> {
-        let mut command = tools::require_program("redis-server", &["--version"])?;
+        Self::start_program("redis-server", flags)
+    }
+
+    pub(super) fn start_program(program: &str, flags: &[&str]) -> Option<Self> {
+        let mut command = tools::require_program(program, &["--version"])?;
         let port = ports::take();
         let dir = temp_dir();
         command.args([

@@ -99,7 +99,7 @@ impl Assessment {
         let mut list = |label: &str, names: &[String]| {
             lines.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
         };
-        list("served", &commands.served);
+        list("served, including those of this check", &commands.served);
         list(
             "served only in scripts, or for keys under --redis-global",
             &commands.conditional,

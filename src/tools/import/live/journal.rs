@@ -118,6 +118,17 @@ impl Journal {
 
     /// Writes the open page, and thereby renews its claims.
     pub(super) async fn save(&mut self, cluster: &mut ClusterSession) -> Result<(), String> {
+        let mut retries = Retries::new();
+        while let Err(failure) = self.save_once(cluster).await {
+            retries.after(failure).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn save_once(
+        &mut self,
+        cluster: &mut ClusterSession,
+    ) -> Result<(), RequestFailure> {
         let mut bytes = Vec::new();
         for (name, record) in &self.open {
             record.encode(*name, &mut bytes);
@@ -132,15 +143,13 @@ impl Journal {
             self.prefix, self.open_number, self.random
         );
         let write = json!({ "key": key, "value": page }).to_string();
-        let mut retries = Retries::new();
-        let version = loop {
-            let reason = match cluster.write(&[&write]).await?.remove(0) {
-                WriteOutcome::Applied(version) => break version,
-                WriteOutcome::Conflict => format!("the cluster has refused {key:?}"),
-                WriteOutcome::Failed(reason) => reason,
-            };
-            retries.after(RequestFailure::Transient(reason)).await?;
+        let outcomes = cluster.write(&[&write]).await;
+        let version = match outcomes.map_err(RequestFailure::Fatal)?.remove(0) {
+            WriteOutcome::Applied(version) => Ok(version),
+            WriteOutcome::Conflict => Err(format!("the cluster has refused {key:?}")),
+            WriteOutcome::Failed(reason) => Err(reason),
         };
+        let version = version.map_err(RequestFailure::Transient)?;
         for record in self.open.values_mut() {
             if let CopyRecord::Claimed { at_ms } = record {
                 *at_ms = version.stamp.ms();

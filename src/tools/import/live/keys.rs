@@ -76,11 +76,40 @@ pub(super) enum Scanned {
     Uncopyable { name: Vec<u8>, reason: String },
 }
 
-/// A scan of one database. It may return a key twice, but not within a group.
-pub(super) struct KeyScan<'a> {
+/// A scan of the names in one database. It may return a name twice, but not within a step.
+pub(super) struct NameScan<'a> {
     source: &'a Source,
     /// `None` once the server has returned all names.
     cursor: Option<u64>,
+}
+
+impl<'a> NameScan<'a> {
+    pub(super) fn new(source: &'a Source) -> Self {
+        Self {
+            source,
+            cursor: Some(0),
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Vec<u8>>>, String> {
+        let Some(cursor) = self.cursor else {
+            return Ok(None);
+        };
+        // The server returns a few more names than it is asked for.
+        let mut scan = cmd("SCAN");
+        scan.arg(cursor).arg("COUNT").arg(4 * GROUP_KEYS - 50);
+        let (next, mut names): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
+        self.cursor = Some(next).filter(|it| *it != 0);
+        names.sort_unstable();
+        names.dedup();
+        Ok(Some(names))
+    }
+}
+
+/// A scan of one database. It may return a key twice, but not within a group.
+pub(super) struct KeyScan<'a> {
+    source: &'a Source,
+    names: NameScan<'a>,
     /// The small keys whose values are still unread.
     small: VecDeque<SourceKey>,
     ready: VecDeque<Scanned>,
@@ -90,7 +119,7 @@ impl<'a> KeyScan<'a> {
     pub(super) fn new(source: &'a Source) -> Self {
         Self {
             source,
-            cursor: Some(0),
+            names: NameScan::new(source),
             small: VecDeque::new(),
             ready: VecDeque::new(),
         }
@@ -98,23 +127,18 @@ impl<'a> KeyScan<'a> {
 
     pub(super) async fn next(&mut self) -> Result<Option<Scanned>, String> {
         while self.ready.is_empty() {
-            match self.cursor {
-                _ if !self.small.is_empty() => self.read_values().await?,
-                Some(cursor) => self.read_names(cursor).await?,
-                None => break,
+            if !self.small.is_empty() {
+                self.read_values().await?;
+            } else if let Some(names) = self.names.next().await? {
+                self.read_types(names).await?;
+            } else {
+                break;
             }
         }
         Ok(self.ready.pop_front())
     }
 
-    async fn read_names(&mut self, cursor: u64) -> Result<(), String> {
-        // The server returns a few more names than it is asked for.
-        let mut scan = cmd("SCAN");
-        scan.arg(cursor).arg("COUNT").arg(4 * GROUP_KEYS - 50);
-        let (next, mut names): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
-        self.cursor = Some(next).filter(|it| *it != 0);
-        names.sort_unstable();
-        names.dedup();
+    async fn read_types(&mut self, names: Vec<Vec<u8>>) -> Result<(), String> {
         let mut commands = pipe();
         for name in &names {
             commands.cmd("TYPE").arg(name);

@@ -5,25 +5,20 @@
 //! round, so no write is repeated blindly.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
-use super::cluster::{ClusterSession, RequestFailure, Retries, WriteOutcome};
+use super::cluster::{ClusterSession, RequestFailure, Retries};
 use super::journal::Journal;
-use super::keys::{GROUP_KEYS, KeyScan, Page, Pages, Scanned, SourceKey};
-use super::record::{CLAIM_MS, CopyRecord, KeyVersion, NameHash, Ownership, SourceState};
+use super::keys::{GROUP_KEYS, KeyScan, NameScan, Scanned};
+use super::record::{CopyRecord, NameHash, Ownership};
 use super::source::Source;
 use super::tally::Tally;
-use super::writes;
-use crate::core::request::RedisType;
+use super::update::{self, Attempt, Goal, Update};
 use crate::prose::and_list;
 use crate::redis::portable;
 use crate::terminal::ticker::Ticker;
 use crate::time::{SystemClock, WallClock};
-
-const CLAIM_RENEWAL: Duration = Duration::from_millis(CLAIM_MS / 6);
 
 /// A source that lacks this many times as many copied keys as it still has may have lost them.
 const SUSPECT_RATIO: u64 = 10;
@@ -49,48 +44,6 @@ impl Pass {
     }
 }
 
-/// The state that a key should get.
-enum Goal<'a> {
-    Absent,
-    Small(SourceKey, Page),
-    Large(SourceKey, &'a Source),
-}
-
-struct Update<'a> {
-    key: String,
-    goal: Goal<'a>,
-    /// The key's version at the start of the round, if it exists.
-    found: Option<KeyVersion>,
-    /// True if a write of an earlier round may have been applied.
-    is_in_doubt: bool,
-}
-
-impl<'a> Update<'a> {
-    fn new(key: String, goal: Goal<'a>) -> Self {
-        Self {
-            key,
-            goal,
-            found: None,
-            is_in_doubt: false,
-        }
-    }
-}
-
-/// The result of a key's writes in one round.
-enum Attempt {
-    Done(CopyRecord),
-    /// Someone else has changed the key, or it has expired.
-    Conflict,
-    /// The key may have been written in part.
-    Failed(String),
-    /// Nothing was written, because the first page is too large.
-    TooLarge,
-    /// A later page is too large. The key was deleted, so that nobody finds a part of its value.
-    Abandoned,
-    /// Nothing was written, because the source no longer has the key.
-    Vanished,
-}
-
 pub(super) struct Mirror {
     /// The database of the cluster.
     database: u32,
@@ -110,6 +63,28 @@ impl Mirror {
             missing,
             surviving: 0,
         }
+    }
+
+    /// Finds the keys of earlier passes that the source still has, by their names alone.
+    pub(super) async fn compare_names(&mut self, source: &Source) -> Result<(), String> {
+        let mut scan = NameScan::new(source);
+        let mut ticker = Ticker::start();
+        while !self.missing.is_empty()
+            && let Some(names) = scan.next().await?
+        {
+            for name in names {
+                self.note_found(&name);
+            }
+            ticker.tick(|| format!("{} copied keys found at the source", self.surviving));
+        }
+        Ok(())
+    }
+
+    /// Prepares another scan, which looks only for the keys that the last one has found.
+    pub(super) fn rewind(&mut self) {
+        let found = self.journal.names().filter(|it| !self.missing.contains(it));
+        self.missing = found.collect();
+        self.surviving = 0;
     }
 
     /// Copies the keys that are new or have changed. Reads the next group while it writes one.
@@ -220,25 +195,8 @@ impl Mirror {
             if due.is_empty() {
                 break;
             }
-            for update in &due {
-                self.journal
-                    .set(NameHash::of(&update.key), CopyRecord::Claimed { at_ms: 0 });
-            }
-            self.journal.save(&mut pass.cluster).await?;
-            let attempts = match &due[..] {
-                [
-                    it @ Update {
-                        goal: Goal::Large(original, source),
-                        ..
-                    },
-                ] => {
-                    vec![
-                        self.write_large(&mut pass.cluster, it, original, source)
-                            .await?,
-                    ]
-                }
-                _ => write_small(&mut pass.cluster, &due).await?,
-            };
+            self.claim(&mut pass.cluster, &due).await?;
+            let attempts = update::attempt(&mut pass.cluster, &mut self.journal, &due).await?;
             let mut failure = None;
             updates = Vec::new();
             for (mut update, attempt) in due.into_iter().zip(attempts) {
@@ -254,6 +212,27 @@ impl Mirror {
         }
         self.journal.close_page();
         pass.tally.show_progress();
+        Ok(())
+    }
+
+    /// Deletes go ahead without a claim if it is refused, because they make room in a full store.
+    async fn claim(
+        &mut self,
+        cluster: &mut ClusterSession,
+        due: &[Update<'_>],
+    ) -> Result<(), String> {
+        let names = due.iter().map(|it| NameHash::of(&it.key));
+        for name in names.clone() {
+            self.journal.set(name, CopyRecord::Claimed { at_ms: 0 });
+        }
+        if !due.iter().all(|it| matches!(it.goal, Goal::Absent)) {
+            return self.journal.save(cluster).await;
+        }
+        if self.journal.save_once(cluster).await.is_err() {
+            for name in names {
+                self.journal.withdraw(name);
+            }
+        }
         Ok(())
     }
 
@@ -330,132 +309,6 @@ impl Mirror {
             }
         }
         Ok(())
-    }
-
-    async fn write_large(
-        &mut self,
-        cluster: &mut ClusterSession,
-        update: &Update<'_>,
-        original: &SourceKey,
-        source: &Source,
-    ) -> Result<Attempt, String> {
-        let key = &update.key;
-        let length = original.shape.length;
-        if original.shape.kind == RedisType::String && !cluster.has_room_for(key, length).await? {
-            return Ok(Attempt::TooLarge);
-        }
-        let mut pages = Pages::new(source, original);
-        let mut latest = None;
-        let mut checksum = 0_u64;
-        let mut written = 0;
-        let mut ticker = Ticker::start();
-        let mut claimed = Instant::now();
-        while let Some(page) = pages.next().await? {
-            let writes = match latest {
-                None => writes::replace(key, update.found, original, &page),
-                Some(version) => vec![writes::append(key, version, original, &page)],
-            };
-            if !fits(cluster, key, &writes).await? {
-                return match latest {
-                    None => Ok(Attempt::TooLarge),
-                    Some(version) => {
-                        let outcomes = cluster.write(&[&writes::delete(key, version)]).await?;
-                        Ok(last_version(&outcomes).err().unwrap_or(Attempt::Abandoned))
-                    }
-                };
-            }
-            if claimed.elapsed() > CLAIM_RENEWAL {
-                claimed = Instant::now();
-                self.journal.save(cluster).await?;
-            }
-            let writes: Vec<&str> = writes.iter().map(String::as_str).collect();
-            match last_version(&cluster.write(&writes).await?) {
-                Ok(version) => latest = Some(version),
-                Err(attempt) => return Ok(attempt),
-            }
-            checksum = checksum.wrapping_add(page.checksum());
-            if let Page::Parts(parts) = page {
-                written += parts.len();
-                ticker.tick(|| format!("key {key:?}: {written} of {length} parts written"));
-            }
-        }
-        Ok(match latest {
-            Some(it) => Attempt::Done(CopyRecord::copied(
-                SourceState::new(checksum, original.deadline_ms),
-                it,
-            )),
-            None => Attempt::Vanished,
-        })
-    }
-}
-
-impl Goal<'_> {
-    /// True if a copy of `state` needs no write.
-    async fn matches(&self, state: SourceState) -> Result<bool, String> {
-        let (original, checksum) = match self {
-            Self::Absent => return Ok(false),
-            Self::Small(original, page) => (original, page.checksum()),
-            Self::Large(original, source) => {
-                (original, Pages::new(source, original).checksum().await?)
-            }
-        };
-        Ok(state.matches(SourceState::new(checksum, original.deadline_ms)))
-    }
-}
-
-async fn write_small(
-    cluster: &mut ClusterSession,
-    updates: &[Update<'_>],
-) -> Result<Vec<Attempt>, String> {
-    let mut writes_by_key = Vec::new();
-    for Update {
-        key, goal, found, ..
-    } in updates
-    {
-        let writes = match goal {
-            Goal::Small(original, page) => writes::replace(key, *found, original, page),
-            _ => found.iter().map(|it| writes::delete(key, *it)).collect(),
-        };
-        writes_by_key.push(fits(cluster, key, &writes).await?.then_some(writes));
-    }
-    let all: Vec<&str> = writes_by_key
-        .iter()
-        .flatten()
-        .flatten()
-        .map(String::as_str)
-        .collect();
-    let mut outcomes = cluster.write(&all).await?.into_iter();
-    let attempts = updates.iter().zip(writes_by_key).map(|(update, writes)| {
-        let Some(writes) = writes else {
-            return Attempt::TooLarge;
-        };
-        let outcomes: Vec<_> = outcomes.by_ref().take(writes.len()).collect();
-        match (last_version(&outcomes), &update.goal) {
-            (Ok(version), Goal::Small(original, page)) => {
-                let state = SourceState::new(page.checksum(), original.deadline_ms);
-                Attempt::Done(CopyRecord::copied(state, version))
-            }
-            (Ok(_), _) => Attempt::Done(CopyRecord::Blank),
-            (Err(attempt), _) => attempt,
-        }
-    });
-    Ok(attempts.collect())
-}
-
-async fn fits(cluster: &ClusterSession, key: &str, writes: &[String]) -> Result<bool, String> {
-    cluster
-        .has_room_for(key, writes.last().map_or(0, String::len))
-        .await
-}
-
-/// Returns a key's version after its writes, or the reason why it has not reached its goal.
-fn last_version(outcomes: &[WriteOutcome]) -> Result<KeyVersion, Attempt> {
-    match outcomes {
-        [.., WriteOutcome::Applied(version)] => Ok(*version),
-        [WriteOutcome::Failed(reason), ..] | [.., WriteOutcome::Failed(reason)] => {
-            Err(Attempt::Failed(reason.clone()))
-        }
-        _ => Err(Attempt::Conflict),
     }
 }
 

@@ -140,7 +140,7 @@ impl ServerInfo {
         found.and_then(|it| it.1.parse().ok()).unwrap_or(0)
     }
 
-    /// Fails unless the server has all the data.
+    /// Fails unless the server is a Redis that has all the data.
     pub(super) fn check_is_whole(&self) -> Result<(), &'static str> {
         let modes = [self.text("redis_mode"), self.text("server_mode")];
         if self.number("cluster_enabled") == 1 || modes.contains(&"cluster") {
@@ -148,6 +148,8 @@ impl ServerInfo {
                 "is a node of a Redis Cluster, and has only a part of the keys; causet copies \
                  only a single server",
             )
+        } else if self.text("server_name") == "causet" {
+            Err("is a node of causet; name the old Redis here, and causet's HTTP port with --node")
         } else if modes.contains(&"sentinel") {
             Err("is a Sentinel; name its master, which `SENTINEL MASTERS` shows")
         } else if self.text("master_link_status") == "down" {

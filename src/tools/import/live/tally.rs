@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use super::field_deadlines;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 
 /// For each reason, only this many keys are named.
-const NAMED_MAX: usize = 20;
+pub(super) const NAMED_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 100;
 
-/// The keys that were not copied, by reason.
+/// The keys that were not copied exactly, by reason.
 #[derive(Debug, Default)]
 pub(super) struct Omissions(BTreeMap<String, Omitted>);
 
@@ -49,6 +50,11 @@ impl Omissions {
         self.0.values().map(|it| it.count).sum()
     }
 
+    /// Returns the number of keys of which nothing was copied.
+    fn left_out(&self) -> u64 {
+        self.count() - self.0.get(field_deadlines::REASON).map_or(0, |it| it.count)
+    }
+
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for (reason, omitted) in &self.0 {
@@ -73,7 +79,7 @@ pub(super) struct Tally {
 impl Tally {
     pub(super) fn show_progress(&mut self) {
         let done = self.copied + self.unchanged + self.deleted + self.evicted;
-        self.counter.update(done + self.omissions.count());
+        self.counter.update(done + self.omissions.left_out());
     }
 
     pub(super) fn print(&self) {
@@ -85,7 +91,7 @@ impl Tally {
             (self.unchanged, "unchanged"),
             (self.deleted, "deleted"),
             (self.evicted, "evicted from the cache"),
-            (self.omissions.count(), "left out"),
+            (self.omissions.left_out(), "left out"),
         ] {
             totals.extend((count > 0).then(|| format!("{count} {fate}")));
         }

@@ -1,10 +1,12 @@
 //! Further passes: after changes at the source, after an interruption, and by mistake.
 
+use std::net::TcpListener;
+
 use super::{Move, assert_has, fill_large, fill_mixed};
 use crate::redis::reference::RedisServer;
 use crate::support::process::run_with_input;
-use crate::support::redis::{Client, TwoSites};
-use crate::support::{Process, TIMEOUT, tools, until};
+use crate::support::redis::{Client, TwoSites, incompressible};
+use crate::support::{Process, Replica, Signal, TIMEOUT, tools, until};
 
 const LAST_PASS: &[&str] = &["--delete", "--yes"];
 
@@ -47,6 +49,47 @@ fn a_further_pass_copies_changes_and_deletes_only_on_request() {
     it.old.expect("SET key:10 again", "OK");
     assert_has(&it.import(LAST_PASS, 0), &["1 key copied, 23 unchanged\n"]);
     it.assert_equal();
+}
+
+#[test]
+fn deleting_makes_room_in_a_full_store() {
+    let settings = [("store-max-bytes", "2000000"), ("body-max-bytes", "300000")];
+    let Some(mut it) = Move::start(&[], &settings) else {
+        return;
+    };
+    fill_mixed(&mut it.old, 3_000);
+    it.import(&[], 0);
+    let mut filler = Client::of(&it.node).select(1);
+    let value = incompressible(500);
+    assert!((0..5_000).any(|n| {
+        let reply = filler.try_call(&["SET", &n.to_string(), &value]).unwrap();
+        reply.code() == Some("OOM")
+    }));
+    it.old.run_all((0..1_200).map(|n| format!("DEL key:{n}")));
+    it.old.fill("new:", 50, 200);
+    assert_has(
+        &it.import(LAST_PASS, 0),
+        &["50 keys copied", "1200 deleted"],
+    );
+    // The import remembers that these deletes were its own.
+    filler.expect("FLUSHDB", "OK");
+    fill_mixed(&mut it.old, 1_200);
+    it.import(LAST_PASS, 0);
+    it.assert_equal();
+}
+
+#[test]
+fn ctrl_c_says_that_the_pass_is_incomplete() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("redis://{}", silent.local_addr().unwrap());
+    let node = Replica::start();
+    let pass = Process::spawn(node.cli_command(&["import", &url]));
+    let _connection = silent.accept().unwrap();
+    pass.signal(Signal::INT);
+    assert_has(
+        &pass.finish().expect_code(1).stderr,
+        &["interrupted", "repeat"],
+    );
 }
 
 #[test]
@@ -181,7 +224,7 @@ fn an_empty_or_another_source_deletes_nothing() {
         &other.expect_code(1).stderr,
         &["database 0 has keys from 127.0.0.1"],
     );
-    it.new.expect("KEYS *", "[other session]");
+    it.new.expect("KEYS *", "[session]");
 }
 
 #[test]
@@ -194,7 +237,7 @@ fn a_source_that_has_lost_its_keys_and_gained_others_deletes_nothing() {
     it.old
         .run_all(["FLUSHALL", "SET key:1 again", "SET fresh 1"]);
     assert_has(&it.import(LAST_PASS, 1), &["nearly all earlier keys"]);
-    it.new.expect("DBSIZE", "51");
+    it.new.expect("DBSIZE", "50");
 }
 
 #[test]

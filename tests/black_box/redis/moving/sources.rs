@@ -5,11 +5,13 @@ use std::process::Command;
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 
-use super::{Move, assert_has};
+use super::{Move, assert_equal, assert_has, fill_mixed};
+use crate::redis::reference::RedisServer;
 use crate::support::credentials::Credentials;
 use crate::support::files::{path_in, temp_dir};
 use crate::support::process::run;
-use crate::support::{Process, Replica, ports};
+use crate::support::redis::{self, Client};
+use crate::support::{Process, Replica, causet, ports, tools};
 
 #[test]
 fn a_password_comes_from_the_url_or_the_environment_and_is_never_shown() {
@@ -86,6 +88,38 @@ fn tls_checks_the_server_and_presents_a_client_certificate() {
     );
     it.node.cli(&arguments).expect_code(0);
     it.assert_equal();
+}
+
+#[test]
+fn valkey_is_copied_and_its_hashes_with_ttls_of_fields_are_named() {
+    let Some(server) = RedisServer::start_program("valkey-server", &[]) else {
+        return;
+    };
+    let node = redis::site_node("east", &[]).start();
+    let mut old = server.client();
+    fill_mixed(&mut old, 500);
+    let expiry = old.call("HEXPIRE key:70 5000 FIELDS 1 name");
+    if tools::require("Valkey 9", expiry.code().is_none().then_some(())).is_none() {
+        return;
+    }
+    let messages = node.cli(&["import", &server.url()]).expect_code(1).stderr;
+    assert_has(
+        &messages,
+        &["1 key: copied without", r#""key:70""#, "500 keys copied\n"],
+    );
+    assert_equal(old, Client::of(&node));
+}
+
+#[test]
+fn the_redis_port_is_refused_as_the_source_and_as_the_node() {
+    let Some(it) = Move::start(&[], &[]) else {
+        return;
+    };
+    let port = redis::endpoint(&it.node).address.to_string();
+    let as_source = it.node.cli(&["import", &format!("redis://{port}")]);
+    assert_has(&as_source.expect_code(1).stderr, &["is a node of causet"]);
+    let as_node = run(causet(&["import", &it.server.url(), "--node", &port]));
+    assert_has(&as_node.expect_code(1).stderr, &["HTTP port"]);
 }
 
 #[test]

@@ -1,0 +1,77 @@
+//! Names the hashes whose fields have deadlines of their own, which causet lacks.
+//!
+//! INFO counts such hashes, but no command lists them. The search asks for the deadlines of some
+//! fields of each hash, and ends when it has enough names for the report.
+
+use redis_client::{cmd, pipe};
+
+use super::source::Source;
+use super::tally::{NAMED_MAX, Omissions};
+
+pub(super) const REASON: &str = "copied without the TTLs of single fields, which causet lacks";
+
+/// The hashes of one step of the search. Each is read up to about `FIELDS_PER_HASH` fields.
+const HASHES_AT_ONCE: usize = 100;
+const FIELDS_PER_HASH: usize = 20;
+
+/// Adds the `count` such hashes of `database` to `omissions`.
+pub(super) async fn report(
+    source: &Source,
+    database: u32,
+    count: u64,
+    omissions: &mut Omissions,
+) -> Result<(), String> {
+    let mut named = 0;
+    let mut position = Some(0);
+    while let Some(cursor) = position
+        && named < count.min(NAMED_MAX as u64)
+    {
+        let mut scan = cmd("SCAN");
+        scan.arg(cursor)
+            .arg(&["TYPE", "hash", "COUNT"])
+            .arg(HASHES_AT_ONCE);
+        let (next, hashes): (u64, _) = source.query(&scan).await?;
+        position = Some(next).filter(|it| *it != 0);
+        for name in with_deadlines(source, hashes).await? {
+            omissions.add_key(REASON, database, &name);
+            named += 1;
+        }
+    }
+    if named < count {
+        omissions.add(
+            REASON,
+            count - named,
+            format!("hashes in database {database}"),
+        );
+    }
+    Ok(())
+}
+
+/// A hash that changes meanwhile may get an error for a reply, and then stays unnamed.
+async fn with_deadlines(source: &Source, mut hashes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, String> {
+    let mut commands = pipe();
+    for name in &hashes {
+        commands
+            .cmd("HSCAN")
+            .arg(name)
+            .arg(&["0", "NOVALUES", "COUNT"])
+            .arg(FIELDS_PER_HASH);
+    }
+    let mut replies = source.query_all(&commands).await?;
+    commands.clear();
+    for name in &hashes {
+        let (_, fields): (u64, Vec<Vec<u8>>) = replies.take().unwrap_or_default();
+        commands
+            .cmd("HPTTL")
+            .arg(name)
+            .arg("FIELDS")
+            .arg(fields.len())
+            .arg(fields);
+    }
+    let mut replies = source.query_all(&commands).await?;
+    hashes.retain(|_| {
+        let ttls_ms: Vec<i64> = replies.take().unwrap_or_default();
+        ttls_ms.iter().any(|it| *it >= 0)
+    });
+    Ok(hashes)
+}
