@@ -43,12 +43,12 @@ impl KeyCounter {
     fn due_text(&mut self, keys: u64) -> Option<String> {
         let shown = self.shown.0;
         let elapsed = self.shown.1.elapsed();
+        let noun = if keys == 1 { "key" } else { "keys" };
         let text = if self.is_terminal {
             let is_first = shown == 0 && keys > 0;
-            (is_first || elapsed >= UPDATE_INTERVAL).then(|| format!("\r{keys} keys "))
+            (is_first || elapsed >= UPDATE_INTERVAL).then(|| format!("\r{keys} {noun} "))
         } else {
             let is_due = elapsed >= LOG_INTERVAL || keys >= shown + LOG_KEYS;
-            let noun = if keys == 1 { "key" } else { "keys" };
             is_due.then(|| format!("{keys} {noun} so far\n"))
         }?;
         self.shown = (keys, Instant::now());

@@ -88,33 +88,28 @@ impl CopyOptions {
         Ok((source, info))
     }
 
-    /// `doubts` are the signs that the source has lost the `count` keys, or has never had them.
-    fn may_delete(&self, count: u64, doubts: &[String]) -> Result<bool, String> {
-        let keys = format!("{} that the source no longer has", pluralize(count, "key"));
-        match self.deletion {
-            Deletion::Never => {
-                KeyCounter::overwrite(&format!(
-                    "note: without --delete, causet keeps {keys}, which can undo logouts"
-                ));
-                Ok(false)
+    /// Fails unless the pass may go on, and delete `count` keys. `doubts` are the signs that the
+    /// source is the wrong one, or has lost data.
+    fn confirm(&self, count: u64, doubts: &[String]) -> Result<(), String> {
+        if self.deletion == Deletion::Confirmed {
+            if doubts.is_empty() || self.overwrites {
+                return Ok(());
             }
-            Deletion::Confirmed if doubts.is_empty() || self.overwrites => Ok(true),
-            Deletion::Confirmed => Err(format!(
-                "nothing was deleted, because {}; if this is the right Redis, and it has lost no \
-                 data, confirm at a terminal without --yes",
+            return Err(format!(
+                "stopped, because {}; if this is the right Redis, and it has lost no data, confirm \
+                 at a terminal without --yes",
                 and_list(doubts)
-            )),
-            Deletion::AfterQuestion => {
-                KeyCounter::overwrite("the source has been compared with the earlier passes");
-                for doubt in doubts {
-                    KeyCounter::overwrite(&format!("warning: {doubt}"));
-                }
-                let is_confirmed = confirm::ask(&format!("Delete {keys}?"));
-                is_confirmed
-                    .then_some(true)
-                    .ok_or("nothing was deleted".to_owned())
-            }
+            ));
         }
+        KeyCounter::overwrite("the source has been compared with the earlier passes");
+        warn(doubts);
+        let question = match count {
+            0 => "Copy from this source?".to_owned(),
+            _ => format!("Delete {}?", stale_keys(count)),
+        };
+        confirm::ask(&question)
+            .then_some(())
+            .ok_or("stopped without a confirmation".to_owned())
     }
 
     /// Returns the databases to copy. Empty ones are among them, because they may have had keys.
@@ -154,6 +149,16 @@ impl CopyOptions {
             }
         }
         Ok(pairs)
+    }
+}
+
+fn stale_keys(count: u64) -> String {
+    format!("{} that the source no longer has", pluralize(count, "key"))
+}
+
+fn warn(doubts: &[String]) {
+    for doubt in doubts {
+        KeyCounter::overwrite(&format!("warning: {doubt}"));
     }
 }
 
@@ -246,7 +251,7 @@ pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), S
     match pass.tally.omissions.count() {
         0 => Ok(()),
         count => Err(format!(
-            "the pass is complete, apart from the {} above, of which any older copies remain",
+            "the pass is complete, apart from the {} above, where causet may differ from the source",
             pluralize(count, "key")
         )),
     }
@@ -260,13 +265,22 @@ async fn run_pass(
     let source_keys = mirrors.iter().map(|(_, pair)| pair.keys).sum();
     let keys = pluralize(source_keys, "key");
     KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
-    // Deleting first makes room for the copies, and finds a wrong source before any write.
-    if options.deletion != Deletion::Never {
+    let mut doubts: Vec<_> = mirrors
+        .iter()
+        .filter_map(|(it, _)| it.doubt_about_address(pass))
+        .collect();
+    if source_keys == 0 {
+        doubts.push("the source is empty".to_owned());
+    }
+    if options.deletion == Deletion::Never {
+        warn(&doubts);
+    } else {
+        // Deleting first makes room for the copies, and finds a wrong source before any write.
         for (mirror, pair) in mirrors.iter_mut().filter(|(_, pair)| pair.keys > 0) {
             let source = Source::connect(&options.address, pair.from).await?;
             mirror.compare_names(&source).await?;
         }
-        delete_stale(pass, mirrors, options).await?;
+        delete_stale(pass, mirrors, options, doubts).await?;
         for (mirror, _) in &mut *mirrors {
             mirror.rewind();
         }
@@ -276,7 +290,7 @@ async fn run_pass(
         Box::pin(mirror.copy(pass, &source)).await?;
     }
     // Keys may have ended at the source during the copy.
-    delete_stale(pass, mirrors, options).await
+    delete_stale(pass, mirrors, options, Vec::new()).await
 }
 
 /// Deletes the copies of the keys that the last scan has not found, if the user allows it.
@@ -284,20 +298,30 @@ async fn delete_stale(
     pass: &mut Pass,
     mirrors: &mut [(Mirror, DatabasePair)],
     options: &CopyOptions,
+    mut doubts: Vec<String>,
 ) -> Result<(), String> {
     let mut stale = 0;
-    let mut doubts = Vec::new();
     for (mirror, _) in &mut *mirrors {
         let count = mirror.sweep(pass, false).await?;
         doubts.extend(mirror.doubt_about_deleting(pass, count));
         stale += count;
     }
-    if mirrors.iter().all(|(_, pair)| pair.keys == 0) {
-        doubts.push("the source is empty".to_owned());
+    match options.deletion {
+        _ if stale == 0 && doubts.is_empty() => {}
+        Deletion::Never => KeyCounter::overwrite(&format!(
+            "note: without --delete, causet keeps {}, which can undo logouts",
+            stale_keys(stale)
+        )),
+        Deletion::AfterQuestion | Deletion::Confirmed => {
+            options.confirm(stale, &doubts)?;
+            for (mirror, _) in &mut *mirrors {
+                mirror.sweep(pass, true).await?;
+            }
+        }
     }
-    if stale > 0 && options.may_delete(stale, &doubts)? {
+    if options.overwrites {
         for (mirror, _) in mirrors {
-            mirror.sweep(pass, true).await?;
+            mirror.forget_absent(&mut pass.cluster).await?;
         }
     }
     Ok(())

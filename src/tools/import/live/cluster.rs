@@ -248,7 +248,8 @@ impl ClusterSession {
 
     fn describe(&self, status: u16, error: &str) -> String {
         let advice = if status == 507 {
-            "; --dry-run tells the memory that a node needs"
+            "; give the nodes the memory that --dry-run names, or delete keys at the source and \
+             add --delete"
         } else {
             ""
         };

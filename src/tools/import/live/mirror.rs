@@ -52,6 +52,8 @@ pub(super) struct Mirror {
     missing: BTreeSet<NameHash>,
     /// The number of those that it has found.
     surviving: u64,
+    /// The `missing` keys that the last sweep has not found at the cluster either.
+    absent: BTreeSet<NameHash>,
 }
 
 impl Mirror {
@@ -62,6 +64,7 @@ impl Mirror {
             journal,
             missing,
             surviving: 0,
+            absent: BTreeSet::new(),
         }
     }
 
@@ -143,6 +146,7 @@ impl Mirror {
 
     /// Counts the keys of earlier passes that only the cluster still has, and perhaps deletes them.
     pub(super) async fn sweep(&mut self, pass: &mut Pass, deletes: bool) -> Result<u64, String> {
+        self.absent.clone_from(&self.missing);
         let mut count = 0;
         let mut position = (!self.missing.is_empty()).then(String::new);
         let mut due = Vec::new();
@@ -152,8 +156,7 @@ impl Mirror {
                 .list(&self.key(b""), &after, 2 * GROUP_KEYS)
                 .await?;
             position = list.after;
-            list.keys
-                .retain(|it| self.missing.contains(&NameHash::of(it)));
+            list.keys.retain(|it| self.absent.remove(&NameHash::of(it)));
             count += list.keys.len() as u64;
             if deletes {
                 due.extend(
@@ -170,21 +173,44 @@ impl Mirror {
         Ok(count)
     }
 
+    /// Erases the records of the keys that neither side had at the last sweep. A client's delete
+    /// then no longer keeps a later pass from copying a new key of that name.
+    pub(super) async fn forget_absent(
+        &mut self,
+        cluster: &mut ClusterSession,
+    ) -> Result<(), String> {
+        let names = Vec::from_iter(std::mem::take(&mut self.absent));
+        for group in names.chunks(GROUP_KEYS) {
+            for name in group {
+                self.journal.set(*name, CopyRecord::Blank);
+            }
+            self.journal.save(cluster).await?;
+            self.journal.close_page();
+        }
+        Ok(())
+    }
+
+    /// Returns a sign that the source is another one than in earlier passes.
+    pub(super) fn doubt_about_address(&self, pass: &Pass) -> Option<String> {
+        let database = self.database;
+        let others = self.journal.other_sources();
+        (!others.is_empty() && !self.is_cache(pass)).then(|| {
+            format!(
+                "causet's database {database} has keys from {}",
+                and_list(others)
+            )
+        })
+    }
+
     /// Returns a sign that the source has not deleted the `count` keys that it lacks.
     pub(super) fn doubt_about_deleting(&self, pass: &Pass, count: u64) -> Option<String> {
         let database = self.database;
-        let others = self.journal.other_sources();
-        if count == 0 || pass.is_evictable(&self.key(b"")) {
-            None
-        } else if others.is_empty() {
-            (count >= SUSPECT_RATIO * self.surviving.max(1))
-                .then(|| format!("the source lacks nearly all earlier keys of database {database}"))
-        } else {
-            Some(format!(
-                "database {database} has keys from {}",
-                and_list(others)
-            ))
-        }
+        (count >= SUSPECT_RATIO * self.surviving.max(1) && !self.is_cache(pass))
+            .then(|| format!("the source lacks nearly all earlier keys of database {database}"))
+    }
+
+    fn is_cache(&self, pass: &Pass) -> bool {
+        pass.is_evictable(&self.key(b""))
     }
 
     /// Runs rounds until every key has reached its goal, or is left out.

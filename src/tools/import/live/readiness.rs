@@ -100,7 +100,7 @@ pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
             Ok(Ok(responses)) => responses,
             Ok(Err(absent)) => {
                 return Err(format!(
-                    "{absent} is unreachable; wait for it, or forget it"
+                    "{absent} is unreachable; wait for it, or run `causet forget` if it is gone for good"
                 ));
             }
             Err(error) if error.denial().is_some() => {

@@ -228,6 +228,46 @@ fn an_empty_or_another_source_deletes_nothing() {
 }
 
 #[test]
+fn a_wrong_source_is_refused_even_with_nothing_to_delete() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    let backup = RedisServer::start(&[]).unwrap();
+    backup.client().expect("MSET session old ended 1", "OK");
+    it.old.expect("SET session new", "OK");
+    it.import(&[], 0);
+    for (url, doubt) in [
+        (backup.url(), "has keys from"),
+        (format!("{}/5", it.server.url()), "the source is empty"),
+    ] {
+        let last = it.node.cli(&["import", &url, "--delete", "--yes"]);
+        assert_has(&last.expect_code(1).stderr, &[doubt]);
+    }
+    it.assert_equal();
+    assert_has(
+        &it.node.cli(&["import", &backup.url()]).stderr,
+        &["warning: causet's database 0"],
+    );
+}
+
+#[test]
+fn overwriting_discards_the_deletes_of_a_trial() {
+    let Some(mut it) = Move::start(&[], &[]) else {
+        return;
+    };
+    it.old.expect("MSET session 1 counter 1", "OK");
+    it.import(&[], 0);
+    for flags in [&["--overwrite"][..], &["--overwrite", "--delete", "--yes"]] {
+        it.new.expect("FLUSHALL", "OK");
+        it.old.expect("DEL counter", "1");
+        it.import(flags, 0);
+        it.old.expect("INCR counter", "1");
+        it.import(LAST_PASS, 0);
+        it.assert_equal();
+    }
+}
+
+#[test]
 fn a_source_that_has_lost_its_keys_and_gained_others_deletes_nothing() {
     let Some(mut it) = Move::start(&[], &[]) else {
         return;
