@@ -213,11 +213,14 @@ fn mixed_keys_arrive_equal_within_bounded_memory_and_go_back() {
     let count = number_from("CAUSET_REDIS_KEYS", 3_000);
     fill_mixed(&mut it.old, count);
     fill_large(&mut it.old, count.div_ceil(5).max(2_500));
-    for totals in [
-        format!("{} keys copied", count + 4),
-        format!("0 keys copied, {} unchanged", count + 4),
+    for (flags, totals) in [
+        (&[][..], format!("{} keys copied", count + 4)),
+        (
+            &["--delete", "--yes"],
+            format!("0 keys copied, {} unchanged", count + 4),
+        ),
     ] {
-        let mut pass = Process::spawn(it.command(&[]));
+        let mut pass = Process::spawn(it.command(flags));
         let mut peak_kib = 0;
         while pass.exit_status().is_none() {
             let status = fs::read_to_string(format!("/proc/{}/status", pass.pid())).unwrap();
