@@ -6,9 +6,7 @@
 use redis_client::{cmd, pipe};
 
 use super::source::Source;
-use super::tally::{NAMED_MAX, Omissions};
-
-pub(super) const REASON: &str = "copied without the TTLs of single fields, which causet lacks";
+use super::tally::{NAMED_MAX, Omissions, WITHOUT_FIELD_TTLS};
 
 /// The hashes of one step of the search. Each is read up to about `FIELDS_PER_HASH` fields.
 const HASHES_AT_ONCE: usize = 100;
@@ -33,13 +31,13 @@ pub(super) async fn report(
         let (next, hashes): (u64, _) = source.query(&scan).await?;
         position = Some(next).filter(|it| *it != 0);
         for name in with_deadlines(source, hashes).await? {
-            omissions.add_key(REASON, database, &name);
+            omissions.add_key(WITHOUT_FIELD_TTLS, database, &name);
             named += 1;
         }
     }
     if named < count {
         omissions.add(
-            REASON,
+            WITHOUT_FIELD_TTLS,
             count - named,
             format!("hashes in database {database}"),
         );

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::field_deadlines;
 use crate::prose::pluralize;
 use crate::terminal::progress::KeyCounter;
 
 /// For each reason, only this many keys are named.
 pub(super) const NAMED_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 100;
+
+/// The only reason whose keys are copied all the same.
+pub(super) const WITHOUT_FIELD_TTLS: &str =
+    "copied without the TTLs of single fields, which causet lacks";
 
 /// The keys that were not copied exactly, by reason.
 #[derive(Debug, Default)]
@@ -52,7 +55,7 @@ impl Omissions {
 
     /// Returns the number of keys of which nothing was copied.
     fn left_out(&self) -> u64 {
-        self.count() - self.0.get(field_deadlines::REASON).map_or(0, |it| it.count)
+        self.count() - self.0.get(WITHOUT_FIELD_TTLS).map_or(0, |it| it.count)
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
