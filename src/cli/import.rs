@@ -58,8 +58,7 @@ pub(super) struct ImportArgs {
     #[arg(long, requires = "shard")]
     merge: bool,
     /// Count the keys that would be overwritten and list those that would be refused; write
-    /// nothing.
-    /// For a Redis, tell whether its applications will work, and what the nodes need
+    /// nothing. For a Redis, tell whether its applications will work, and what the nodes need
     #[arg(long)]
     dry_run: bool,
     /// Import the keys of an export that failed, is cut off, or was altered

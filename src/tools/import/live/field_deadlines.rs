@@ -3,10 +3,12 @@
 //! INFO counts such hashes, but no command lists them. The search asks for the deadlines of some
 //! fields of each hash, and ends when it has enough names for the report.
 
-use redis_client::{cmd, pipe};
+use redis_client::pipe;
 
+use super::keys::NameScan;
 use super::source::Source;
 use super::tally::{NAMED_MAX, Omissions, WITHOUT_FIELD_TTLS};
+use crate::core::request::RedisType;
 
 /// The hashes of one step of the search. Each is read up to about `FIELDS_PER_HASH` fields.
 const HASHES_AT_ONCE: usize = 100;
@@ -20,16 +22,10 @@ pub(super) async fn report(
     omissions: &mut Omissions,
 ) -> Result<(), String> {
     let mut named = 0;
-    let mut position = Some(0);
-    while let Some(cursor) = position
-        && named < count.min(NAMED_MAX as u64)
+    let mut scan = NameScan::of_type(source, RedisType::Hash, HASHES_AT_ONCE);
+    while named < count.min(NAMED_MAX as u64)
+        && let Some(hashes) = scan.next().await?
     {
-        let mut scan = cmd("SCAN");
-        scan.arg(cursor)
-            .arg(&["TYPE", "hash", "COUNT"])
-            .arg(HASHES_AT_ONCE);
-        let (next, hashes): (u64, _) = source.query(&scan).await?;
-        position = Some(next).filter(|it| *it != 0);
         for name in with_deadlines(source, hashes).await? {
             omissions.add_key(WITHOUT_FIELD_TTLS, database, &name);
             named += 1;

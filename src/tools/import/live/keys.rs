@@ -81,6 +81,10 @@ pub(super) struct NameScan<'a> {
     source: &'a Source,
     /// `None` once the server has returned all names.
     cursor: Option<u64>,
+    /// `None` for all types.
+    kind: Option<RedisType>,
+    /// The server examines a few more keys than this in one step.
+    step_keys: usize,
 }
 
 impl<'a> NameScan<'a> {
@@ -88,6 +92,16 @@ impl<'a> NameScan<'a> {
         Self {
             source,
             cursor: Some(0),
+            kind: None,
+            step_keys: 4 * GROUP_KEYS - 50,
+        }
+    }
+
+    pub(super) fn of_type(source: &'a Source, kind: RedisType, step_keys: usize) -> Self {
+        Self {
+            kind: Some(kind),
+            step_keys,
+            ..Self::new(source)
         }
     }
 
@@ -95,9 +109,11 @@ impl<'a> NameScan<'a> {
         let Some(cursor) = self.cursor else {
             return Ok(None);
         };
-        // The server returns a few more names than it is asked for.
         let mut scan = cmd("SCAN");
-        scan.arg(cursor).arg("COUNT").arg(4 * GROUP_KEYS - 50);
+        scan.arg(cursor).arg("COUNT").arg(self.step_keys);
+        if let Some(kind) = self.kind {
+            scan.arg("TYPE").arg(kind.name());
+        }
         let (next, mut names): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
         self.cursor = Some(next).filter(|it| *it != 0);
         names.sort_unstable();

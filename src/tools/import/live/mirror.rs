@@ -173,8 +173,8 @@ impl Mirror {
         Ok(count)
     }
 
-    /// Erases the records of the keys that neither side had at the last sweep. A client's delete
-    /// then no longer keeps a later pass from copying a new key of that name.
+    /// Erases the records of the keys that neither side had at the last sweep, so that a later
+    /// pass copies a new key of such a name even if a client has deleted the old one.
     pub(super) async fn forget_absent(
         &mut self,
         cluster: &mut ClusterSession,

@@ -67,7 +67,7 @@ pub(super) enum Attempt {
     TooLarge,
     /// A later page is too large. The key was deleted, so that nobody finds a part of its value.
     Abandoned,
-    /// Nothing was written, because the source no longer has the key.
+    /// Nothing was written, because the key has ended at the source.
     Vanished,
 }
 
