@@ -11,77 +11,43 @@
 //! | module | job |
 //! |---|---|
 //! | `error` | [`ServiceError`] and [`PeerError`] |
-//! | `log_limit`, `identity` | rate-limited warnings; the envelope check on peer messages |
-//! | `last_probe` | the shards that did not answer the last probe |
-//! | `handle` | [`NodeHandle`]: one method for each actor message |
-//! | `waiver` | the dependencies that a request skips |
-//! | `write_run` | executes writes of a batch on this node |
-//! | `local` | get, put, delete, read a part, count and open a feed on this node |
-//! | `policy` | the two ways of choosing an owner |
-//! | `forward` | chooses an owner of a shard, and retries on the others |
-//! | [`export`] | snapshots, and surveys of the members' writes |
-//! | `scatter` | runs an operation at one owner of a shard, or of every shard |
-//! | `snapshot`, `batch` | the rounds of a snapshot read; the runs of a batch write |
-//! | `feed_reader`, `watch` | polls the feeds at one node; [`Watch`] merges one feed of each shard |
-//! | [`admin`] | view changes, resharding and their progress |
-//! | `probe` | tests the forwarding to every shard |
-//! | `status` | this node's report on itself; gathers those of all members |
-//! | `capacity` | refuses a reshard that would fill a store, and shrinks the caches for it |
+//! | `log_limit` | rate-limited warnings |
+//! | `handle` | [`NodeHandle`]: one method for each actor message; the state that threads share |
 //! | `conversion` | compresses, expands and prints large strings on another thread |
-//! | `dismissal` | ends all members' reports of losses |
-//! | `router` | [`Router`]: local or remote execution |
-//! | [`availability`] | requests that skip the writes of members that are down |
-//! | [`examination`] | the usage of all shards, and the forms of patched keys |
-//! | `unconfirmed`, `replicas` | the waits for the disk and for other owners, after a write |
-//! | `retries`, `shared_metadata`, `shared_client` | one causal client for many callers |
-//! | [`catch_up`] | whether this node has caught up since its start |
+//! | `local` | executes a request on this node |
+//! | `routing` | takes an operation to an owner of its shard, and fails over to the others |
+//! | `reads` | snapshots, lists and watches across shards |
+//! | `writes` | batches across shards; a shared wait for the disk |
+//! | `operator` | view changes, resharding, the status and exports |
+//! | `router` | [`Router`]: the entry point for clients' requests |
+//! | `shared_client` | one causal client for all callers of the Redis port |
 //! | [`peer`] | inbound calls from other nodes |
 
-pub mod admin;
-pub mod availability;
-mod batch;
-mod capacity;
-pub mod catch_up;
 pub(crate) mod conversion;
-mod dismissal;
 mod error;
-pub mod examination;
-pub mod export;
-mod feed_reader;
-mod forward;
 mod handle;
-mod identity;
-mod last_probe;
 mod local;
 mod log_limit;
+mod operator;
 pub mod peer;
-mod policy;
-mod probe;
-mod replicas;
-mod retries;
+mod reads;
 mod router;
-mod running_exports;
-mod scatter;
+mod routing;
 mod shared_client;
-mod shared_metadata;
-mod snapshot;
-mod status;
-mod unconfirmed;
-mod waiver;
-mod watch;
-mod write_run;
+mod writes;
 
-pub use self::batch::{Batch, BatchResponse};
 pub use self::error::{PeerError, ServiceError};
 pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
-pub use self::router::Router;
+pub use self::operator::status::SharedPoll;
+pub use self::operator::{admin, catch_up, export};
+pub use self::reads::snapshot::{KeyCount, RequestContext};
+pub use self::reads::watch::{Watch, WatchRequest};
+pub use self::router::{Router, availability, examination};
+pub(crate) use self::shared_client::shared_metadata::SharedMetadata;
 pub(crate) use self::shared_client::{Caller, SharedClient};
-pub(crate) use self::shared_metadata::SharedMetadata;
-pub use self::snapshot::{KeyCount, RequestContext};
-pub use self::status::SharedPoll;
-pub use self::watch::{Watch, WatchRequest};
+pub use self::writes::batch::{Batch, BatchResponse};
 pub(crate) use crate::messages::peers::RelayOpened;
 pub(crate) use crate::messages::shared_value::SharedValue;
 pub use crate::status::capacity::Shortfall;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::service::ServiceError;
-use crate::service::admin::{add_to_shard, reshard};
-use crate::service::dismissal::{MemberOutcome, dismiss_at};
+use crate::service::operator::admin::{add_to_shard, reshard};
+use crate::service::operator::dismissal::{MemberOutcome, dismiss_at};
 
 #[actix_rt::test]
 async fn a_reshard_hears_from_all_nodes_first_and_then_waits_for_its_map() {

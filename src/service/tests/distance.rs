@@ -2,9 +2,9 @@
 
 use tokio::time::{Instant, sleep};
 
-use super::inbound::receive;
 use super::*;
 use crate::service::ServiceError;
+use crate::service::tests::inbound::receive;
 
 #[actix_rt::test]
 async fn requests_go_to_the_nearest_owner_and_fail_over_to_farther_ones() {

@@ -1,9 +1,9 @@
 //! Tests of the short wait across failover and forwarding (contract §2).
 
-use super::lists::{list, remote_page};
 use super::*;
 use crate::core::wire::forward::ForwardedOperation;
 use crate::service::ServiceError;
+use crate::service::tests::lists::{list, remote_page};
 
 fn absent() -> ForwardResponse {
     executed(KeyOutcome::Absent)

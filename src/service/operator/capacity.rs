@@ -1,0 +1,115 @@
+//! Asks the members for their sizes, and refuses a reshard that would fill a store or a machine.
+//! Before shards are united, it has their caches shrink, because only a key's owner can evict it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::status::PeerSource;
+use crate::core::compat;
+use crate::core::id::writer::Member;
+use crate::core::sharding::map::{MapOrigin, ShardMap};
+use crate::core::sharding::routing::Topology;
+use crate::core::store::CacheShare;
+use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, Wait};
+use crate::service::error::ServiceError;
+use crate::service::routing::forward::Deadline;
+use crate::service::routing::scatter;
+use crate::status::capacity::{copy_shortfall, has_cache, shortfall};
+use crate::status::links::allowance;
+use crate::status::poll::{MEMBER_TIMEOUT, ReportSource};
+
+const SHRINK_POLL: Duration = Duration::from_millis(100);
+
+/// The reshard begins anyway if the caches have not shrunk by a hundredth of their excess in this
+/// time. It suffices for the collection of tombstones.
+const SHRINK_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Succeeds once the data fits. A reshard that keeps or raises the shard count fills no store.
+pub(in crate::service) async fn prepare(
+    source: &PeerSource<'_>,
+    shards: usize,
+) -> Result<(), ServiceError> {
+    let topology = source.handle.topology();
+    let is_lower = shards < topology.map.shard_count() as usize;
+    // The `View` actor gives the reason if it can make no map.
+    let Some(planned) = plan(&topology, shards).filter(|_| !topology.is_removed()) else {
+        return Ok(());
+    };
+    let holds_two_shards = |node| {
+        let old = topology.map.slots_of(node);
+        !old.is_empty() && !planned.slots_of(node).difference(&old).is_empty()
+    };
+    if !is_lower && !planned.nodes().any(holds_two_shards) {
+        return Ok(());
+    }
+    let round_trip_ms = topology.round_trips_ms.values().copied().max();
+    let limit = MEMBER_TIMEOUT + allowance(Duration::from_millis(round_trip_ms.unwrap_or(0)));
+    let nodes = topology.view.iter();
+    let reports = nodes.map(async |&node| Some((node, source.report(node, limit).await?.gauges)));
+    let reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
+    for shard in topology.map.shards() {
+        let owners = topology.members(shard).unwrap_or_default();
+        // A shard of unknown size must not pass for an empty one.
+        if is_lower && !owners.is_empty() && !owners.iter().any(|owner| reports.contains_key(owner))
+        {
+            return Err(ServiceError::ShardDown(shard));
+        }
+    }
+    let in_store = shortfall(&topology.map, &planned, &reports).filter(|_| is_lower);
+    let share = CacheShare::of_reshard(topology.map.shard_count(), planned.shard_count());
+    let share = share.filter(|_| compat::all_shrink_caches(&topology));
+    let in_memory = || copy_shortfall(&topology.map, &planned, &reports, share);
+    if let Some(shortfall) = in_store.or_else(in_memory) {
+        return Err(ServiceError::DataDoesNotFit(Box::new(shortfall)));
+    }
+    if let Some(share) = share.filter(|_| has_cache(&reports)) {
+        shrink_caches(source, &topology.map, share).await;
+    }
+    Ok(())
+}
+
+/// Has one owner of each shard evict down to `share`, and waits while that makes progress.
+async fn shrink_caches(source: &PeerSource<'_>, map: &ShardMap, share: CacheShare) {
+    let excess_of = async |range| {
+        let operation = ForwardedOperation::ShrinkCache(range, share);
+        let deadline = Deadline::after(Wait::NEVER);
+        match scatter::at_one_owner(source.handle, source.forwarder, &operation, deadline).await {
+            Ok(ForwardResponse::Shrinking(bytes)) => Some(bytes),
+            _ => None,
+        }
+    };
+    let mut least = u64::MAX;
+    let mut progressed_at = Instant::now();
+    while progressed_at.elapsed() < SHRINK_PATIENCE && source.handle.topology().map.id() == map.id()
+    {
+        let excesses = join_all(scatter::ranges(map).map(excess_of)).await;
+        match excesses.into_iter().sum::<Option<u64>>() {
+            Some(0) => return,
+            Some(excess) if excess < least - least / 100 => {
+                least = excess;
+                progressed_at = Instant::now();
+            }
+            _ => {}
+        }
+        sleep(SHRINK_POLL).await;
+    }
+}
+
+/// Returns the assignment that a reshard of the active map would make.
+fn plan(topology: &Topology, shards: usize) -> Option<ShardMap> {
+    let nodes = topology
+        .view
+        .iter()
+        .map(|node| (Member::new(*node), topology.zones.get(node)));
+    let origin = MapOrigin {
+        author: Member::new(topology.own_address),
+        wall_ms: 0,
+    };
+    topology
+        .map
+        .resharded_over_zones(nodes, shards, origin)
+        .ok()
+}

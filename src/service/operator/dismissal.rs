@@ -1,0 +1,97 @@
+//! Dismisses the reports of lost data and dropped tombstones at all members.
+//!
+//! A dismissal is not replicated. A member that misses it keeps its reports, which may tell of a
+//! loss that the operator has not seen yet.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use super::admin::check_disk;
+use crate::core::id::Address;
+use crate::core::request::ClientRefusal;
+use crate::core::wire::{self, ServingStatus};
+use crate::service::error::ServiceError;
+use crate::service::handle::NodeHandle;
+use crate::transport::{Call, CallError, PeerTransport};
+
+/// The first protocol version that has [`Call::Dismiss`].
+const DISMISS_VERSION: u8 = 11;
+/// On a fast network, a member that has not confirmed after this time counts as not reached.
+const CONFIRM_TIMEOUT_MS: u64 = 5_000;
+
+/// The members by their outcome. Each list is sorted.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Dismissal {
+    dismissed: Vec<Address>,
+    /// These did not confirm, and may still have their reports.
+    unreached: Vec<Address>,
+    /// These run a release that keeps its reports until it restarts.
+    outdated: Vec<Address>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::service) enum MemberOutcome {
+    Dismissed,
+    Unreached,
+    Outdated,
+}
+
+/// Asks all members at once, including those that are down or away.
+pub(in crate::service) async fn dismiss_everywhere(
+    handle: &NodeHandle,
+    transport: &dyn PeerTransport,
+) -> Result<Dismissal, ServiceError> {
+    check_disk(handle).await?;
+    // A node that is still starting may not know all members.
+    if handle.status().await? == ServingStatus::Starting {
+        return Err(ServiceError::Refused(ClientRefusal::Starting));
+    }
+    let members = handle.member_progress().await?;
+    let addresses = members.iter().map(|it| it.member.address());
+    let calls = addresses
+        .clone()
+        .map(|it| dismiss_at(handle, transport, it));
+    let mut dismissal = Dismissal::default();
+    for (address, outcome) in addresses.zip(join_all(calls).await) {
+        match outcome {
+            MemberOutcome::Dismissed => dismissal.dismissed.push(address),
+            MemberOutcome::Unreached => dismissal.unreached.push(address),
+            MemberOutcome::Outdated => dismissal.outdated.push(address),
+        }
+    }
+    Ok(dismissal)
+}
+
+pub(in crate::service) async fn dismiss_at(
+    handle: &NodeHandle,
+    transport: &dyn PeerTransport,
+    member: Address,
+) -> MemberOutcome {
+    let topology = handle.topology();
+    let limit = Duration::from_millis(topology.distance_to(member).extend(CONFIRM_TIMEOUT_MS));
+    if member == topology.own_address {
+        return match timeout(limit, handle.dismiss_losses()).await {
+            Ok(Ok(())) => MemberOutcome::Dismissed,
+            _ => MemberOutcome::Unreached,
+        };
+    }
+    let version = topology.versions.get(&member);
+    if version.is_some_and(|it| *it < DISMISS_VERSION) {
+        return MemberOutcome::Outdated;
+    }
+    let body = || wire::encode_in(DISMISS_VERSION, &()).into();
+    let call = || transport.call(member, Call::Dismiss, body(), limit.into());
+    let mut response = call().await;
+    // A pooled connection does not survive a restart of the peer.
+    if matches!(response, Err(CallError::BrokenOff(_))) {
+        response = call().await;
+    }
+    match response {
+        Ok(bytes) if wire::decode::<()>(&bytes).is_ok() => MemberOutcome::Dismissed,
+        Err(CallError::Refused(404)) => MemberOutcome::Outdated,
+        _ => MemberOutcome::Unreached,
+    }
+}

@@ -1,0 +1,36 @@
+//! Tests whether this node can forward to the other shards, for the cluster status.
+//!
+//! A working link does not prove it. Either node may have dialled the link, long ago, whereas
+//! lists, large values and requests that wait need a connection from this node.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use crate::core::wire::forward::{ForwardResponse, ForwardedOperation};
+use crate::service::handle::NodeHandle;
+use crate::service::routing::forward::Forwarder;
+
+/// The wait for a shard on a fast network. It is shorter than the wait for this node's report.
+const TIMEOUT_MS: u64 = 2_000;
+
+/// Asks each other shard for its key count, unless all have answered recently.
+pub(in crate::service) async fn probe_shards(handle: &NodeHandle, forwarder: &Forwarder) {
+    if handle.last_probe().is_recent_success() {
+        return;
+    }
+    let topology = handle.topology();
+    let limit = Duration::from_millis(topology.longest_distance().extend(TIMEOUT_MS));
+    let others = topology.map.shards().filter(|shard| !topology.owns(*shard));
+    let probes = others.map(async |shard| {
+        let operation = ForwardedOperation::KeyCount(shard);
+        let response = timeout(limit, forwarder.to_any_owner_now(&operation)).await;
+        let has_answered = matches!(response, Ok(Ok(ForwardResponse::KeyCount(_))));
+        (!has_answered).then_some(shard)
+    });
+    let failed = join_all(probes).await.into_iter().flatten();
+    handle
+        .last_probe()
+        .record(failed.collect(), handle.metrics());
+}

@@ -1,0 +1,303 @@
+//! Runs the rounds of a snapshot read, for batch reads and lists (protocol §20).
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use tokio::time::Instant;
+
+use crate::core::compat;
+use crate::core::id::writer::ShardRange;
+use crate::core::id::{Address, Key};
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::request::ClientRefusal;
+use crate::core::sharding::map::ShardMap;
+use crate::core::snapshot::{PartSource, ReadStep, Snapshot, SnapshotRead, preferred_sources};
+use crate::core::store::{EXAMINED_KEYS_MAX, KeyOrder, ListQuery, PartEntry, Selection};
+use crate::core::wire::forward::{
+    ForwardResponse, ForwardedOperation, LossReport, PartRequest, SHORT_WAIT_MAX_MS, Wait,
+};
+use crate::service::error::ServiceError;
+use crate::service::handle::NodeHandle;
+use crate::service::routing::forward::{Deadline, Forwarder, into_error};
+use crate::service::routing::scatter;
+use crate::service::routing::waiver::{Served, waiver};
+
+/// A count responds after this time, and names the key after which the next request goes on.
+const COUNT_TIME: Duration = Duration::from_millis(250);
+
+type ShardResponse = (ShardRange, ForwardResponse);
+
+/// The parts of a request for many keys that concern causality.
+#[derive(Debug, Clone, Default)]
+pub struct RequestContext {
+    /// The client's metadata.
+    pub metadata: Metadata,
+    /// The wait that the client has stated, in milliseconds.
+    pub wait_ms: Option<u64>,
+    /// The waiver for `metadata`, if the client prefers availability.
+    pub waiver: Option<Waiver>,
+    /// The writers that any further waiver covers although they are up.
+    pub skipped: WriterCaps,
+}
+
+/// The number of existing keys in an interval of a prefix.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyCount {
+    /// The number of keys.
+    pub count: u64,
+    /// The count goes on after this key. `None` if it is complete.
+    pub after: Option<Key>,
+    /// The client's new metadata.
+    pub metadata: Metadata,
+    /// The writes that the client depends on but that no replica has any more.
+    pub lost: LossReport,
+}
+
+/// One client's read. All its rounds share one deadline.
+pub(in crate::service) struct Reader<'a> {
+    handle: &'a NodeHandle,
+    forwarder: &'a Forwarder,
+    context: &'a RequestContext,
+    deadline: Deadline,
+}
+
+impl<'a> Reader<'a> {
+    pub(in crate::service) fn new(
+        handle: &'a NodeHandle,
+        forwarder: &'a Forwarder,
+        context: &'a RequestContext,
+    ) -> Self {
+        let deadline = Deadline::granted(context.wait_ms.map(Wait::Stated), handle);
+        Self {
+            handle,
+            forwarder,
+            context,
+            deadline,
+        }
+    }
+
+    /// Reads single keys. Fails unless they form a snapshot.
+    pub(in crate::service) async fn keys(
+        &self,
+        keys: &[Key],
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        let bytes_max = self.handle.limits().body_max_bytes;
+        let served = self.selected(&Selection::of_keys(keys, bytes_max)).await?;
+        let bytes = keys.iter().filter_map(|key| served.response.get(key));
+        if bytes.map(PartEntry::value_bytes).sum::<usize>() > bytes_max {
+            return Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(
+                bytes_max,
+            )));
+        }
+        Ok(served)
+    }
+
+    /// Like [`Reader::keys`], for keys or queries.
+    pub(in crate::service) async fn selected(
+        &self,
+        selection: &Selection,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        scatter::under_one_map(self.handle, async |map| {
+            let read = self.first_round(selection, map).await?;
+            self.complete(read, self.deadline).await
+        })
+        .await
+    }
+
+    /// Reads a page. If it cannot become a snapshot without waiting for more than the writes that
+    /// are on their way, returns the first round.
+    pub(in crate::service) async fn page(
+        &self,
+        query: &ListQuery,
+        order: KeyOrder,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        let selection = Selection::Page(query.clone(), order);
+        let served = scatter::under_one_map(self.handle, async |map| {
+            let read = self.first_round(&selection, map).await?;
+            let first = (read.next_step() != ReadStep::Finish).then(|| read.clone());
+            let deadline = Deadline::after(self.short_wait());
+            match (self.complete(read, deadline).await, first) {
+                (Err(error), Some(first))
+                    if error != ServiceError::Refused(ClientRefusal::Moved) =>
+                {
+                    Ok(into_served(first, SnapshotRead::finish_early))
+                }
+                (result, _) => result,
+            }
+        });
+        let mut served = served.await?;
+        served.response.truncate(query.limit);
+        Ok(served)
+    }
+
+    /// Counts the keys with the query's prefix, one page after another. The sum is no snapshot.
+    pub(in crate::service) async fn count(
+        &self,
+        query: &ListQuery,
+    ) -> Result<Served<KeyCount>, ServiceError> {
+        let started = Instant::now();
+        let mut total = Served::from(KeyCount::default());
+        let mut query = ListQuery {
+            limit: EXAMINED_KEYS_MAX,
+            values: false,
+            ..query.clone()
+        };
+        loop {
+            let selection = Selection::Page(query.clone(), KeyOrder::Ascending);
+            let first = async |map: &ShardMap| self.first_round(&selection, map).await;
+            let read = scatter::under_one_map(self.handle, first).await?;
+            let page = into_served(read, SnapshotRead::finish_early);
+            let count = &mut total.response;
+            count.count += page.response.entries.len() as u64;
+            count.metadata.merge(&page.response.metadata);
+            count.lost.merge(page.response.lost);
+            count.after = page.response.after;
+            total.missing = page.missing;
+            match &count.after {
+                Some(key) if started.elapsed() < COUNT_TIME => {
+                    key.as_str().clone_into(&mut query.after);
+                }
+                _ => return Ok(total),
+            }
+        }
+    }
+
+    async fn first_round(
+        &self,
+        selection: &Selection,
+        map: &ShardMap,
+    ) -> Result<SnapshotRead, ServiceError> {
+        let metadata = self.context.metadata.clone();
+        let mut read = SnapshotRead::new(selection, scatter::ranges(map), metadata);
+        if let Some(waiver) = &self.context.waiver {
+            read.waive(waiver);
+        }
+        let requests = read.requests().into_iter();
+        let responses = try_join_all(requests.map(|it| self.first_part(it))).await?;
+        receive(&mut read, responses)?;
+        Ok(read)
+    }
+
+    async fn first_part(&self, request: PartRequest) -> Result<ShardResponse, ServiceError> {
+        let range = request.query.shard_range;
+        let topology = self.handle.topology();
+        let operation = ForwardedOperation::ReadPart(request);
+        let result = self.ask_any(&operation).await;
+        let has_failed = result
+            .as_ref()
+            .is_err_and(|error| *error != ServiceError::Refused(ClientRefusal::Moved));
+        let substitute = has_failed.then(|| compat::substitute(&operation, &topology));
+        let response = match &substitute.flatten() {
+            Some(substitute) => self.ask_any(substitute).await?,
+            None => result?,
+        };
+        Ok((range, response))
+    }
+
+    async fn ask_any(
+        &self,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        scatter::at_one_owner(self.handle, self.forwarder, operation, self.deadline).await
+    }
+
+    /// Runs further rounds until the read is complete.
+    async fn complete(
+        &self,
+        mut read: SnapshotRead,
+        deadline: Deadline,
+    ) -> Result<Served<Snapshot>, ServiceError> {
+        let result = self.later_rounds(&mut read, deadline).await;
+        let metrics = self.handle.metrics();
+        let outcome = if result.is_ok() { "ok" } else { "failed" };
+        metrics.snapshots.with_label_values(&[outcome]).inc();
+        metrics.snapshot_rounds.inc_by(read.rounds().into());
+        result.map(|()| into_served(read, SnapshotRead::finish))
+    }
+
+    async fn later_rounds(
+        &self,
+        read: &mut SnapshotRead,
+        deadline: Deadline,
+    ) -> Result<(), ServiceError> {
+        loop {
+            match read.next_step() {
+                ReadStep::Finish => return Ok(()),
+                ReadStep::GiveUp => return Err(ServiceError::NoSnapshot),
+                ReadStep::Round => {}
+            }
+            if self.context.waiver.is_some() {
+                let mut waiver = waiver(self.handle, read.cut()).await?;
+                waiver.skip(&self.context.skipped, &read.cut().deps);
+                read.waive(&waiver);
+            }
+            let requests = read.requests().into_iter();
+            let responses = try_join_all(requests.map(|it| self.later_part(it, deadline))).await?;
+            receive(read, responses)?;
+        }
+    }
+
+    async fn later_part(
+        &self,
+        request: PartRequest,
+        deadline: Deadline,
+    ) -> Result<ShardResponse, ServiceError> {
+        let range = request.query.shard_range;
+        let sources = preferred_sources(&request.query, &self.handle.topology());
+        let operation = ForwardedOperation::ReadPart(request);
+        for source in sources {
+            let result = match source {
+                PartSource::Owner(owner) => self.ask(owner, &operation).await,
+                PartSource::OtherOwner => self.forwarder.to_any_owner_now(&operation).await,
+            };
+            if let Ok(response @ ForwardResponse::Part(_)) = result {
+                return Ok((range, response));
+            }
+        }
+        let response = scatter::at_one_owner(self.handle, self.forwarder, &operation, deadline);
+        Ok((range, response.await?))
+    }
+
+    async fn ask(
+        &self,
+        owner: Address,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        scatter::at_owner(
+            self.handle,
+            self.forwarder,
+            operation,
+            owner,
+            self.short_wait(),
+        )
+        .await
+    }
+
+    /// Returns the short wait, within the time that is left of the request's own.
+    fn short_wait(&self) -> Wait {
+        Wait::Short(self.deadline.remaining().limit_ms().min(SHORT_WAIT_MAX_MS))
+    }
+}
+
+/// Passes the responses of one round to `read`.
+fn receive(read: &mut SnapshotRead, responses: Vec<ShardResponse>) -> Result<(), ServiceError> {
+    let mut parts = Vec::with_capacity(responses.len());
+    for (range, response) in responses {
+        let part = match response {
+            ForwardResponse::Part(part) => *part,
+            ForwardResponse::Listed(page) => compat::part_of(page, read),
+            other => return Err(into_error(other)),
+        };
+        parts.push((range, part));
+    }
+    read.receive(parts);
+    Ok(())
+}
+
+fn into_served(read: SnapshotRead, finish: fn(SnapshotRead) -> Snapshot) -> Served<Snapshot> {
+    Served {
+        missing: read.waived().clone(),
+        response: finish(read),
+    }
+}

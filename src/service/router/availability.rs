@@ -1,0 +1,39 @@
+//! Runs requests for one key with `Prefer: available` (protocol §7).
+//!
+//! The node that receives the request lowers its metadata, and restores that of the response. The
+//! owners see an ordinary request, so they may run an earlier release.
+
+use super::Router;
+use crate::core::metadata::waiver::Waiver;
+use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse};
+use crate::service::error::ServiceError;
+pub use crate::service::routing::waiver::{Served, waiver};
+
+/// Like [`Router::kvs`], without the waived dependencies.
+///
+/// A write keeps them unless it [may waive](KvsRequest::may_waive) them, and runs again with them
+/// if its outcome voids the waiver.
+///
+/// # Errors
+/// Those of [`Router::kvs`].
+pub async fn kvs(
+    router: &Router,
+    request: KvsRequest,
+    waiver: Waiver,
+) -> Result<Served<KvsResponse>, ServiceError> {
+    if !waiver.missing.is_empty() && request.may_waive() {
+        let mut lowered = request.clone();
+        waiver.lower(&mut lowered.metadata);
+        if let KvsOperation::Write(write) = &mut lowered.operation {
+            write.waive(waiver.missing.latest());
+        }
+        let mut response = router.kvs(lowered).await?;
+        let write = request.operation.as_write();
+        if !write.is_some_and(|write| write.is_waiver_voided_by(response.outcome)) {
+            waiver.restore(&mut response.metadata);
+            let missing = waiver.missing;
+            return Ok(Served { response, missing });
+        }
+    }
+    Ok(router.kvs(request).await?.into())
+}

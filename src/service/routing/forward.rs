@@ -1,0 +1,495 @@
+//! Forwards a request to the owners of its shard: chooses an owner, and retries on the others.
+//!
+//! - The receiver executes or refuses a request, and never forwards it again. A request therefore
+//!   cannot loop, even if nodes use different shard maps.
+//! - This node retries a write only if it knows that the previous attempt had no effect.
+//! - This node skips an owner that has stopped responding to heartbeats, until it responds again.
+//!   Otherwise every request would wait for the same dead node.
+//! - Failover comes before waiting: an owner may park a request only after all owners have refused
+//!   it. A link that has just failed still looks steady, so a wait may be in vain.
+//! - A small request without a wait travels on the link, and any other as a call. Both end in an
+//!   `Attempt`, so the rules above apply to both.
+//! - Every time limit grows with the round trip to the owner.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use super::policy::{RoutingPolicy, SlowOwners};
+use crate::core::compat;
+use crate::core::id::Address;
+use crate::core::request::ClientRefusal;
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
+use crate::core::wire;
+use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, Wait};
+use crate::core::wire::link::LinkRequest;
+use crate::service::error::ServiceError;
+use crate::service::handle::NodeHandle;
+use crate::transport::{Call, CallError, PeerTransport};
+
+/// How often one request may be routed again because the shard map changed. After that it fails.
+pub(in crate::service) const MAP_CHANGES_MAX: u32 = 4;
+
+/// How long a forwarded request may still wait for its response after shutdown has begun.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
+
+/// The time at which a request stops waiting for its causal dependencies. All attempts of one
+/// request share this deadline, so retries do not extend the wait.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::service) struct Deadline {
+    started_at: Instant,
+    wait: Wait,
+}
+
+impl Deadline {
+    pub(in crate::service) fn after(wait: Wait) -> Self {
+        let started_at = Instant::now();
+        Self { started_at, wait }
+    }
+
+    /// Returns the deadline for a request with this preference, under this node's limits.
+    pub(in crate::service) fn granted(requested: Option<Wait>, handle: &NodeHandle) -> Self {
+        let limits = handle.limits();
+        Self::after(Wait::granted(
+            requested,
+            limits.wait_default_ms,
+            limits.wait_max_ms,
+        ))
+    }
+
+    /// Returns the part of the wait that is left.
+    pub(in crate::service) fn remaining(self) -> Wait {
+        let limit = Duration::from_millis(self.wait.limit_ms());
+        let remaining = limit.saturating_sub(self.started_at.elapsed());
+        self.wait
+            .with_limit(u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+/// One pass over the owners of a shard.
+struct Round {
+    choice: OwnerChoice,
+    /// The owners that this round has tried, or must skip.
+    tried: BTreeSet<Address>,
+    /// The owners that have refused the request only for lack of writes that are on their way.
+    expecting: BTreeSet<Address>,
+}
+
+impl Round {
+    fn new(choice: OwnerChoice) -> Self {
+        Self {
+            choice,
+            tried: BTreeSet::new(),
+            expecting: BTreeSet::new(),
+        }
+    }
+
+    /// Returns a round over the owners that expect the missing writes, if there are any.
+    fn among_expecting(&self) -> Option<Self> {
+        (!self.expecting.is_empty()).then(|| Self {
+            tried: &self.tried - &self.expecting,
+            ..Self::new(self.choice)
+        })
+    }
+}
+
+/// The result of sending a request to one owner.
+enum Attempt {
+    /// The owner sent this response.
+    Responded(ForwardResponse),
+    /// The request did not reach the owner's service layer. Nothing was applied.
+    NotDelivered,
+    /// The owner was too busy to accept the call. Nothing was applied.
+    Overloaded,
+    /// The owner may or may not have executed the request.
+    Unknown,
+}
+
+/// Sends requests to the owners of other shards. Each thread has its own `Forwarder`.
+#[derive(Debug)]
+pub(in crate::service) struct Forwarder {
+    handle: NodeHandle,
+    transport: Rc<dyn PeerTransport>,
+    pub(in crate::service) policy: RoutingPolicy,
+    /// The owners that are tried last.
+    pub(in crate::service) slow_owners: Option<SlowOwners>,
+}
+
+impl Forwarder {
+    pub(in crate::service) fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
+        Self {
+            handle,
+            transport,
+            policy: RoutingPolicy::OWN_METADATA,
+            slow_owners: None,
+        }
+    }
+
+    /// Forwards an operation that any owner may execute.
+    ///
+    /// First looks for an owner that can execute the operation at once. If all owners refuse, sends
+    /// it to one owner again, and lets that owner wait for missing dependencies until `deadline`.
+    /// The short wait goes to the nearest owner that expects the missing writes.
+    pub(in crate::service) async fn to_any_owner(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+    ) -> Result<ForwardResponse, ServiceError> {
+        self.to_any_owner_except(operation, deadline, BTreeSet::new())
+            .await
+    }
+
+    /// Like [`Forwarder::to_any_owner`], among the nearest owners and those that may stand in.
+    pub(in crate::service) async fn to_near_owner(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let topology = self.handle.topology();
+        let shard = operation.shard(&topology.map);
+        let far = shard.map(|it| topology.possibly_far(it, self.policy.stand_ins_within));
+        self.to_any_owner_except(operation, deadline, far.unwrap_or_default())
+            .await
+    }
+
+    async fn to_any_owner_except(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+        skipped: BTreeSet<Address>,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let round = || Round {
+            tried: skipped.clone(),
+            ..Round::new(OwnerChoice::Nearest)
+        };
+        let mut first = round();
+        let response = self
+            .run_round(operation, &mut first, || Wait::NEVER)
+            .await?;
+        let second = match deadline.remaining() {
+            _ if !response.is_transient_refusal() => None,
+            Wait::NEVER => None,
+            Wait::Stated(_) => Some(round()),
+            // Even if failover has used up the time, the writes have probably arrived meanwhile.
+            Wait::Short(_) => first.among_expecting(),
+        };
+        let Some(mut second) = second else {
+            return Ok(response);
+        };
+        match self
+            .run_round(operation, &mut second, || deadline.remaining())
+            .await
+        {
+            // Owners have answered, so their refusal describes the failure better.
+            Err(ServiceError::NoOwnerAvailable) => Ok(response),
+            result => result,
+        }
+    }
+
+    /// Forwards an operation to any owner that can execute it without waiting.
+    pub(in crate::service) async fn to_any_owner_now(
+        &self,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::Nearest);
+        self.run_round(operation, &mut round, || Wait::NEVER).await
+    }
+
+    /// Like [`Forwarder::to_any_owner_now`], among the owners that may stand in for this node.
+    pub(super) async fn to_stand_in(
+        &self,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::Nearest);
+        let topology = self.handle.topology();
+        let is_far = |it: &Address| Some(topology.distance_to(*it)) > self.policy.stand_ins_within;
+        round.tried = topology.view.iter().copied().filter(is_far).collect();
+        self.run_round(operation, &mut round, || Wait::NEVER).await
+    }
+
+    /// Forwards an operation to `owner` alone, which may wait as `wait` allows.
+    pub(super) async fn to_owner(
+        &self,
+        operation: &ForwardedOperation,
+        owner: Address,
+        wait: Wait,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::Nearest);
+        let view = &self.handle.topology().view;
+        round.tried = view.iter().copied().filter(|it| *it != owner).collect();
+        self.run_round(operation, &mut round, || wait).await
+    }
+
+    /// Forwards a conditional write to the available owner with the lowest address, so that one
+    /// replica checks all competing writes. If that owner refuses the write, no other owner is
+    /// tried.
+    pub(in crate::service) async fn to_first_owner(
+        &self,
+        operation: &ForwardedOperation,
+        wait: impl Fn() -> Wait,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut round = Round::new(OwnerChoice::First);
+        self.run_round(operation, &mut round, wait).await
+    }
+
+    /// Runs [`Forwarder::try_owners`], and aborts it shortly after this node begins to shut down.
+    async fn run_round(
+        &self,
+        operation: &ForwardedOperation,
+        round: &mut Round,
+        wait: impl Fn() -> Wait,
+    ) -> Result<ForwardResponse, ServiceError> {
+        if self.handle.is_stopping() {
+            return Err(ServiceError::Refused(ClientRefusal::Stopping));
+        }
+        let grace_ended = async {
+            self.handle.await_shutdown().await;
+            sleep(SHUTDOWN_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            result = self.try_owners(operation, round, wait) => result,
+            () = grace_ended => Err(if operation.is_repeatable() {
+                ServiceError::Refused(ClientRefusal::Stopping)
+            } else {
+                ServiceError::ForwardUnanswered
+            }),
+        }
+    }
+
+    /// Tries the owners in turn until one returns a result. If they all refuse, returns the first
+    /// refusal. Before each attempt, it calls `wait` to learn how long that owner may wait for
+    /// missing dependencies.
+    async fn try_owners(
+        &self,
+        operation: &ForwardedOperation,
+        round: &mut Round,
+        wait: impl Fn() -> Wait,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let choice = round.choice;
+        let mut first_refusal = None;
+        let mut map_mismatches = 0;
+        loop {
+            let topology = self.handle.topology();
+            let slow = self.slow_owners.as_ref();
+            let Some(owner) = next_owner(operation, &topology, choice, &round.tried, slow)? else {
+                break;
+            };
+            round.tried.insert(owner);
+            let wait = wait();
+            match self.attempt(owner, operation, wait, &topology).await {
+                Attempt::Responded(response) if response.is_transient_refusal() => {
+                    if response.expects_missing_writes() {
+                        round.expecting.insert(owner);
+                    }
+                    first_refusal.get_or_insert(response);
+                    // An owner that was allowed to wait has used up the client's time.
+                    if wait != Wait::NEVER || !choice.fails_over_on_refusal() {
+                        break;
+                    }
+                }
+                Attempt::Responded(ForwardResponse::OtherMap(map)) => {
+                    map_mismatches += 1;
+                    if map_mismatches > MAP_CHANGES_MAX {
+                        break;
+                    }
+                    if map.id() > topology.map.id() {
+                        self.adopt_map(map, topology.distance_to(owner)).await;
+                        *round = Round::new(choice);
+                    }
+                }
+                Attempt::Overloaded if !choice.fails_over_on_refusal() => {
+                    return Err(ServiceError::Refused(ClientRefusal::Overloaded));
+                }
+                Attempt::Responded(ForwardResponse::NotServing | ForwardResponse::NotOwner)
+                | Attempt::Overloaded
+                | Attempt::NotDelivered => {}
+                Attempt::Responded(response) => return Ok(response),
+                Attempt::Unknown if operation.is_repeatable() => {}
+                Attempt::Unknown => return Err(ServiceError::ForwardUnanswered),
+            }
+        }
+        first_refusal.ok_or(ServiceError::NoOwnerAvailable)
+    }
+
+    /// Passes a newer shard map to the `View` actor, and waits until that map is active. Waits no
+    /// longer than the timeout for a forwarded request at the `distance` of the map's sender.
+    async fn adopt_map(&self, map: ShardMap, distance: Distance) {
+        let id = map.id();
+        let timeout_ms = self.handle.forward_timeout_ms(distance);
+        self.handle.learn_map(map);
+        let is_active = |topology: &Topology| topology.map.id() >= id;
+        self.handle
+            .await_topology_within(timeout_ms, is_active)
+            .await;
+    }
+
+    /// Sends the operation to one owner, which may wait for dependencies as `wait` allows.
+    async fn attempt(
+        &self,
+        owner: Address,
+        operation: &ForwardedOperation,
+        wait: Wait,
+        topology: &Topology,
+    ) -> Attempt {
+        let operation = &*compat::operation_for(owner, operation, topology);
+        let (label, attempt) = match self.on_link(owner, operation, wait, topology).await {
+            Some(response) => classify_response(response),
+            // Boxed so that the large future of a call does not add to the size of every request.
+            None => Box::pin(self.call(owner, operation.with_wait(wait), topology)).await,
+        };
+        let forwards = &self.handle.metrics().forwards;
+        forwards.with_label_values(&[label]).inc();
+        attempt
+    }
+
+    /// Returns `None` if the operation has had no effect and must travel as a call.
+    async fn on_link(
+        &self,
+        owner: Address,
+        operation: &ForwardedOperation,
+        wait: Wait,
+        topology: &Topology,
+    ) -> Option<ForwardResponse> {
+        if !self.policy.may_use_link(operation) {
+            return None;
+        }
+        let request = LinkRequest {
+            map: topology.map.id(),
+            operation: operation.with_wait(wait),
+        };
+        if !request.fits_in_frame() {
+            return None;
+        }
+        self.handle.forward_on_link(owner, request).await
+    }
+
+    /// Sends the operation as a call. Gives up before the timeout if the owner becomes unreachable.
+    async fn call(
+        &self,
+        owner: Address,
+        operation: ForwardedOperation,
+        topology: &Topology,
+    ) -> (&'static str, Attempt) {
+        let distance = topology.distance_to(owner);
+        let timeout_ms = self.handle.forward_timeout_ms(distance);
+        let timeout = Duration::from_millis(timeout_ms.saturating_add(owner_wait_ms(&operation)));
+        let unreachable = self.await_unreachable(owner, distance, operation.is_repeatable());
+        let request = ForwardRequest {
+            from: topology.own_address,
+            map: topology.map.id(),
+            operation,
+        };
+        let body = self.handle.encode_for(owner, &request);
+        let call = self
+            .transport
+            .call(owner, Call::Forward, body, timeout.into());
+        let result = tokio::select! {
+            biased;
+            result = call => result,
+            () = unreachable => Err(CallError::TimedOut(timeout)),
+        };
+        self.classify(owner, result)
+    }
+
+    async fn await_unreachable(&self, owner: Address, distance: Distance, is_repeatable: bool) {
+        let is_unreachable = |topology: &Topology| !topology.is_reachable(owner);
+        self.handle.await_topology(is_unreachable).await;
+        if !is_repeatable {
+            // Let a pending connection attempt fail first. That proves that the write was never
+            // sent, so the next owner can be tried.
+            let timeout_ms = self.handle.connect_timeout_ms(distance);
+            sleep(Duration::from_millis(timeout_ms)).await;
+        }
+    }
+
+    /// Converts the result of a call to an owner into an `Attempt`. Also returns the value for the
+    /// `outcome` label of the `causet_forwards_total` metric.
+    fn classify(
+        &self,
+        owner: Address,
+        result: Result<Bytes, CallError>,
+    ) -> (&'static str, Attempt) {
+        match result.map(|bytes| wire::decode(&bytes)) {
+            Ok(Ok(response)) => classify_response(response),
+            Ok(Err(error)) => {
+                log::debug!("invalid response from {owner} to a forwarded request: {error}");
+                self.handle.count_malformed(Call::Forward);
+                ("malformed", Attempt::Unknown)
+            }
+            Err(error) if error == CallError::UNAVAILABLE => ("refused", Attempt::Overloaded),
+            Err(CallError::Refused(_)) => ("refused", Attempt::NotDelivered),
+            Err(error) => {
+                log::debug!("forwarding to {owner} failed: {error}");
+                if error.may_have_acted() {
+                    self.transport.disconnect(owner);
+                    ("unanswered", Attempt::Unknown)
+                } else {
+                    ("unreachable", Attempt::NotDelivered)
+                }
+            }
+        }
+    }
+}
+
+/// Converts an owner's failed or unexpected response into the error for the client.
+pub(in crate::service) fn into_error(response: ForwardResponse) -> ServiceError {
+    match response {
+        ForwardResponse::Failed(error) => error.into(),
+        _ => ServiceError::NoOwnerAvailable,
+    }
+}
+
+fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
+    let label = match &response {
+        ForwardResponse::Abandoned => return ("unanswered", Attempt::Unknown),
+        ForwardResponse::Failed(_) if response.is_transient_refusal() => "refused",
+        ForwardResponse::Kvs(_)
+        | ForwardResponse::KeyCount(_)
+        | ForwardResponse::Listed(_)
+        | ForwardResponse::Feed(_)
+        | ForwardResponse::Part(_)
+        | ForwardResponse::Run(_)
+        | ForwardResponse::Examined(_)
+        | ForwardResponse::Shrinking(_)
+        | ForwardResponse::Failed(_) => "answered",
+        ForwardResponse::NotServing => "not_serving",
+        ForwardResponse::NotOwner | ForwardResponse::OtherMap(_) => "other_map",
+    };
+    (label, Attempt::Responded(response))
+}
+
+/// Returns the next reachable owner that has not been tried, if there is one.
+///
+/// Fails with [`ClientRefusal::Moved`] if the operation names a shard range and the number of
+/// shards has changed since the client's request began.
+fn next_owner(
+    operation: &ForwardedOperation,
+    topology: &Topology,
+    choice: OwnerChoice,
+    tried: &BTreeSet<Address>,
+    slow: Option<&SlowOwners>,
+) -> Result<Option<Address>, ServiceError> {
+    if let Some(range) = operation.shard_range()
+        && range.shard_count() != topology.map.shard_count()
+    {
+        return Err(ServiceError::Refused(ClientRefusal::Moved));
+    }
+    let shard = operation.shard(&topology.map).into_iter();
+    let owners = shard.flat_map(|shard| topology.candidates(shard, choice));
+    Ok(owners
+        .filter(|owner| !tried.contains(owner) && !compat::is_outdated(*owner, operation, topology))
+        .min_by_key(|owner| slow.is_some_and(|it| it.lock().contains(owner))))
+}
+
+/// Returns the longest time, in milliseconds, that the owner may spend waiting: first for the
+/// operation's dependencies, then for other replicas to confirm a write.
+fn owner_wait_ms(operation: &ForwardedOperation) -> u64 {
+    let concern = Some(operation.write_concern()).filter(|it| it.waits_for_peers());
+    let replication_ms = concern.map_or(0, |it| it.timeout_ms);
+    operation.wait_ms() + replication_ms
+}

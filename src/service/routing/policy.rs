@@ -1,0 +1,74 @@
+//! The points in which the routing of HTTP's requests and of the Redis port differ.
+//!
+//! A site's home routes a relayed command like one of its own clients.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::core::id::Address;
+use crate::core::sharding::routing::{Distance, OwnerChoice};
+use crate::core::wire::forward::ForwardedOperation;
+
+/// The rules by which a router chooses the owner for a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::service) struct RoutingPolicy {
+    /// The owner that checks a forwarded condition.
+    conditions_at: OwnerChoice,
+    /// Owners up to this distance stand in while this node owns the key, but lacks a dependency.
+    pub(super) stand_ins_within: Option<Distance>,
+    /// True if small batches travel on the link, like requests for one key.
+    sends_batches_on_links: bool,
+    /// True if a request is retried while no owner serves it, although all are up, as in a new
+    /// cluster. A home's refusal would split its site.
+    pub(in crate::service) awaits_starting_owners: bool,
+}
+
+impl RoutingPolicy {
+    /// For clients with their own metadata. Their conditions compete across nodes, so all go to one
+    /// owner. Each client chooses between a wait and a refusal.
+    pub(super) const OWN_METADATA: Self = Self {
+        conditions_at: OwnerChoice::First,
+        stand_ins_within: None,
+        sends_batches_on_links: false,
+        awaits_starting_owners: false,
+    };
+
+    /// For callers that share their metadata. They take turns at a key, so any owner that has their
+    /// dependencies can check a condition. A wait would hold up all of them.
+    pub(in crate::service) const SHARED_METADATA: Self = Self {
+        conditions_at: OwnerChoice::Nearest,
+        stand_ins_within: Some(Distance::ANY),
+        sends_batches_on_links: true,
+        awaits_starting_owners: false,
+    };
+
+    /// A site must keep together. During a long repair, it would miss its writes at a far stand-in.
+    pub(in crate::service) fn in_site(self) -> Self {
+        Self {
+            stand_ins_within: Some(Distance::LOCAL),
+            awaits_starting_owners: true,
+            ..self
+        }
+    }
+
+    pub(in crate::service) fn owner_for(self, operation: &ForwardedOperation) -> OwnerChoice {
+        if operation.is_conditional() {
+            self.conditions_at
+        } else {
+            OwnerChoice::Nearest
+        }
+    }
+
+    pub(super) fn may_use_link(self, operation: &ForwardedOperation) -> bool {
+        self.sends_batches_on_links || matches!(operation, ForwardedOperation::Kvs(_))
+    }
+}
+
+/// The peers that report a slow disk, at which a forwarded write would wait. Empty without a site.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SlowOwners(Arc<Mutex<Vec<Address>>>);
+
+impl SlowOwners {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Address>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

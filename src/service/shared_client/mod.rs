@@ -1,0 +1,629 @@
+//! One causal client for all callers of a node that carry no metadata of their own (ADR 42).
+//!
+//! A dependency that one caller adds binds all others, so this client prefers availability:
+//!
+//! - Every request skips the writes that only members which are down have, even if it has a
+//!   condition.
+//! - Any owner may execute any request, and another stands in while this node lacks a dependency.
+//! - No request waits for the repair of a shard whose nearest owners are all far behind.
+//! - A refusal that ends by itself is retried for a limited time. The request then skips the writes
+//!   that are still missing, and further requests do not wait for those writers again.
+//! - A site's decision skips the write of an earlier decision only by the first rule.
+//!
+//! Invariant: the metadata names only writes that an owner has reported, or their dependencies. It
+//! includes a response before the caller gets that response.
+
+mod replicas;
+mod retries;
+pub(super) mod shared_metadata;
+
+use std::cell::Cell;
+
+use self::replicas::ReplicaCount;
+use self::retries::{ATTEMPT_WAIT_MS, Retries, is_transient};
+use self::shared_metadata::SharedMetadata;
+use super::error::ServiceError;
+use super::handle::NodeHandle;
+use super::local;
+use super::operator::admin;
+use super::reads::snapshot::{KeyCount, RequestContext};
+use super::router::{Router, examination};
+use super::routing::forward::{Deadline, into_error};
+use super::routing::policy::RoutingPolicy;
+use super::routing::scatter;
+use super::routing::waiver::{Served, are_writers_up, waiver};
+use super::writes::batch::Batch;
+use super::writes::unconfirmed::Unconfirmed;
+use crate::core::clock::Clock;
+use crate::core::id::Key;
+use crate::core::id::Scope;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::metadata::Metadata;
+use crate::core::metadata::waiver::{Waiver, WriterCaps};
+use crate::core::replica::TimePin;
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::snapshot::Snapshot;
+use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, Selection};
+use crate::core::wire::forward::{
+    ForwardResponse, ForwardedOperation, KvsOperation, KvsRequest, KvsResponse, LossReport, Part,
+    PartRequest, Wait,
+};
+use crate::core::wire::{Level, ServingStatus};
+use crate::core::write::Dependencies;
+
+/// The state of one of a [`SharedClient`]'s callers.
+#[derive(Debug, Default)]
+pub(crate) struct Caller {
+    /// While this is set, no key expires for the caller, and its times to live count from then.
+    pub(crate) pin: Option<TimePin>,
+    /// The caller's last write at each writer.
+    pub(crate) written: Clock,
+    /// The scope of the running command, if that is a decision at its home.
+    pub(crate) decides: Option<Scope>,
+    unconfirmed: Unconfirmed,
+}
+
+/// The part of a [`Caller`] that applies to each attempt of its request.
+#[derive(Debug, Clone, Copy)]
+struct Terms {
+    as_of: Option<Timestamp>,
+    decides: Option<Scope>,
+}
+
+impl Caller {
+    pub(crate) fn as_of(&self) -> Option<Timestamp> {
+        self.pin.as_ref().map(TimePin::time)
+    }
+
+    fn terms(&self) -> Terms {
+        Terms {
+            as_of: self.as_of(),
+            decides: self.decides,
+        }
+    }
+}
+
+/// One thread's access to the node's shared causal client.
+#[derive(Debug)]
+pub(crate) struct SharedClient {
+    router: Router,
+    shared: SharedMetadata,
+    pause_refusals: Cell<u64>,
+    /// True once the node was seen at level 4, from which it never falls.
+    has_strings: Cell<bool>,
+}
+
+impl SharedClient {
+    pub(crate) fn new(mut router: Router, shared: SharedMetadata) -> Self {
+        router.forwarder.policy = RoutingPolicy::SHARED_METADATA;
+        router.forwarder.slow_owners = Some(shared.slow_owners.clone());
+        Self {
+            router,
+            shared,
+            pause_refusals: Cell::new(0),
+            has_strings: Cell::new(false),
+        }
+    }
+
+    /// Adapts the routing to a node with a site.
+    pub(crate) fn serve_site(&mut self) {
+        self.router.forwarder.policy = self.router.forwarder.policy.in_site();
+    }
+
+    /// Counts the writes that were refused after a pause of their owner's process. They are
+    /// retried, so a caller whose own client has given up meanwhile must drop its request.
+    pub(crate) fn pause_refusals(&self) -> u64 {
+        self.pause_refusals.get()
+    }
+
+    pub(crate) fn count_pause_refusal(&self) {
+        self.pause_refusals.update(|count| count + 1);
+    }
+
+    pub(crate) fn handle(&self) -> &NodeHandle {
+        self.router.handle()
+    }
+
+    pub(crate) fn metadata(&self) -> Metadata {
+        self.shared.lock().metadata.clone()
+    }
+
+    /// Returns `metadata` without the writes that only members which are down have.
+    pub(crate) async fn available_part(
+        &self,
+        mut metadata: Metadata,
+    ) -> Result<Metadata, ServiceError> {
+        if !are_writers_up(&metadata, &self.handle().topology()) {
+            waiver(self.handle(), &metadata).await?.lower(&mut metadata);
+        }
+        Ok(metadata)
+    }
+
+    /// Fails unless the node serves clients, or soon does.
+    pub(crate) async fn check_ready(&self) -> Result<(), ServiceError> {
+        let mut retries = Retries::default();
+        while let Err(error) = admin::check_ready(self.handle()).await {
+            retries.pause(error).await?;
+        }
+        Ok(())
+    }
+
+    /// True if the cluster takes saves, raw strings, queries and edits.
+    pub(crate) async fn has_strings(&self) -> Result<bool, ServiceError> {
+        if !self.has_strings.get() && Box::pin(self.level()).await? >= Level::Strings {
+            self.has_strings.set(true);
+        }
+        Ok(self.has_strings.get())
+    }
+
+    /// Like [`SharedClient::has_strings`], as of its latest call.
+    pub(crate) fn is_known_to_have_strings(&self) -> bool {
+        self.has_strings.get()
+    }
+
+    async fn level(&self) -> Result<Level, ServiceError> {
+        let mut retries = Retries::default();
+        loop {
+            let error = match self.handle().node_status().await {
+                // The node may not have heard the level of its cluster yet.
+                Ok(status) if status.serving == ServingStatus::Starting => {
+                    ClientRefusal::Starting.into()
+                }
+                Ok(status) => return Ok(status.level),
+                Err(error) => error,
+            };
+            retries.pause(error).await?;
+        }
+    }
+
+    /// Returns a pin of the present time, for [`Caller::pin`].
+    pub(crate) async fn pin_time(&self) -> Result<TimePin, ServiceError> {
+        let mut retries = Retries::default();
+        loop {
+            match self.handle().pin_time(self.metadata()).await {
+                Ok(pin) => return Ok(pin),
+                Err(error) => retries.pause(error).await?,
+            }
+        }
+    }
+
+    /// Reads or writes one key. The caller must [confirm](Self::confirm) a write before it
+    /// acknowledges it.
+    pub(crate) async fn kvs(
+        &self,
+        operation: &KvsOperation,
+        caller: &mut Caller,
+    ) -> Result<KvsResponse, ServiceError> {
+        let response = self.execute(operation, caller).await?;
+        if let Some(id) = response.write_id() {
+            self.record_write(id, caller);
+        }
+        Ok(response)
+    }
+
+    fn record_write(&self, id: WriteId, caller: &mut Caller) {
+        caller.written.raise(id.writer, id.timestamp);
+        let mut history = self.shared.lock();
+        // A global decision may run at a far owner, to which the other callers must not follow it.
+        if caller.decides != Some(Scope::Global) {
+            history.written.raise(id.writer, id.timestamp);
+        }
+        if let Some(scope) = caller.decides {
+            history.add_decided(scope, [(id.writer, id.timestamp)]);
+        }
+    }
+
+    async fn execute(
+        &self,
+        operation: &KvsOperation,
+        caller: &mut Caller,
+    ) -> Result<KvsResponse, ServiceError> {
+        let (mut sent, has_backlog) = {
+            let history = self.shared.lock();
+            (history.metadata.clone(), history.has_backlog())
+        };
+        sent.as_of = caller.as_of();
+        let mut wait_ms = ATTEMPT_WAIT_MS;
+        // Most requests need neither a waiver nor another node, nor the large future for those.
+        if self.is_local_without_waiver(operation, &sent) {
+            let mut request = self.request(operation, &sent);
+            if has_backlog {
+                request.wait = Some(Wait::NEVER);
+            }
+            match caller.unconfirmed.execute(self.handle(), request).await {
+                Ok(response) => {
+                    self.observe(
+                        &sent,
+                        &response.metadata,
+                        &Dependencies::default(),
+                        &response.lost,
+                    );
+                    return Ok(response);
+                }
+                Err(error) if is_transient(&error) => wait_ms = 0,
+                Err(error) => return Err(error),
+            }
+        }
+        let attempt = async |context| self.kvs_at_any_owner(operation, context, wait_ms).await;
+        Box::pin(self.retry(caller.terms(), attempt)).await
+    }
+
+    fn is_local_without_waiver(&self, operation: &KvsOperation, metadata: &Metadata) -> bool {
+        let topology = self.handle().topology();
+        operation
+            .key()
+            .is_some_and(|key| topology.owns(topology.map.shard_of(key)))
+            && are_writers_up(metadata, &topology)
+    }
+
+    fn request(&self, operation: &KvsOperation, metadata: &Metadata) -> KvsRequest {
+        KvsRequest {
+            operation: operation.clone(),
+            metadata: metadata.clone(),
+            wait: Some(Wait::Short(ATTEMPT_WAIT_MS)),
+            write_concern: self.router.write_concern(None, None),
+        }
+    }
+
+    async fn kvs_at_any_owner(
+        &self,
+        operation: &KvsOperation,
+        context: RequestContext,
+        wait_ms: u64,
+    ) -> Result<KvsResponse, ServiceError> {
+        let waiver = context.waiver.unwrap_or_default();
+        let mut request = self.request(operation, &context.metadata);
+        waiver.lower(&mut request.metadata);
+        if let KvsOperation::Write(write) = &mut request.operation {
+            write.waive(waiver.missing.latest());
+        }
+        let operation = ForwardedOperation::Kvs(request);
+        let deadline = Deadline::after(Wait::Short(wait_ms));
+        match scatter::at_one_owner(self.handle(), &self.router.forwarder, &operation, deadline)
+            .await?
+        {
+            ForwardResponse::Kvs(mut response) => {
+                waiver.restore(&mut response.metadata);
+                self.observe(
+                    &context.metadata,
+                    &response.metadata,
+                    &waiver.missing,
+                    &response.lost,
+                );
+                Ok(response)
+            }
+            other => Err(into_error(other)),
+        }
+    }
+
+    /// Waits for the disk and for other replicas. After an error, the writes may be lost.
+    pub(crate) async fn confirm(&self, caller: &mut Caller) -> Result<(), ServiceError> {
+        let concern = self.router.write_concern(None, None);
+        caller.unconfirmed.confirm(self.handle(), concern).await
+    }
+
+    /// Returns a count of the owners that have the caller's writes.
+    pub(crate) fn replicas_of(&self, caller: &Caller) -> ReplicaCount<'_> {
+        ReplicaCount::new(&self.router, caller.written.clone())
+    }
+
+    /// Waits until the near owners have the writes of all callers.
+    pub(crate) async fn flush(&self) {
+        let written = self.shared.lock().written.clone();
+        if !written.is_empty() {
+            ReplicaCount::new(&self.router, written).flush().await;
+        }
+    }
+
+    /// Returns the sizes of the Redis databases.
+    pub(crate) async fn databases(&self, caller: &Caller) -> Result<DatabaseSizes, ServiceError> {
+        let attempt = async |context| examination::databases(&self.router, context).await;
+        self.retry(caller.terms(), attempt).await
+    }
+
+    /// Like [`Router::snapshot`].
+    pub(crate) async fn snapshot(
+        &self,
+        keys: &[Key],
+        caller: &Caller,
+    ) -> Result<Snapshot, ServiceError> {
+        self.read(caller, async |context| {
+            self.router.snapshot(keys, context).await
+        })
+        .await
+    }
+
+    /// Reads a snapshot of the answers to [`Selection::Queries`].
+    pub(crate) async fn answers(
+        &self,
+        queries: &Selection,
+        caller: &Caller,
+    ) -> Result<Snapshot, ServiceError> {
+        self.read(caller, async |context| {
+            self.router.answers(queries, context).await
+        })
+        .await
+    }
+
+    /// Like [`Router::list`].
+    pub(crate) async fn list(
+        &self,
+        query: &ListQuery,
+        order: KeyOrder,
+        caller: &Caller,
+    ) -> Result<Snapshot, ServiceError> {
+        self.read(caller, async |context| {
+            self.router.list(query, order, context).await
+        })
+        .await
+    }
+
+    async fn read(
+        &self,
+        caller: &Caller,
+        attempt: impl AsyncFn(&RequestContext) -> Result<Served<Snapshot>, ServiceError>,
+    ) -> Result<Snapshot, ServiceError> {
+        self.retry(caller.terms(), async |context| {
+            let Served { response, missing } = attempt(&context).await?;
+            self.observe(
+                &context.metadata,
+                &response.metadata,
+                &missing,
+                &response.lost,
+            );
+            Ok(response)
+        })
+        .await
+    }
+
+    /// Like [`Router::count`].
+    pub(crate) async fn count(
+        &self,
+        query: &ListQuery,
+        caller: &Caller,
+    ) -> Result<KeyCount, ServiceError> {
+        self.retry(caller.terms(), async |context| {
+            let served = self.router.count(query, &context).await?;
+            let count = served.response;
+            self.observe(
+                &context.metadata,
+                &count.metadata,
+                &served.missing,
+                &count.lost,
+            );
+            Ok(count)
+        })
+        .await
+    }
+
+    /// Makes unconditional writes of distinct keys in any order, and passes the outcome of each to
+    /// `on_written`. After an error, the other writes may have been made only if the error says so.
+    pub(crate) async fn write_all(
+        &self,
+        writes: Vec<ClientWrite>,
+        caller: &mut Caller,
+        mut on_written: impl FnMut(KeyOutcome),
+    ) -> Result<(), ServiceError> {
+        let mut batch = Batch {
+            writes,
+            is_ordered: false,
+            write_concern: self.router.write_concern(None, None),
+        };
+        self.retry(caller.terms(), async |context| {
+            let results = self.write_batch(&batch, context, caller).await?;
+            results.iter().flatten().for_each(|it| on_written(*it));
+            let mut each = results.iter();
+            batch
+                .writes
+                .retain(|_| each.next().is_none_or(Result::is_err));
+            let errors = results.into_iter().filter_map(Result::err);
+            let worst = errors.max_by_key(|it| (it.may_have_applied(), !is_transient(it)));
+            worst.map_or(Ok(()), Err)
+        })
+        .await
+    }
+
+    /// Makes unconditional writes in order, each after the one before. Returns a result for each
+    /// write that was or may have been executed, and retries none of the others.
+    pub(crate) async fn write_in_order(
+        &self,
+        writes: Vec<ClientWrite>,
+        caller: &mut Caller,
+    ) -> Vec<Result<KeyOutcome, ServiceError>> {
+        let batch = Batch {
+            writes,
+            is_ordered: true,
+            write_concern: self.router.write_concern(None, None),
+        };
+        let Ok(context) = self
+            .context(caller.terms(), &Retries::default(), &WriterCaps::new())
+            .await
+        else {
+            return Vec::new();
+        };
+        let mut results = self
+            .write_batch(&batch, context, caller)
+            .await
+            .unwrap_or_default();
+        results.pop_if(|it| it.as_ref().is_err_and(|it| !it.may_have_applied()));
+        results
+    }
+
+    async fn write_batch(
+        &self,
+        batch: &Batch,
+        context: RequestContext,
+        caller: &mut Caller,
+    ) -> Result<Vec<Result<KeyOutcome, ServiceError>>, ServiceError> {
+        let sent = context.metadata.clone();
+        let Served { response, missing } = self.router.write_batch(batch, context).await?;
+        self.observe(&sent, &response.metadata, &missing, &response.lost);
+        for id in response.results.iter().flatten().filter_map(|it| it.id) {
+            self.record_write(id, caller);
+        }
+        Ok(response
+            .results
+            .into_iter()
+            .map(|it| Ok(it?.outcome))
+            .collect())
+    }
+
+    /// Waits up to `wait_ms` until every shard has the writes of `token`, and then depends on them.
+    /// Returns false, and adopts nothing, if some of them are lost.
+    ///
+    /// A token may be forged, so its timestamp counts only up to `now` or to its latest write.
+    pub(crate) async fn adopt(
+        &self,
+        mut token: Metadata,
+        wait_ms: u64,
+        now: Timestamp,
+    ) -> Result<bool, ServiceError> {
+        token.timestamp = token.timestamp.min(now).max(token.deps.latest());
+        let deadline = Deadline::granted(Some(Wait::Stated(wait_ms)), self.handle());
+        let check = async |range| self.await_at_shard(range, &token, deadline).await;
+        let parts = scatter::for_all_shards(self.handle(), check).await?;
+        let is_whole = parts.iter().all(|part| part.lost.is_empty());
+        let checked = token.join(parts.iter().map(|part| &part.metadata));
+        if let Some(checked) = checked.filter(|_| is_whole) {
+            self.shared.lock().metadata.merge(&checked);
+        }
+        Ok(is_whole)
+    }
+
+    /// No other owner stands in for this node, or the token would send all callers there. Nor does
+    /// another site's owner count, because callers read at the nearest one even while it is behind.
+    async fn await_at_shard(
+        &self,
+        shard_range: ShardRange,
+        token: &Metadata,
+        deadline: Deadline,
+    ) -> Result<Box<Part>, ServiceError> {
+        let request =
+            PartRequest::without_keys(shard_range, token.clone(), Some(deadline.remaining()));
+        let operation = ForwardedOperation::ReadPart(request);
+        let response = if self.handle().topology().owns(shard_range.shard()) {
+            local::respond(self.handle(), operation).await?
+        } else {
+            self.router
+                .forwarder
+                .to_near_owner(&operation, deadline)
+                .await?
+        };
+        match response {
+            ForwardResponse::Part(part) => Ok(part),
+            other => Err(into_error(other)),
+        }
+    }
+
+    /// Runs `attempt` with the present metadata and its waiver, and again after a transient refusal.
+    async fn retry<T>(
+        &self,
+        terms: Terms,
+        mut attempt: impl AsyncFnMut(RequestContext) -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let mut retries = Retries::default();
+        let mut given_up = WriterCaps::new();
+        loop {
+            let result = match self.context(terms, &retries, &given_up).await {
+                Ok(context) => attempt(context).await,
+                Err(error) => Err(error),
+            };
+            if matches!(result, Err(ServiceError::Refused(ClientRefusal::Paused))) {
+                self.count_pause_refusal();
+            }
+            match result {
+                Err(ServiceError::Refused(ClientRefusal::UnmetDependencies {
+                    missing, ..
+                })) if self.give_up(&missing, &retries, &mut given_up) => {}
+                Err(ServiceError::NoOwnerAvailable) if self.expects_owners() => {
+                    let pause = retries.pause(ClientRefusal::Starting.into());
+                    pause.await.or(Err(ServiceError::NoOwnerAvailable))?;
+                }
+                Err(error) => retries.pause(error).await?,
+                done => return done,
+            }
+        }
+    }
+
+    fn expects_owners(&self) -> bool {
+        self.router.forwarder.policy.awaits_starting_owners
+            && self.handle().topology().down_since.is_empty()
+    }
+
+    /// Returns the metadata and the waiver for the next attempt.
+    async fn context(
+        &self,
+        terms: Terms,
+        retries: &Retries,
+        given_up: &WriterCaps,
+    ) -> Result<RequestContext, ServiceError> {
+        let topology = self.handle().topology();
+        if topology.is_removed() {
+            return Err(ClientRefusal::Removed.into());
+        }
+        let now = self.handle().uptime_ms();
+        if self.shared.lock().needs_backlog(now) {
+            let backlog = self.handle().backlog_caps().await?;
+            self.shared.lock().set_backlog(backlog, now);
+        }
+        let metadata = Metadata {
+            as_of: terms.as_of,
+            ..self.metadata()
+        };
+        // Only a refusal shows that the metadata's base needs a waiver.
+        let mut waiver = if retries.is_first() && are_writers_up(&metadata, &topology) {
+            Waiver::default()
+        } else {
+            waiver(self.handle(), &metadata).await?
+        };
+        let mut history = self.shared.lock();
+        let given_up = history.sparing_decisions(terms.decides, given_up.clone());
+        waiver.skip(&given_up, &metadata.deps);
+        history.give_up(&waiver.missing, now);
+        let mut skipped = history.sparing_decisions(terms.decides, history.caps());
+        skipped.extend(given_up);
+        waiver.skip(&skipped, &metadata.deps);
+        Ok(RequestContext {
+            metadata,
+            wait_ms: Some(ATTEMPT_WAIT_MS),
+            waiver: Some(waiver),
+            skipped,
+        })
+    }
+
+    /// Returns true if the next attempt skips a further writer of `missing`.
+    fn give_up(
+        &self,
+        missing: &Dependencies,
+        retries: &Retries,
+        given_up: &mut WriterCaps,
+    ) -> bool {
+        let history = self.shared.lock();
+        let now = self.handle().uptime_ms();
+        let known = given_up.len();
+        for (writer, _) in missing.clock.iter() {
+            if retries.is_last() || history.overdue.contains(writer, now) {
+                given_up.insert(writer, Timestamp::ZERO);
+            }
+        }
+        given_up.len() > known
+    }
+
+    fn observe(
+        &self,
+        sent: &Metadata,
+        response: &Metadata,
+        missing: &Dependencies,
+        lost: &LossReport,
+    ) {
+        self.shared.lock().metadata.advance(sent, response);
+        let skipped = &self.handle().metrics().redis_skipped_writes;
+        if !missing.is_empty() {
+            skipped.with_label_values(&["missing"]).inc();
+        }
+        if !lost.is_empty() {
+            skipped.with_label_values(&["lost"]).inc();
+        }
+    }
+}

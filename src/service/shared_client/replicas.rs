@@ -1,0 +1,132 @@
+//! Counts the owners that have a caller's writes now, for WAIT and for a planned stop.
+//!
+//! Each owner gets an empty read that depends on the writes. That works for the writes of any
+//! shard, across reshards and with earlier releases, and never counts an owner that has died.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::sleep;
+
+use crate::core::clock::Clock;
+use crate::core::id::Address;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::ShardRange;
+use crate::core::metadata::Metadata;
+use crate::core::wire::forward::{ForwardResponse, ForwardedOperation, PartRequest, Wait};
+use crate::core::write::Dependencies;
+use crate::service::router::Router;
+use crate::service::routing::scatter;
+
+/// The wait of one round. The next round also asks the owners that have come up meanwhile.
+const ROUND_WAIT: Wait = Wait::Stated(1_000);
+const ROUND_PAUSE: Duration = Duration::from_millis(100);
+
+/// A count in progress. Its result stays valid if a wait is cancelled.
+#[derive(Debug)]
+pub(crate) struct ReplicaCount<'a> {
+    router: &'a Router,
+    metadata: Metadata,
+    asks_far_owners: bool,
+    replicas: usize,
+    has_lost_writes: bool,
+}
+
+impl<'a> ReplicaCount<'a> {
+    /// Without any writes, it counts the serving owners of all shards.
+    pub(super) fn new(router: &'a Router, writes: Clock) -> Self {
+        let deps = Dependencies {
+            base: Timestamp::ZERO,
+            clock: writes,
+        };
+        Self {
+            router,
+            metadata: Metadata {
+                deps: deps.into(),
+                ..Metadata::default()
+            },
+            asks_far_owners: true,
+            replicas: 0,
+            has_lost_writes: false,
+        }
+    }
+
+    /// Returns how many owners beyond the first have confirmed each of the writes.
+    pub(crate) fn replicas(&self) -> usize {
+        self.replicas
+    }
+
+    /// True if no owner has some of the writes any more.
+    pub(crate) fn has_lost_writes(&self) -> bool {
+        self.has_lost_writes
+    }
+
+    /// Counts the owners that have the writes already.
+    pub(crate) async fn poll(&mut self) {
+        self.round(usize::MAX, Wait::NEVER).await;
+    }
+
+    /// Waits until `wanted` replicas have the writes, or some are lost.
+    pub(crate) async fn reach(&mut self, wanted: usize) {
+        loop {
+            self.round(wanted, ROUND_WAIT).await;
+            if self.replicas >= wanted || self.has_lost_writes {
+                return;
+            }
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    /// Waits until each near owner has those of the writes that are on their way to it.
+    pub(super) async fn flush(mut self) {
+        self.asks_far_owners = false;
+        self.round(usize::MAX, Wait::Short(ROUND_WAIT.limit_ms()))
+            .await;
+    }
+
+    async fn round(&mut self, wanted: usize, wait: Wait) {
+        let topology = self.router.handle().topology();
+        let ranges: Vec<_> = scatter::ranges(&topology.map)
+            .filter(|it| self.concerns(*it))
+            .collect();
+        let mut answers = FuturesUnordered::new();
+        for (index, range) in ranges.iter().enumerate() {
+            let mut owners = topology.members(range.shard()).unwrap_or_default();
+            owners.retain(|it| self.asks_far_owners || topology.is_near(*it));
+            for owner in owners {
+                let request = PartRequest::without_keys(*range, self.metadata.clone(), None);
+                let answer = ask(self.router, owner, request, wait);
+                answers.push(async move { (index, answer.await) });
+            }
+        }
+        let mut copies = vec![0_usize; ranges.len()];
+        let mut replicas = 0;
+        while replicas < wanted
+            && let Some((index, has_writes)) = answers.next().await
+        {
+            copies[index] += usize::from(has_writes == Some(true));
+            self.has_lost_writes |= has_writes == Some(false);
+            replicas = copies.iter().min().map_or(0, |it| it.saturating_sub(1));
+            self.replicas = self.replicas.max(replicas);
+        }
+        self.replicas = replicas;
+    }
+
+    /// The key of a write from before a reshard may be in any shard.
+    fn concerns(&self, range: ShardRange) -> bool {
+        let writes = &self.metadata.deps.clock;
+        let mut ranges = writes.iter().map(|(writer, _)| writer.range);
+        writes.is_empty() || ranges.any(|it| it == range || it.shard_count() != range.shard_count())
+    }
+}
+
+/// Returns true if `owner` has the request's dependencies, false if they are lost, and `None` if it
+/// cannot tell yet.
+async fn ask(router: &Router, owner: Address, request: PartRequest, wait: Wait) -> Option<bool> {
+    let operation = ForwardedOperation::ReadPart(request);
+    match scatter::at_owner(router.handle(), &router.forwarder, &operation, owner, wait).await {
+        Ok(ForwardResponse::Part(part)) => Some(part.lost.is_empty()),
+        _ => None,
+    }
+}

@@ -1,0 +1,64 @@
+//! The state that the threads of a node's shared client have in common, and its exchange with the
+//! other nodes of a site.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::core::clock::Clock;
+use crate::core::id::Scope;
+use crate::core::metadata::Metadata;
+use crate::core::metadata::history::ClientHistory;
+use crate::core::wire::relay::RelayedHistory;
+use crate::service::routing::policy::SlowOwners;
+
+/// Clones refer to the same state.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SharedMetadata {
+    history: Arc<Mutex<ClientHistory>>,
+    pub(crate) slow_owners: SlowOwners,
+}
+
+impl SharedMetadata {
+    pub(in crate::service) fn lock(&self) -> MutexGuard<'_, ClientHistory> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the history for a home, with the earlier decisions if it `decides` in a scope.
+    pub(crate) fn export(&self, decides: Option<Scope>) -> RelayedHistory {
+        let history = self.lock();
+        RelayedHistory {
+            metadata: history.metadata.clone(),
+            decided: decides.map_or_else(Clock::default, |it| history.decided(it).clone()),
+        }
+    }
+
+    /// Makes this node's callers depend on all that those of a peer do.
+    pub(crate) fn import(&self, scope: Scope, theirs: &RelayedHistory) {
+        let mut history = self.lock();
+        if history.metadata != theirs.metadata {
+            history.metadata.merge(&theirs.metadata);
+        }
+        history.add_decided(scope, theirs.decided.iter());
+    }
+
+    /// Adds the metadata with which a home has responded to `sent`, and the commands' writes.
+    pub(crate) fn advance(
+        &self,
+        sent: &Metadata,
+        response: &Metadata,
+        written: &Clock,
+        decides: Option<Scope>,
+    ) {
+        let mut history = self.lock();
+        history.metadata.advance(sent, response);
+        if let Some(scope) = decides {
+            history.add_decided(scope, written.iter());
+        }
+    }
+
+    /// Counts writes of the site's home as this node's own, which no backlog may hide.
+    pub(crate) fn add_written(&self, written: &Clock) {
+        if !written.is_empty() {
+            self.lock().written.merge(written);
+        }
+    }
+}

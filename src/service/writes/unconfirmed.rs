@@ -1,0 +1,72 @@
+//! Lets consecutive writes of one caller share their wait for the disk and for other replicas.
+
+use tokio::sync::oneshot;
+
+use crate::core::batch::BATCH_MAX;
+use crate::core::gate::ClientOutcome;
+use crate::core::id::Key;
+use crate::core::id::writer::WriteId;
+use crate::core::wire::forward::{KvsRequest, KvsResponse, WriteConcern};
+use crate::service::error::ServiceError;
+use crate::service::handle::NodeHandle;
+use crate::service::local;
+
+/// The writes that this node has applied for a caller, and that it must not acknowledge yet.
+#[derive(Debug, Default)]
+pub(in crate::service) struct Unconfirmed {
+    /// The signal of the latest write. The log is written in order.
+    persisted: Option<oneshot::Receiver<()>>,
+    /// Empty unless writes wait for other replicas.
+    uncopied: Vec<(Key, WriteId)>,
+}
+
+impl Unconfirmed {
+    /// Executes a request on this node. A write returns once it is applied.
+    pub(in crate::service) async fn execute(
+        &mut self,
+        handle: &NodeHandle,
+        mut request: KvsRequest,
+    ) -> Result<KvsResponse, ServiceError> {
+        let concern = std::mem::replace(&mut request.write_concern, WriteConcern::LOCAL);
+        let must_wait = handle.has_directory() || concern.waits_for_peers();
+        let Some(write) = request.operation.as_write().filter(|_| must_wait) else {
+            return local::execute(handle, request).await;
+        };
+        if self.uncopied.len() >= BATCH_MAX {
+            self.await_copies(handle, concern).await;
+        }
+        let (response, persisted) =
+            handle.start_write(write.clone(), request.metadata.clone(), request.wait)?;
+        let response = response.await.map_err(|_| ServiceError::ActorStopped)?;
+        match &response.outcome {
+            ClientOutcome::Refused(refusal) => return Err(refusal.clone().into()),
+            ClientOutcome::Key(outcome, Some(version)) if outcome.is_write() => {
+                self.persisted = Some(persisted);
+                if concern.waits_for_peers() {
+                    self.uncopied.push((write.key.clone(), version.id));
+                }
+            }
+            _ => {}
+        }
+        local::complete(handle, request, response).await
+    }
+
+    /// Waits until the writes may be acknowledged. After an error, they may be lost.
+    pub(in crate::service) async fn confirm(
+        &mut self,
+        handle: &NodeHandle,
+        concern: WriteConcern,
+    ) -> Result<(), ServiceError> {
+        if let Some(persisted) = self.persisted.take() {
+            persisted.await.map_err(|_| ServiceError::ActorStopped)?;
+            self.await_copies(handle, concern).await;
+        }
+        Ok(())
+    }
+
+    async fn await_copies(&mut self, handle: &NodeHandle, concern: WriteConcern) {
+        if !self.uncopied.is_empty() {
+            Box::pin(handle.await_copies(std::mem::take(&mut self.uncopied), concern)).await;
+        }
+    }
+}
