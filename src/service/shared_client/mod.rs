@@ -20,7 +20,7 @@ pub(super) mod shared_metadata;
 use std::cell::Cell;
 
 use self::replicas::ReplicaCount;
-use self::retries::{ATTEMPT_WAIT_MS, Retries, is_transient};
+use self::retries::{ATTEMPT_WAIT_MS, AttemptFailure, Retries, is_transient, until_served};
 use self::shared_metadata::SharedMetadata;
 use super::error::ServiceError;
 use super::handle::NodeHandle;
@@ -142,11 +142,7 @@ impl SharedClient {
 
     /// Fails unless the node serves clients, or soon does.
     pub(crate) async fn check_ready(&self) -> Result<(), ServiceError> {
-        let mut retries = Retries::default();
-        while let Err(error) = admin::check_ready(self.handle()).await {
-            retries.pause(error).await?;
-        }
-        Ok(())
+        until_served(async |_| admin::check_ready(self.handle()).await).await
     }
 
     /// True if the cluster takes saves, raw strings, queries and edits.
@@ -163,29 +159,20 @@ impl SharedClient {
     }
 
     async fn level(&self) -> Result<Level, ServiceError> {
-        let mut retries = Retries::default();
-        loop {
-            let error = match self.handle().node_status().await {
+        until_served(async |_| {
+            let status = self.handle().node_status().await?;
+            match status.serving {
                 // The node may not have heard the level of its cluster yet.
-                Ok(status) if status.serving == ServingStatus::Starting => {
-                    ClientRefusal::Starting.into()
-                }
-                Ok(status) => return Ok(status.level),
-                Err(error) => error,
-            };
-            retries.pause(error).await?;
-        }
+                ServingStatus::Starting => Err(ServiceError::Refused(ClientRefusal::Starting)),
+                _ => Ok(status.level),
+            }
+        })
+        .await
     }
 
     /// Returns a pin of the present time, for [`Caller::pin`].
     pub(crate) async fn pin_time(&self) -> Result<TimePin, ServiceError> {
-        let mut retries = Retries::default();
-        loop {
-            match self.handle().pin_time(self.metadata()).await {
-                Ok(pin) => return Ok(pin),
-                Err(error) => retries.pause(error).await?,
-            }
-        }
+        until_served(async |_| self.handle().pin_time(self.metadata()).await).await
     }
 
     /// Reads or writes one key. The caller must [confirm](Self::confirm) a write before it
@@ -522,27 +509,37 @@ impl SharedClient {
         terms: Terms,
         mut attempt: impl AsyncFnMut(RequestContext) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
-        let mut retries = Retries::default();
         let mut given_up = WriterCaps::new();
-        loop {
-            let result = match self.context(terms, &retries, &given_up).await {
+        until_served(async |retries| {
+            let result = match self.context(terms, retries, &given_up).await {
                 Ok(context) => attempt(context).await,
                 Err(error) => Err(error),
             };
-            if matches!(result, Err(ServiceError::Refused(ClientRefusal::Paused))) {
+            result.map_err(|error| self.record_failure(error, retries, &mut given_up))
+        })
+        .await
+    }
+
+    fn record_failure(
+        &self,
+        error: ServiceError,
+        retries: &Retries,
+        given_up: &mut WriterCaps,
+    ) -> AttemptFailure {
+        match error {
+            ServiceError::Refused(ClientRefusal::UnmetDependencies { missing, .. })
+                if self.give_up(&missing, retries, given_up) =>
+            {
+                AttemptFailure::WritesGivenUp
+            }
+            ServiceError::NoOwnerAvailable if self.expects_owners() => {
+                AttemptFailure::OwnersStarting
+            }
+            ServiceError::Refused(ClientRefusal::Paused) => {
                 self.count_pause_refusal();
+                error.into()
             }
-            match result {
-                Err(ServiceError::Refused(ClientRefusal::UnmetDependencies {
-                    missing, ..
-                })) if self.give_up(&missing, &retries, &mut given_up) => {}
-                Err(ServiceError::NoOwnerAvailable) if self.expects_owners() => {
-                    let pause = retries.pause(ClientRefusal::Starting.into());
-                    pause.await.or(Err(ServiceError::NoOwnerAvailable))?;
-                }
-                Err(error) => retries.pause(error).await?,
-                done => return done,
-            }
+            error => error.into(),
         }
     }
 

@@ -1,6 +1,10 @@
 //! Decides which refusals a shared client waits out, and for how long.
 //!
 //! Applications expect no transient errors from Redis, and most of its clients retry none.
+//!
+//! [`until_served`] is the only loop that repeats a request. Within one attempt, `routing` fails
+//! over to other owners and follows a new shard map. An attempt for several keys also waits up to
+//! [`ATTEMPT_WAIT_MS`] for a shard to have an owner that serves.
 
 use std::time::Duration;
 
@@ -24,6 +28,44 @@ const ROOM_TIME: Duration = Duration::from_secs(9);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(25);
 
+/// The reason why an attempt has no result.
+#[derive(Debug)]
+pub(super) enum AttemptFailure {
+    /// Retried if the error [is transient](is_transient).
+    Error(ServiceError),
+    /// No owner serves yet, although all are up. Retried like this node's own start.
+    OwnersStarting,
+    /// The next attempt skips writes that this one lacked, so it follows at once, however late.
+    WritesGivenUp,
+}
+
+impl From<ServiceError> for AttemptFailure {
+    fn from(error: ServiceError) -> Self {
+        Self::Error(error)
+    }
+}
+
+/// Repeats `attempt` until it succeeds, fails for good, or has used up its time.
+pub(super) async fn until_served<T, E: Into<AttemptFailure>>(
+    mut attempt: impl AsyncFnMut(&Retries) -> Result<T, E>,
+) -> Result<T, ServiceError> {
+    let mut retries = Retries::default();
+    loop {
+        let (patience, error) = match attempt(&retries).await.map_err(Into::into) {
+            Ok(result) => return Ok(result),
+            Err(AttemptFailure::WritesGivenUp) => continue,
+            Err(AttemptFailure::OwnersStarting) => {
+                (Some(RETRY_TIME), ServiceError::NoOwnerAvailable)
+            }
+            Err(AttemptFailure::Error(error)) => (patience(&error), error),
+        };
+        match patience {
+            Some(patience) if retries.pause(patience).await => {}
+            _ => return Err(error),
+        }
+    }
+}
+
 /// The attempts of one request.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
@@ -42,18 +84,15 @@ impl Retries {
         self.is_last
     }
 
-    /// Waits for the next attempt, or returns `error` if there is none.
-    pub(super) async fn pause(&mut self, error: ServiceError) -> Result<(), ServiceError> {
-        let Some(patience) = patience(&error) else {
-            return Err(error);
-        };
+    /// Waits for the next attempt. Returns false if there is none.
+    async fn pause(&mut self, patience: Duration) -> bool {
         match self.refused_at.map(|it| it.elapsed()) {
             None => self.refused_at = Some(Instant::now()),
             Some(waited) if waited < patience => sleep(waited.clamp(PAUSE_MIN, PAUSE_MAX)).await,
-            Some(_) if self.is_last => return Err(error),
+            Some(_) if self.is_last => return false,
             Some(_) => self.is_last = true,
         }
-        Ok(())
+        true
     }
 }
 
