@@ -2,7 +2,7 @@
 //!
 //! `AdminClient` has one typed method for each route that these commands call. It uses the
 //! connections of `causet-client`, without its sessions. It never sends a request twice and never
-//! follows redirects: each command has its own retry policy. It needs a running tokio runtime.
+//! follows redirects: a command retries with a `Patience`. It needs a running tokio runtime.
 //!
 //! The client presents its [`Credentials`] on every request. A response with status 401 or 403
 //! never reaches a caller as a response: like a refused certificate, it becomes a `Denial`.
@@ -21,6 +21,7 @@ mod layout;
 mod level;
 mod losses;
 mod node;
+mod patience;
 mod response;
 mod target;
 mod usage;
@@ -48,6 +49,7 @@ pub(crate) use self::layout::ClusterLayout;
 pub(crate) use self::level::LevelOutcome;
 pub(crate) use self::losses::DismissOutcome;
 pub(crate) use self::node::NodeConnections;
+pub(crate) use self::patience::{AttemptError, Patience};
 pub(crate) use self::response::Response;
 pub(crate) use self::target::{NODE_HINT, Target, with_hint};
 use crate::status::digest::Digest;

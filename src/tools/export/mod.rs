@@ -10,7 +10,6 @@ mod destination;
 mod error;
 mod filter;
 mod output;
-mod patience;
 mod source;
 mod survey;
 
@@ -20,7 +19,6 @@ pub(crate) use self::archive::Archive;
 pub(crate) use self::error::ExportError;
 use self::filter::LineFilter;
 pub(crate) use self::output::{Output, OutputFormat};
-use self::patience::Patience;
 use self::source::Sources;
 use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
@@ -28,7 +26,7 @@ use crate::prose::{format_bytes, pluralize};
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;
 use crate::terminal::unused_prefixes::UnusedPrefixes;
-use crate::tools::admin::{Credentials, Target};
+use crate::tools::admin::{Credentials, Patience, STALL_TIMEOUT, Target};
 pub(crate) use crate::tools::export_format::ExportScope;
 use crate::tools::export_format::Origin;
 
@@ -157,7 +155,12 @@ struct Exporter<'a> {
 
 impl Exporter<'_> {
     fn patience(&self) -> Patience {
-        Patience::new(self.output.is_shared_with_stderr())
+        let patience = Patience::up_to(STALL_TIMEOUT);
+        if self.output.is_shared_with_stderr() {
+            // A message would land in the data.
+            return patience;
+        }
+        patience.announced()
     }
 
     /// Records the reasons why the export may lack writes, or fails because of them.

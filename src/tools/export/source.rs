@@ -1,14 +1,13 @@
 //! Chooses the replica that a shard is read from: the first whose snapshot covers the survey.
 
 use super::error::{ExportError, SourceRefusal};
-use super::patience::Patience;
 use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
 use crate::core::replica::survey::{NodeReport, Survey};
 use crate::core::sharding::slots::SlotSet;
 use crate::prose::and_list;
 use crate::status::report::ClusterStatus;
-use crate::tools::admin::{AdminClient, AdminError, Endpoint, ExportStream};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint, ExportStream, Patience};
 
 /// The replicas of a cluster under one shard map.
 pub(super) struct Sources<'a> {

@@ -9,13 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 
 use super::error::ExportError;
-use super::patience::Patience;
 use crate::core::id::Address;
 use crate::core::replica::survey::{Members, Survey};
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::prose::and_list;
 use crate::status::report::ClusterStatus;
-use crate::tools::admin::{AdminClient, AdminError, Endpoint};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint, Patience};
 
 /// The members that the command had to ask itself, and that denied it. They are not down.
 pub(super) type Denials = BTreeMap<Address, AdminError>;

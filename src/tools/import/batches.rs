@@ -4,14 +4,14 @@ use std::fmt::Write as _;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tokio::time::Instant;
 
 use super::entry::ImportEntry;
 use super::pending::remaining_s;
-use super::put::{Destination, RETRY_TIMEOUT, lacks_copies};
+use super::put::{Destination, lacks_copies};
 use super::records::Place;
 use super::report::ImportOutcome;
 use crate::core::batch::BATCH_MAX;
+use crate::tools::admin::Patience;
 
 /// A batch is sent once its keys and values have this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -73,7 +73,7 @@ pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Pl
     let Destination { client, node, .. } = to;
     let mut written = Written::default();
     let mut sent = Vec::new();
-    let start = Instant::now();
+    let patience = Patience::for_request();
     let mut body = String::with_capacity(2 * batch.bytes);
     body.push_str(r#"{"ordered":false,"writes":["#);
     for (place, entry) in batch.entries {
@@ -96,7 +96,7 @@ pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Pl
             (body.results, lacks_copies(&response))
         }
         Err(error) => match sent.first() {
-            Some((place, _)) if start.elapsed() > RETRY_TIMEOUT => {
+            Some((place, _)) if !patience.has_time() => {
                 return Err((*place, format!("no response from {node}: {error}")));
             }
             _ => (Vec::new(), false),

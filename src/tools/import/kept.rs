@@ -6,19 +6,18 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
-use tokio::time::{Instant, sleep};
 
 use super::collection::{CollectionPart, CollectionType};
 use super::entry::ImportEntry;
 use super::gaps::{Gap, ReportedCollection, ReportedForm};
 use super::pending::remaining_s;
-use super::put::{Destination, RETRY_INTERVAL, RETRY_TIMEOUT};
+use super::put::Destination;
 use super::records::Place;
 use super::report::ImportOutcome;
 use super::restore::send_patches;
 use super::write_method::BATCH_BYTES;
 use crate::core::write::patch::PARTS_MAX;
-use crate::tools::admin::{KeyRequest, RequestError};
+use crate::tools::admin::{AttemptError, KeyRequest, Patience, RequestError};
 
 const TOUCH_LEVEL: u64 = 3;
 /// A larger collection is compared in slices, so the replica need not build its value.
@@ -57,8 +56,11 @@ enum Extent<'a> {
     Slice(CollectionType, &'a [CollectionPart<'a>]),
 }
 
+#[derive(Debug, thiserror::Error)]
 enum ReadFailure {
+    #[error("the value exceeds --body-max-bytes")]
     TooLarge,
+    #[error("{0}")]
     Other(String),
 }
 
@@ -100,11 +102,11 @@ impl KeptKeys {
                 Err(failure @ ReadFailure::TooLarge) => {
                     let (place, entry) = group[0];
                     let outcome = self.examine_in_slices(at, entry, metadata).await;
-                    let unexamined = || self.unexamined(entry, &failure.into_text());
+                    let unexamined = || self.unexamined(entry, &failure.to_string());
                     outcomes.push((place, outcome.unwrap_or_else(unexamined)));
                 }
                 Err(failure) => {
-                    let reason = failure.into_text();
+                    let reason = failure.to_string();
                     outcomes.extend(
                         group
                             .iter()
@@ -180,7 +182,7 @@ impl KeptKeys {
     ) -> Result<(), String> {
         let mut expire = lost_deadline(at, entry, &stored).await;
         let mut bytes_max = BATCH_BYTES;
-        let mut progressed_at = Instant::now();
+        let mut patience = Patience::for_request();
         while let Some(gap) = self.gap(entry, extent, &stored) {
             let (patch, condition) = match (&gap, &expire) {
                 (Gap::Unfillable(parts), _) => return Err(unfillable(parts)),
@@ -213,22 +215,19 @@ impl KeptKeys {
                 .send_key_request(&at.node, &request)
                 .await
                 .map_err(|error| error.to_string())?;
-            let has_time = progressed_at.elapsed() <= RETRY_TIMEOUT;
+            let failure = || {
+                let parts = gap.description(entry);
+                format!("it still lacks {parts}: {}", response.http.summary())
+            };
             match response.http.status {
                 200 | 201 | 404 => {
                     expire = None;
-                    progressed_at = Instant::now();
+                    patience.renew();
                 }
-                409 if has_time => {}
+                409 if patience.has_time() => {}
                 413 if bytes_max > 1 => bytes_max /= 2,
-                503 if has_time => sleep(RETRY_INTERVAL).await,
-                _ => {
-                    return Err(format!(
-                        "it still lacks {}: {}",
-                        gap.description(entry),
-                        response.http.summary()
-                    ));
-                }
+                503 => patience.wait(failure()).await?,
+                _ => return Err(failure()),
             }
             let read = self
                 .read(
@@ -238,7 +237,7 @@ impl KeptKeys {
                     response.metadata.as_ref().unwrap_or(metadata),
                 )
                 .await;
-            let mut read = read.map_err(ReadFailure::into_text)?;
+            let mut read = read.map_err(|it| it.to_string())?;
             stored = read.results.swap_remove(0);
             read.metadata.get().clone_into(metadata);
         }
@@ -264,47 +263,30 @@ impl KeptKeys {
             r#"{{"keys":{}{parts},"patched":true,"causal-metadata":{metadata}}}"#,
             json!(keys)
         );
-        let start = Instant::now();
-        loop {
-            let reason = match at
+        let fatal = |reason: &str| AttemptError::Fatal(ReadFailure::Other(reason.to_owned()));
+        let attempt = async || {
+            let sent = at
                 .client
-                .send_batch(&at.node, "/batch/get", body.clone(), None)
-                .await
-            {
-                Err(RequestError::Denied(_)) => {
-                    return Err(ReadFailure::Other(
-                        "the token lacks a read grant".to_owned(),
-                    ));
-                }
+                .send_batch(&at.node, "/batch/get", body.clone(), None);
+            let reason = match sent.await {
+                Err(RequestError::Denied(_)) => return Err(fatal("the token lacks a read grant")),
                 Err(error) => error.to_string(),
                 Ok(response) => match (
                     response.status,
                     serde_json::from_str::<BatchRead>(&response.body),
                 ) {
                     (200, Ok(read)) if read.results.len() == keys.len() => return Ok(read),
-                    (413, _) => return Err(ReadFailure::TooLarge),
-                    (400 | 404, _) => {
-                        return Err(ReadFailure::Other(
-                            "the node is older than 0.4.0".to_owned(),
-                        ));
-                    }
+                    (413, _) => return Err(AttemptError::Fatal(ReadFailure::TooLarge)),
+                    (400 | 404, _) => return Err(fatal("the node is older than 0.4.0")),
                     _ => response.summary(),
                 },
             };
-            if !self.merges || start.elapsed() > RETRY_TIMEOUT {
-                return Err(ReadFailure::Other(reason));
+            if !self.merges {
+                return Err(fatal(&reason));
             }
-            sleep(RETRY_INTERVAL).await;
-        }
-    }
-}
-
-impl ReadFailure {
-    fn into_text(self) -> String {
-        match self {
-            Self::TooLarge => "the value exceeds --body-max-bytes".to_owned(),
-            Self::Other(reason) => reason,
-        }
+            Err(AttemptError::Transient(ReadFailure::Other(reason)))
+        };
+        Patience::for_request().retry(attempt).await
     }
 }
 

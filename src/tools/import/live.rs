@@ -28,7 +28,6 @@ mod update;
 mod writes;
 
 use redis_client::cmd;
-use tokio::time::sleep;
 
 pub(crate) use self::address::{SourceAddress, SourceCredentials};
 use self::assessment::{Assessment, ClusterFacts, SourceFacts};
@@ -38,13 +37,12 @@ use self::mirror::{Mirror, Pass};
 use self::source::{ServerInfo, Source};
 use self::survey::KeySurvey;
 use self::tally::{Omissions, Tally};
-use super::put::RETRY_INTERVAL;
 use crate::core::store::DATABASES;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::confirm;
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;
-use crate::tools::admin::{Target, with_hint};
+use crate::tools::admin::{Patience, Target, with_hint};
 
 /// The fate of the copies whose keys the source has deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +78,7 @@ impl CopyOptions {
         let mut info = source.info("default").await?;
         while info.number("loading") == 1 {
             ticker.tick(|| format!("waiting until {address} has loaded its data"));
-            sleep(RETRY_INTERVAL).await;
+            Patience::pause().await;
             info = source.info("default").await?;
         }
         info.check_is_whole()

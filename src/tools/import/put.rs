@@ -1,11 +1,9 @@
 //! Writes one entry with a PUT of its own, and tells exactly why a replica refuses it.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use hyper::Method;
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
 
 use super::capacity::Capacity;
 use super::entry::ImportEntry;
@@ -14,13 +12,9 @@ use super::pending::remaining_s;
 use super::probe::{ProbeError, Prober};
 use super::report::ImportOutcome;
 use crate::tools::admin::{
-    AdminClient, AdminError, DenialKind, Endpoint, KeyRequest, KeyResponse, RequestError, Response,
+    AdminClient, AdminError, DenialKind, Endpoint, KeyRequest, KeyResponse, Patience, RequestError,
+    Response,
 };
-
-/// How long the import retries a key that the cluster cannot accept yet. Then the import stops.
-/// The client's own limit for a replica without progress is longer, so such a PUT is not retried.
-pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The reason given for an entry outside the prefixes of the token.
 pub(super) const NOT_GRANTED: &str = "the token does not grant write on this key";
@@ -67,7 +61,7 @@ pub(super) async fn write(
     value: &str,
 ) -> Result<PutResult, String> {
     let Destination { client, node, .. } = to;
-    let start = Instant::now();
+    let mut patience = Patience::for_request();
     let mut has_whole_seconds = false;
     loop {
         let ttl_s = match remaining_s(entry) {
@@ -91,7 +85,7 @@ pub(super) async fn write(
             }
             Err(error) => {
                 let prober = Prober::new(node, client.credentials());
-                if start.elapsed() <= RETRY_TIMEOUT
+                if patience.has_time()
                     && let Some(refusal) = unread_refusal(&prober, entry, &request).await?
                 {
                     return Ok(refusal);
@@ -121,10 +115,7 @@ pub(super) async fn write(
                 _ => format!("{node} returned {}", response.summary()),
             },
         };
-        if start.elapsed() > RETRY_TIMEOUT {
-            return Err(reason);
-        }
-        sleep(RETRY_INTERVAL).await;
+        patience.wait(reason).await?;
     }
 }
 

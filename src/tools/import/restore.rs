@@ -7,19 +7,18 @@ use std::fmt::Write as _;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tokio::time::{Instant, sleep};
 
 use super::collection::Collection;
 use super::entry::ImportEntry;
 use super::parts::{self, Steps};
 use super::pending::{has_expired, remaining_s};
 use super::probe::ProbeError;
-use super::put::{self, Destination, PutResult, RETRY_INTERVAL, RETRY_TIMEOUT};
+use super::put::{self, Destination, PutResult};
 use super::report::ImportOutcome;
 use super::slices;
 use super::write_method::{BATCH_BYTES, PUT_OVERHEAD_BYTES, WriteMethod};
 use crate::core::batch::BATCH_MAX;
-use crate::tools::admin::{AdminError, KeyRequest, Response};
+use crate::tools::admin::{AdminError, AttemptError, KeyRequest, Patience, Response};
 
 const PATCH_LEVEL: u64 = 2;
 
@@ -52,17 +51,14 @@ async fn await_method(
     entry: &ImportEntry,
     collection: Collection<'_>,
 ) -> Result<WriteMethod, String> {
-    let start = Instant::now();
-    loop {
-        match to.write_method(entry, collection).await {
-            Ok(method) => return Ok(method),
-            Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => {
-                return Err(error.to_string());
-            }
-            Err(error) if start.elapsed() > RETRY_TIMEOUT => return Err(error.to_string()),
-            Err(_) => sleep(RETRY_INTERVAL).await,
-        }
-    }
+    let attempt = async || {
+        let method = to.write_method(entry, collection).await;
+        method.map_err(|error| match error {
+            ProbeError::Failed(AdminError::Denied { .. }) => AttemptError::Fatal(error.to_string()),
+            _ => AttemptError::Transient(error.to_string()),
+        })
+    };
+    Patience::for_request().retry(attempt).await
 }
 
 /// Returns the steps for a value that is too large for one PUT. A cluster below level 2 has no
@@ -117,7 +113,7 @@ pub(super) async fn send_patches(
     metadata: &str,
 ) -> Result<(), String> {
     let mut bytes_max = BATCH_BYTES;
-    let mut progressed_at = Instant::now();
+    let mut patience = Patience::for_request();
     while !patches.is_empty() && !has_expired(entry) {
         let (body, count) = batch_of(entry, patches, metadata, bytes_max);
         let sent = to.client.send_batch(&to.node, "/batch/write", body, None);
@@ -126,9 +122,12 @@ pub(super) async fn send_patches(
             Err(error) => (503, format!("no response from {}: {error}", to.node)),
         };
         match status {
-            200 => (patches, progressed_at) = (&patches[count..], Instant::now()),
+            200 => {
+                patches = &patches[count..];
+                patience.renew();
+            }
             413 if count > 1 => bytes_max /= 2,
-            500.. if progressed_at.elapsed() <= RETRY_TIMEOUT => sleep(RETRY_INTERVAL).await,
+            500.. => patience.wait(reason).await?,
             _ => return Err(reason),
         }
     }

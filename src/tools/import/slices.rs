@@ -6,16 +6,15 @@
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tokio::time::{Instant, sleep};
 
 use super::collection::Collection;
 use super::entry::ImportEntry;
 use super::parts::quoted;
 use super::pending::{has_expired, remaining_s};
-use super::put::{self, Destination, NOT_GRANTED, RETRY_INTERVAL, RETRY_TIMEOUT};
+use super::put::{self, Destination, NOT_GRANTED};
 use super::report::ImportOutcome;
 use crate::terminal::ticker::Ticker;
-use crate::tools::admin::{AdminError, DenialKind, RequestError};
+use crate::tools::admin::{AttemptError, DenialKind, Patience, RequestError};
 
 /// The response to a batch.
 #[derive(Deserialize)]
@@ -35,16 +34,14 @@ struct WriteResult {
     version: Option<Box<RawValue>>,
 }
 
-/// The reason why a slice was not acknowledged.
-enum SliceFailure {
+/// The cluster's answer to a slice, or the reason why none is needed.
+enum SliceOutcome {
+    Written(Receipt),
     /// The key does not meet the patch's condition, or has another type.
     Conflict,
     Absent,
+    Expired,
     Refused(String),
-    /// A repetition may succeed.
-    Transient(String),
-    /// No other entry can be written either.
-    Fatal(String),
 }
 
 /// Writes `collection`, with retries. Fails if the cluster has not accepted or refused it in time.
@@ -54,6 +51,7 @@ pub(super) async fn write(
     collection: Collection<'_>,
     slice_bytes: usize,
 ) -> Result<ImportOutcome, String> {
+    let key = &entry.key;
     let mut ticker = Ticker::start();
     let mut previous = None;
     let mut written = 0;
@@ -61,18 +59,12 @@ pub(super) async fn write(
     let mut lacks_copies = false;
     for slice in collection.slices(slice_bytes) {
         let patch = collection.patch(&slice);
-        let start = Instant::now();
-        let receipt = loop {
-            if has_expired(entry) {
-                return Ok(ImportOutcome::Expired);
-            }
-            match send(to, entry, body(to, entry, &patch, previous.as_ref())).await {
-                Ok(receipt) => break receipt,
-                Err(SliceFailure::Transient(_)) if start.elapsed() <= RETRY_TIMEOUT => {
-                    sleep(RETRY_INTERVAL).await;
-                }
-                Err(failure) => return failure.into_outcome(to, entry, written),
-            }
+        let attempt = async || send(to, entry, body(to, entry, &patch, previous.as_ref())).await;
+        let sent = Patience::for_request().retry(attempt).await;
+        let outcome = sent.map_err(|it| format!("key {key:?} may be only partly written: {it}"))?;
+        let receipt = match outcome.into_receipt(to, entry, written) {
+            Ok(receipt) => receipt,
+            Err(ended) => return Ok(ended),
         };
         if let [delete, _] = &receipt.results[..] {
             is_new = delete.result.as_deref() == Some("absent");
@@ -81,7 +73,7 @@ pub(super) async fn write(
         previous = Some(receipt);
         written += slice.len();
         let count = collection.count;
-        ticker.tick(|| format!("key {:?}: {written} of {count} parts written", entry.key));
+        ticker.tick(|| format!("key {key:?}: {written} of {count} parts written"));
     }
     Ok(ImportOutcome::Written {
         is_new,
@@ -113,62 +105,62 @@ async fn send(
     to: &Destination,
     entry: &ImportEntry,
     body: String,
-) -> Result<Receipt, SliceFailure> {
+) -> Result<SliceOutcome, AttemptError> {
+    if has_expired(entry) {
+        return Ok(SliceOutcome::Expired);
+    }
     let Destination { client, node, .. } = to;
-    let sent = client.send_batch(node, "/batch/write", body, None).await;
-    let response = sent.map_err(|error| match error {
-        RequestError::Denied(denial) if denial.kind == DenialKind::NotGranted => {
-            SliceFailure::Refused(NOT_GRANTED.to_owned())
+    let transient = |text| AttemptError::Transient(format!("{node} returned {text}"));
+    let response = match client.send_batch(node, "/batch/write", body, None).await {
+        Err(RequestError::Denied(denial)) if denial.kind == DenialKind::NotGranted => {
+            return Ok(SliceOutcome::Refused(NOT_GRANTED.to_owned()));
         }
-        RequestError::Denied(_) => SliceFailure::Fatal(AdminError::at(node, error).to_string()),
-        _ => SliceFailure::Transient(format!("no response from {node}: {error}")),
-    })?;
+        sent => sent.map_err(|error| AttemptError::of_request(node, error))?,
+    };
     let Ok(mut receipt) = serde_json::from_str::<Receipt>(&response.body) else {
-        return Err(match response.status {
-            400 if response.body.contains("Key is too long") => {
-                SliceFailure::Refused(put::key_too_long(entry))
-            }
-            400 => SliceFailure::Refused(response.summary()),
-            413 => SliceFailure::Refused(put::value_too_large(entry)),
-            _ => SliceFailure::Transient(format!("{node} returned {}", response.summary())),
-        });
+        return Ok(SliceOutcome::Refused(match response.status {
+            400 if response.body.contains("Key is too long") => put::key_too_long(entry),
+            400 => response.summary(),
+            413 => put::value_too_large(entry),
+            _ => return Err(transient(response.summary())),
+        }));
     };
     receipt.lacks_copies = put::lacks_copies(&response);
     let Some(failed) = receipt.results.iter().find(|it| it.status >= 300) else {
-        return Ok(receipt);
+        return Ok(SliceOutcome::Written(receipt));
     };
     let error = failed.error.clone().unwrap_or_default();
-    Err(match failed.status {
-        404 => SliceFailure::Absent,
-        409 => SliceFailure::Conflict,
-        status @ 500.. => SliceFailure::Transient(format!("{node} returned {status} {error}")),
-        _ => SliceFailure::Refused(error),
-    })
+    match failed.status {
+        404 => Ok(SliceOutcome::Absent),
+        409 => Ok(SliceOutcome::Conflict),
+        status @ 500.. => Err(transient(format!("{status} {error}"))),
+        _ => Ok(SliceOutcome::Refused(error)),
+    }
 }
 
-impl SliceFailure {
-    /// `written` is the number of parts that the key has taken.
-    fn into_outcome(
+impl SliceOutcome {
+    /// Fails with the outcome of the whole entry if no further slice may follow. `written` is the
+    /// number of parts that the key has taken.
+    fn into_receipt(
         self,
         to: &Destination,
         entry: &ImportEntry,
         written: usize,
-    ) -> Result<ImportOutcome, String> {
+    ) -> Result<Receipt, ImportOutcome> {
         let key = &entry.key;
         let reason = match self {
+            Self::Written(receipt) => return Ok(receipt),
+            Self::Expired => return Err(ImportOutcome::Expired),
             Self::Conflict | Self::Absent if has_expired(entry) => {
-                return Ok(ImportOutcome::Expired);
+                return Err(ImportOutcome::Expired);
             }
-            Self::Conflict if to.only_missing && written == 0 => return Ok(ImportOutcome::Kept),
-            Self::Conflict if to.merges => return Ok(ImportOutcome::KeptInDoubt(key.clone())),
+            Self::Conflict if to.only_missing && written == 0 => return Err(ImportOutcome::Kept),
+            Self::Conflict if to.merges => return Err(ImportOutcome::KeptInDoubt(key.clone())),
             Self::Conflict => "a client has replaced it during the import".to_owned(),
             Self::Absent => "it was deleted, was evicted or expired during the import".to_owned(),
             Self::Refused(reason) if written == 0 => reason,
             Self::Refused(reason) => format!("it is only partly written: {reason}"),
-            Self::Transient(reason) | Self::Fatal(reason) => {
-                return Err(format!("key {key:?} may be only partly written: {reason}"));
-            }
         };
-        Ok(ImportOutcome::refused(entry, reason))
+        Err(ImportOutcome::refused(entry, reason))
     }
 }

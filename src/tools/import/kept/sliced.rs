@@ -1,6 +1,6 @@
 //! Examines a collection one slice at a time, because its key may be too large to read.
 
-use super::{Extent, KeptKeys, ReadFailure, unfillable};
+use super::{Extent, KeptKeys, unfillable};
 use crate::terminal::ticker::Ticker;
 use crate::tools::import::collection::Collection;
 use crate::tools::import::entry::ImportEntry;
@@ -48,7 +48,7 @@ impl KeptKeys {
             compared += slice.len();
             let extent = Extent::Slice(collection.kind, &slice);
             let read = self.read(at, &[key], extent, &metadata).await;
-            let mut read = read.map_err(ReadFailure::into_text)?;
+            let mut read = read.map_err(|it| it.to_string())?;
             let stored = read.results.swap_remove(0);
             read.metadata.get().clone_into(&mut metadata);
             if self.recreated_form(&stored).is_none() {

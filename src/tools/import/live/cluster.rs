@@ -6,12 +6,10 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 use serde_json::value::RawValue;
-use tokio::time::{Instant, sleep};
 
 use super::record::KeyVersion;
-use crate::terminal::ticker::Ticker;
-use crate::tools::admin::{AdminError, RequestError, Response};
-use crate::tools::import::put::{Destination, RETRY_INTERVAL, RETRY_TIMEOUT};
+use crate::tools::admin::{AttemptError, Patience, RequestError, Response};
+use crate::tools::import::put::Destination;
 
 /// The most bytes of writes or keys in one request, unless it has only one.
 pub(super) const REQUEST_BYTES: usize = 128 << 10;
@@ -19,46 +17,7 @@ pub(super) const REQUEST_BYTES: usize = 128 << 10;
 /// A replica that wakes from a longer pause refuses the request, so it is not applied late.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// The reason why a request has no results.
-pub(super) enum RequestFailure {
-    /// The values of a read exceed the limit of a response.
-    TooLarge,
-    /// A repetition may succeed. Writes may have been applied.
-    Transient(String),
-    Fatal(String),
-}
-
-/// Bounds the time for which a step is repeated.
-pub(super) struct Retries {
-    /// `None` before the first failure.
-    since: Option<Instant>,
-    ticker: Ticker,
-}
-
-impl Retries {
-    pub(super) fn new() -> Self {
-        Self {
-            since: None,
-            ticker: Ticker::start(),
-        }
-    }
-
-    /// Waits for the next attempt, or fails if there is none.
-    pub(super) async fn after(&mut self, failure: RequestFailure) -> Result<(), String> {
-        let elapsed = self.since.get_or_insert_with(Instant::now).elapsed();
-        match failure {
-            RequestFailure::Transient(reason) if elapsed <= RETRY_TIMEOUT => {
-                self.ticker.tick(|| format!("trying again: {reason}"));
-                sleep(RETRY_INTERVAL).await;
-                Ok(())
-            }
-            RequestFailure::Transient(reason) | RequestFailure::Fatal(reason) => Err(reason),
-            RequestFailure::TooLarge => {
-                Err("a request is too large; raise --body-max-bytes on the replicas".to_owned())
-            }
-        }
-    }
-}
+const TOO_LARGE: &str = "a request is too large; raise --body-max-bytes on the replicas";
 
 #[derive(Deserialize)]
 struct Causality {
@@ -124,22 +83,13 @@ impl ClusterSession {
             return Ok(true);
         }
         let body_bytes = bytes + self.body(r#""ordered":false,"writes":[]"#).len();
-        let mut retries = Retries::new();
-        loop {
-            // Rounding spares the probes for values of similar sizes.
-            match self
-                .destination
-                .body_limit(key, body_bytes.next_power_of_two())
-                .await
-            {
-                Ok(limit) => return Ok(body_bytes <= limit),
-                Err(error) => {
-                    retries
-                        .after(RequestFailure::Transient(error.to_string()))
-                        .await?;
-                }
-            }
-        }
+        // Rounding spares the probes for values of similar sizes.
+        let rounded = body_bytes.next_power_of_two();
+        let attempt = async || {
+            let limit = self.destination.body_limit(key, rounded).await;
+            limit.map_err(|error| AttemptError::Transient(error.to_string()))
+        };
+        Ok(body_bytes <= Patience::for_step().retry(attempt).await?)
     }
 
     /// Returns the keys that follow `after`, up to `limit`.
@@ -157,17 +107,15 @@ impl ClusterSession {
             query.append_pair("after", after);
         }
         let query = query.finish();
-        let mut retries = Retries::new();
-        loop {
+        let attempt = async || {
             let Destination { client, node, .. } = &self.destination;
             let sent = client
                 .send_list(node, &query, &self.metadata, WAIT.as_secs())
                 .await;
-            match self.parse(sent) {
-                Ok(list) => return Ok(list),
-                Err(failure) => retries.after(failure).await?,
-            }
-        }
+            self.parse(sent)
+        };
+        let list = Patience::for_step().retry(attempt).await?;
+        list.ok_or_else(|| TOO_LARGE.to_owned())
     }
 
     /// Returns the version of each key under `redis/`, or `None` if it is absent.
@@ -198,18 +146,19 @@ impl ClusterSession {
     ) -> Result<Vec<ReadResult<V>>, String> {
         let mut all = Vec::new();
         let mut count = keys.len();
-        let mut retries = Retries::new();
+        let mut patience = Patience::for_step();
         while all.len() < keys.len() {
             let keys = &keys[all.len()..keys.len().min(all.len() + count)];
             let extra = if keys.len() == 1 { single_members } else { "" };
             let members = format!(r#""keys":{}{extra}"#, json!(keys));
-            match self.batch("/batch/get", &members, keys.len()).await {
-                Ok(results) => {
+            let attempt = async || self.batch("/batch/get", &members, keys.len()).await;
+            match patience.retry(attempt).await? {
+                Some(results) => {
                     all.extend(results);
                     count = 2 * keys.len();
                 }
-                Err(RequestFailure::TooLarge) if keys.len() > 1 => count = keys.len() / 2,
-                Err(failure) => retries.after(failure).await?,
+                None if keys.len() > 1 => count = keys.len() / 2,
+                None => return Err(TOO_LARGE.to_owned()),
             }
         }
         Ok(all)
@@ -228,11 +177,12 @@ impl ClusterSession {
             let sent = &rest[..fitting.count().max(1)];
             let members = format!(r#""ordered":false,"writes":[{}]"#, sent.join(","));
             match self.batch("/batch/write", &members, sent.len()).await {
-                Ok(results) => outcomes.extend(results.iter().map(|it| self.outcome(it))),
-                Err(RequestFailure::Transient(reason)) => {
+                Ok(None) => return Err(TOO_LARGE.to_owned()),
+                Ok(Some(results)) => outcomes.extend(results.iter().map(|it| self.outcome(it))),
+                Err(AttemptError::Transient(reason)) => {
                     outcomes.resize(writes.len(), WriteOutcome::Failed(reason));
                 }
-                Err(failure) => Retries::new().after(failure).await?,
+                Err(AttemptError::Fatal(reason)) => return Err(reason),
             }
         }
         Ok(outcomes)
@@ -263,53 +213,53 @@ impl ClusterSession {
         format!(r#"{{"causal-metadata":{},{members}}}"#, self.metadata)
     }
 
+    /// Returns `count` results, or `None` if the batch or its response is too large.
     async fn batch<T: DeserializeOwned>(
         &mut self,
         path: &str,
         members: &str,
         count: usize,
-    ) -> Result<Vec<T>, RequestFailure> {
+    ) -> Result<Option<Vec<T>>, AttemptError> {
         let Destination { client, node, .. } = &self.destination;
         let sent = client
             .send_batch(node, path, self.body(members), Some(WAIT.as_secs()))
             .await;
         match self.parse(sent)? {
-            Results { results } if results.len() == count => Ok(results),
-            _ => Err(RequestFailure::Transient(
+            None => Ok(None),
+            Some(Results { results }) if results.len() == count => Ok(Some(results)),
+            _ => Err(AttemptError::Transient(
                 self.describe(200, "with too few results"),
             )),
         }
     }
 
+    /// Returns `None` if the request or its response exceeds the limit on bodies.
     fn parse<T: DeserializeOwned>(
         &mut self,
         sent: Result<Response, RequestError>,
-    ) -> Result<T, RequestFailure> {
+    ) -> Result<Option<T>, AttemptError> {
         let node = &self.destination.node;
-        let response = sent.map_err(|error| match error {
-            RequestError::Denied(_) => {
-                RequestFailure::Fatal(AdminError::at(node, error).to_string())
-            }
-            _ => RequestFailure::Transient(format!("no response from {node}: {error}")),
-        })?;
+        let response = sent.map_err(|error| AttemptError::of_request(node, error))?;
         let reason = || {
             let texts = response.error_text().into_iter().chain(response.detail());
             self.describe(response.status, &texts.collect::<Vec<_>>().join(": "))
         };
         match response.status {
             200 => {}
-            413 => return Err(RequestFailure::TooLarge),
-            408 | 500.. => return Err(RequestFailure::Transient(reason())),
-            _ => return Err(RequestFailure::Fatal(reason())),
+            413 => return Ok(None),
+            408 | 500.. => return Err(AttemptError::Transient(reason())),
+            _ => return Err(AttemptError::Fatal(reason())),
         }
         let malformed =
-            |error| RequestFailure::Fatal(format!("{node} sent a malformed response: {error}"));
+            |error| AttemptError::Fatal(format!("{node} sent a malformed response: {error}"));
         let causality: Causality = serde_json::from_str(&response.body).map_err(malformed)?;
         if causality.lost.is_some() {
             let reason = "a node has failed, and has lost some of the copied keys";
-            return Err(RequestFailure::Fatal(reason.to_owned()));
+            return Err(AttemptError::Fatal(reason.to_owned()));
         }
         causality.metadata.get().clone_into(&mut self.metadata);
-        serde_json::from_str(&response.body).map_err(malformed)
+        serde_json::from_str(&response.body)
+            .map(Some)
+            .map_err(malformed)
     }
 }

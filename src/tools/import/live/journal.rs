@@ -11,8 +11,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::cluster::{ClusterSession, RequestFailure, Retries, WriteOutcome};
+use super::cluster::{ClusterSession, WriteOutcome};
 use super::record::{CopyRecord, ENTRY_BYTES, NameHash};
+use crate::tools::admin::{AttemptError, Patience};
 
 pub(super) const JOURNAL_ROOT: &str = "redis-import/";
 
@@ -118,17 +119,14 @@ impl Journal {
 
     /// Writes the open page, and thereby renews its claims.
     pub(super) async fn save(&mut self, cluster: &mut ClusterSession) -> Result<(), String> {
-        let mut retries = Retries::new();
-        while let Err(failure) = self.save_once(cluster).await {
-            retries.after(failure).await?;
-        }
-        Ok(())
+        let attempt = async || self.save_once(cluster).await;
+        Patience::for_step().retry(attempt).await
     }
 
     pub(super) async fn save_once(
         &mut self,
         cluster: &mut ClusterSession,
-    ) -> Result<(), RequestFailure> {
+    ) -> Result<(), AttemptError> {
         let mut bytes = Vec::new();
         for (name, record) in &self.open {
             record.encode(*name, &mut bytes);
@@ -144,12 +142,12 @@ impl Journal {
         );
         let write = json!({ "key": key, "value": page }).to_string();
         let outcomes = cluster.write(&[&write]).await;
-        let version = match outcomes.map_err(RequestFailure::Fatal)?.remove(0) {
+        let version = match outcomes.map_err(AttemptError::Fatal)?.remove(0) {
             WriteOutcome::Applied(version) => Ok(version),
             WriteOutcome::Conflict => Err(format!("the cluster has refused {key:?}")),
             WriteOutcome::Failed(reason) => Err(reason),
         };
-        let version = version.map_err(RequestFailure::Transient)?;
+        let version = version.map_err(AttemptError::Transient)?;
         for record in self.open.values_mut() {
             if let CopyRecord::Claimed { at_ms } = record {
                 *at_ms = version.stamp.ms();

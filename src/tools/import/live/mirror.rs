@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use tokio::sync::mpsc;
 
-use super::cluster::{ClusterSession, RequestFailure, Retries};
+use super::cluster::ClusterSession;
 use super::journal::Journal;
 use super::keys::{GROUP_KEYS, KeyScan, NameScan, Scanned};
 use super::record::{CopyRecord, NameHash, Ownership};
@@ -19,6 +19,7 @@ use crate::prose::and_list;
 use crate::redis::portable;
 use crate::terminal::ticker::Ticker;
 use crate::time::{SystemClock, WallClock};
+use crate::tools::admin::Patience;
 
 /// A source that lacks this many times as many copied keys as it still has may have lost them.
 const SUSPECT_RATIO: u64 = 10;
@@ -215,7 +216,7 @@ impl Mirror {
 
     /// Runs rounds until every key has reached its goal, or is left out.
     async fn apply(&mut self, pass: &mut Pass, mut updates: Vec<Update<'_>>) -> Result<(), String> {
-        let mut retries = Retries::new();
+        let mut patience = Patience::for_step();
         loop {
             let due = self.select(pass, updates).await?;
             if due.is_empty() {
@@ -233,7 +234,7 @@ impl Mirror {
             }
             self.journal.save(&mut pass.cluster).await?;
             if let Some(reason) = failure {
-                retries.after(RequestFailure::Transient(reason)).await?;
+                patience.wait(reason).await?;
             }
         }
         self.journal.close_page();

@@ -3,8 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
 use super::cluster::REQUEST_BYTES;
 use super::journal::JOURNAL_ROOT;
 use crate::core::id::{Address, Key};
@@ -12,10 +10,10 @@ use crate::prose::{and_list, format_bytes};
 use crate::status::poll::ClusterResponses;
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;
-use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, Target};
+use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, Patience, Target};
 use crate::tools::import::capacity::{COLLECTION_LEVEL, Capacity};
 use crate::tools::import::probe::Prober;
-use crate::tools::import::put::{Destination, RETRY_INTERVAL};
+use crate::tools::import::put::Destination;
 
 /// A new cluster raises its level by itself, once its members have met.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,18 +65,15 @@ pub(super) async fn destination(
             format_bytes(body_bytes as u64)
         ));
     }
-    let start = Instant::now();
-    loop {
-        match to.client.level(node).await.map_err(|it| it.to_string())? {
-            COLLECTION_LEVEL.. => return Ok(to),
-            level if start.elapsed() > LEVEL_TIMEOUT => {
-                return Err(format!(
-                    "the cluster has level {level}; run `causet level {COLLECTION_LEVEL}`"
-                ));
-            }
-            _ => sleep(RETRY_INTERVAL).await,
-        }
+    let mut patience = Patience::up_to(LEVEL_TIMEOUT);
+    while let level @ ..COLLECTION_LEVEL =
+        to.client.level(node).await.map_err(|it| it.to_string())?
+    {
+        let reason =
+            format!("the cluster has level {level}; run `causet level {COLLECTION_LEVEL}`");
+        patience.wait(reason).await?;
     }
+    Ok(to)
 }
 
 pub(super) async fn reports(target: &Target) -> Result<ClusterResponses, AdminError> {
@@ -94,7 +89,7 @@ pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
     let mut ticker = Ticker::start();
     let mut first = None;
     let mut previous = Vec::new();
-    let mut progressed = Instant::now();
+    let mut patience = Patience::up_to(CATCH_UP_TIMEOUT);
     loop {
         let responses = match complete_reports(target).await {
             Ok(Ok(responses)) => responses,
@@ -118,12 +113,11 @@ pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
         let names = and_list(lagging.iter().map(|(address, _)| address));
         if lagging != previous {
             previous = lagging;
-            progressed = Instant::now();
-        } else if progressed.elapsed() > CATCH_UP_TIMEOUT {
-            return Err(format!("writes do not reach {names}; see `causet status`"));
+            patience.renew();
         }
         ticker.tick(|| format!("waiting for {names} to catch up"));
-        sleep(RETRY_INTERVAL).await;
+        let reason = format!("writes do not reach {names}; see `causet status`");
+        patience.wait(reason).await?;
     }
 }
 
@@ -131,16 +125,16 @@ pub(super) async fn await_replicas(target: &Target) -> Result<(), String> {
 async fn complete_reports(
     target: &Target,
 ) -> Result<Result<ClusterResponses, Address>, AdminError> {
-    let mut since = None;
+    let mut patience = Patience::after_failure(ABSENCE_TIMEOUT);
     loop {
         let responses = reports(target).await?;
         let mut members = responses.status.members.iter();
-        match members.find(|it| !it.up || !responses.members.contains_key(&it.address)) {
-            None => return Ok(Ok(responses)),
-            Some(absent) if since.get_or_insert_with(Instant::now).elapsed() > ABSENCE_TIMEOUT => {
-                return Ok(Err(absent.address));
-            }
-            Some(_) => sleep(RETRY_INTERVAL).await,
+        let absent = members.find(|it| !it.up || !responses.members.contains_key(&it.address));
+        let Some(absent) = absent else {
+            return Ok(Ok(responses));
+        };
+        if let Err(address) = patience.wait(absent.address).await {
+            return Ok(Err(address));
         }
     }
 }

@@ -7,10 +7,9 @@ use redis_client::aio::{ConnectionLike, MultiplexedConnection};
 use redis_client::{
     AsyncConnectionConfig, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, Value, cmd,
 };
-use tokio::time::{Instant, sleep};
 
 use super::address::SourceAddress;
-use crate::tools::import::put::RETRY_INTERVAL;
+use crate::tools::admin::{AttemptError, Patience};
 
 /// A server that the previous command has started listens within this time.
 const START_TIME: Duration = Duration::from_secs(1);
@@ -31,21 +30,16 @@ impl Source {
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(Some(RESPONSE_TIMEOUT));
         let name = address.to_string();
-        let start = Instant::now();
-        let connection = loop {
-            match Box::pin(
-                address
-                    .client
-                    .get_multiplexed_async_connection_with_config(&config),
-            )
-            .await
-            {
-                Err(error) if error.is_connection_refusal() && start.elapsed() < START_TIME => {
-                    sleep(RETRY_INTERVAL).await;
-                }
-                result => break result.map_err(|it| describe(&name, &it))?,
+        let client = &address.client;
+        let attempt = async || {
+            let connecting = client.get_multiplexed_async_connection_with_config(&config);
+            match Box::pin(connecting).await {
+                Err(error) if error.is_connection_refusal() => Err(AttemptError::Transient(error)),
+                result => result.map_err(AttemptError::Fatal),
             }
         };
+        let connected = Patience::up_to(START_TIME).retry(attempt).await;
+        let connection = connected.map_err(|it| describe(&name, &it))?;
         let source = Self { connection, name };
         if database != 0 {
             source.query::<()>(cmd("SELECT").arg(database)).await?;
