@@ -36,7 +36,7 @@ use self::journal::Journal;
 use self::mirror::{Mirror, Pass};
 use self::source::{ServerInfo, Source};
 use self::survey::KeySurvey;
-use self::tally::{Omissions, Tally};
+use self::tally::{Omission, Omissions, Tally};
 use crate::core::store::DATABASES;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::confirm;
@@ -137,7 +137,11 @@ impl CopyOptions {
             } else {
                 let reason =
                     "causet has the databases 0 to 15; copy a higher one alone, with --into";
-                omissions.add(reason, keys, format!("all of database {from}"));
+                omissions.add(
+                    Omission::LeftOut(reason),
+                    keys,
+                    format!("all of database {from}"),
+                );
             }
         }
         for &DatabasePair { from, .. } in &pairs {

@@ -7,12 +7,15 @@ use redis_client::pipe;
 
 use super::keys::NameScan;
 use super::source::Source;
-use super::tally::{NAMED_MAX, Omissions, WITHOUT_FIELD_TTLS};
+use super::tally::{NAMED_MAX, Omission, Omissions};
 use crate::core::request::RedisType;
 
 /// The hashes of one step of the search. Each is read up to about `FIELDS_PER_HASH` fields.
 const HASHES_AT_ONCE: usize = 100;
 const FIELDS_PER_HASH: usize = 20;
+
+const WITHOUT_FIELD_TTLS: Omission<'_> =
+    Omission::Inexact("copied without the TTLs of single fields, which causet lacks");
 
 /// Adds the `count` such hashes of `database` to `omissions`.
 pub(super) async fn report(

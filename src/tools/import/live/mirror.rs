@@ -13,7 +13,7 @@ use super::journal::Journal;
 use super::keys::{GROUP_KEYS, KeyScan, NameScan, Scanned};
 use super::record::{CopyRecord, NameHash, Ownership};
 use super::source::Source;
-use super::tally::Tally;
+use super::tally::{Omission, Tally};
 use super::update::{self, Attempt, Goal, Update};
 use crate::prose::and_list;
 use crate::redis::portable;
@@ -341,5 +341,7 @@ impl Mirror {
 
 fn omit(pass: &mut Pass, reason: &str, key: &str) {
     let (database, name) = portable::split_key(key).expect("a mirror has only keys of the port");
-    pass.tally.omissions.add_key(reason, database.into(), &name);
+    pass.tally
+        .omissions
+        .add_key(Omission::LeftOut(reason), database.into(), &name);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::keys::{KeyScan, Page, Pages, Scanned, SourceKey};
 use super::record::ENTRY_BYTES;
 use super::source::Source;
-use super::tally::Omissions;
+use super::tally::{Omission, Omissions};
 use crate::config::Limits;
 use crate::core::request::RedisType;
 use crate::core::store::estimated_weight;
@@ -49,7 +49,8 @@ impl KeySurvey {
                     self.add_key(database, &key, bytes);
                 }
                 Scanned::Uncopyable { name, reason } => {
-                    self.omissions.add_key(&reason, database, &name);
+                    self.omissions
+                        .add_key(Omission::LeftOut(&reason), database, &name);
                 }
             }
             self.counter

@@ -9,13 +9,22 @@ use crate::terminal::progress::KeyCounter;
 pub(super) const NAMED_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 100;
 
-/// The only reason whose keys are copied all the same.
-pub(super) const WITHOUT_FIELD_TTLS: &str =
-    "copied without the TTLs of single fields, which causet lacks";
+/// The way in which a key differs from its original, with the reason for the report.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Omission<'a> {
+    /// Nothing of the key was copied.
+    LeftOut(&'a str),
+    /// The key was copied without some property, and also counts as a copy.
+    Inexact(&'a str),
+}
 
-/// The keys that were not copied exactly, by reason.
+/// The keys that were not copied exactly.
 #[derive(Debug, Default)]
-pub(super) struct Omissions(BTreeMap<String, Omitted>);
+pub(super) struct Omissions {
+    by_reason: BTreeMap<String, Omitted>,
+    /// The number of keys of which nothing was copied.
+    left_out: u64,
+}
 
 #[derive(Debug, Default)]
 struct Omitted {
@@ -25,8 +34,15 @@ struct Omitted {
 
 impl Omissions {
     /// `subject` describes the `count` keys.
-    pub(super) fn add(&mut self, reason: &str, count: u64, subject: String) {
-        let omitted = self.0.entry(reason.to_owned()).or_default();
+    pub(super) fn add(&mut self, omission: Omission<'_>, count: u64, subject: String) {
+        let reason = match omission {
+            Omission::LeftOut(reason) => {
+                self.left_out += count;
+                reason
+            }
+            Omission::Inexact(reason) => reason,
+        };
+        let omitted = self.by_reason.entry(reason.to_owned()).or_default();
         omitted.count += count;
         if omitted.examples.len() < NAMED_MAX {
             omitted.examples.push(subject);
@@ -35,7 +51,7 @@ impl Omissions {
         }
     }
 
-    pub(super) fn add_key(&mut self, reason: &str, database: u32, name: &[u8]) {
+    pub(super) fn add_key(&mut self, omission: Omission<'_>, database: u32, name: &[u8]) {
         let text = match str::from_utf8(name) {
             Ok(text) => text.escape_debug().to_string(),
             Err(_) => name.escape_ascii().to_string(),
@@ -43,24 +59,19 @@ impl Omissions {
         let start: String = text.chars().take(NAME_CHARS_MAX).collect();
         let cut = if start.len() < text.len() { "…" } else { "" };
         self.add(
-            reason,
+            omission,
             1,
             format!("\"{start}{cut}\" in database {database}"),
         );
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.0.values().map(|it| it.count).sum()
-    }
-
-    /// Returns the number of keys of which nothing was copied.
-    fn left_out(&self) -> u64 {
-        self.count() - self.0.get(WITHOUT_FIELD_TTLS).map_or(0, |it| it.count)
+        self.by_reason.values().map(|it| it.count).sum()
     }
 
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for (reason, omitted) in &self.0 {
+        for (reason, omitted) in &self.by_reason {
             lines.push(format!("{}: {reason}", pluralize(omitted.count, "key")));
             lines.extend(omitted.examples.iter().map(|it| format!("  {it}")));
         }
@@ -82,7 +93,7 @@ pub(super) struct Tally {
 impl Tally {
     pub(super) fn show_progress(&mut self) {
         let done = self.copied + self.unchanged + self.deleted + self.evicted;
-        self.counter.update(done + self.omissions.left_out());
+        self.counter.update(done + self.omissions.left_out);
     }
 
     pub(super) fn print(&self) {
@@ -94,7 +105,7 @@ impl Tally {
             (self.unchanged, "unchanged"),
             (self.deleted, "deleted"),
             (self.evicted, "evicted from the cache"),
-            (self.omissions.left_out(), "left out"),
+            (self.omissions.left_out, "left out"),
         ] {
             totals.extend((count > 0).then(|| format!("{count} {fate}")));
         }
