@@ -2,58 +2,42 @@
 //!
 //! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
 //! foreign format before any key is written, and finds repeated keys. The second pass
-//! ([`mod@write`]) sends the keys in batches. Both passes stream through the same stages:
+//! ([`mod@write`]) sends the keys in batches. Both passes stream the input.
 //!
-//! | stage | turns | into |
-//! |---|---|---|
-//! | [`input`] | a file or pipe, perhaps gzip or UTF-16 | UTF-8 text |
-//! | [`records`] | lines, arrays and etcd responses | single JSON objects |
-//! | [`entry`] | an object of causet or another store | a key and its value, or a refusal |
+//! | module | job |
+//! |---|---|
+//! | [`input`] | turns a file or pipe, perhaps gzip or UTF-16, into single JSON objects |
+//! | [`entry`] | turns an object of causet or another store into a key and its value |
+//! | [`report`] | counts the outcomes, and names the refused entries |
+//! | [`plan`] | the first pass, and the entries that it leaves to be written |
+//! | [`destination`] | the node that takes the keys, and its limits |
+//! | [`mod@write`], [`dry_run`] | the second pass, or a prediction of it |
 
-mod batches;
-mod capacity;
-mod check;
-mod collection;
-mod completeness;
+mod destination;
 mod dry_run;
 mod entry;
-mod existence;
-mod foreign;
-mod gaps;
-mod grants;
 mod input;
-mod kept;
-mod limit;
 pub(crate) mod live;
-mod members;
-mod origin;
-mod parts;
-mod pending;
-mod probe;
-mod put;
-mod records;
-mod repeats;
+mod plan;
 mod report;
-mod restore;
-mod selection;
-mod slices;
 mod write;
-mod write_method;
 
 use std::collections::BTreeSet;
 use std::fs::File;
 
+use self::destination::check_access;
 pub(crate) use self::entry::Format;
 use self::input::Input;
 pub(crate) use self::input::open;
-use self::kept::KeptKeys;
-use self::pending::Pending;
+use self::plan::pending::Pending;
+use self::plan::selection::Selection;
+use self::plan::{check, origin};
 use self::report::Report;
-use self::selection::Selection;
+use self::write::kept::KeptKeys;
 use crate::core::id::ShardId;
 use crate::prose::and_list;
 use crate::terminal::progress::KeyCounter;
-use crate::tools::admin::{AdminError, Target, with_hint};
+use crate::tools::admin::{Target, with_hint};
 
 /// The user's choices for one import.
 #[derive(Debug, Clone)]
@@ -180,12 +164,4 @@ async fn compare_with_losses(target: &Target, shards: &[ShardId]) {
             and_list(lost)
         ));
     }
-}
-
-/// Checks that the node is a replica and knows the token, before a pipe has been consumed.
-async fn check_access(target: &Target) -> Result<(), AdminError> {
-    let client = target.client();
-    let node = &target.node;
-    client.check_is_replica(node).await?;
-    client.check_credentials(node).await
 }

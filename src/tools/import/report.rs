@@ -1,7 +1,7 @@
 //! Counts the outcomes of an import, and lists the records that it did not write in full.
 
 use super::entry::{ImportEntry, ImportRefusal};
-use super::records::Place;
+use super::input::records::Place;
 use crate::prose::{and_list, pluralize};
 use crate::terminal::progress::KeyCounter;
 

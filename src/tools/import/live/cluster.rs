@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::record::KeyVersion;
 use crate::tools::admin::{AttemptError, Patience, RequestError, Response};
-use crate::tools::import::put::Destination;
+use crate::tools::import::destination::Destination;
 
 /// The most bytes of writes or keys in one request, unless it has only one.
 pub(super) const REQUEST_BYTES: usize = 128 << 10;

@@ -5,8 +5,8 @@
 
 use redis_client::pipe;
 
-use super::keys::NameScan;
 use super::source::Source;
+use super::source::keys::NameScan;
 use super::tally::{NAMED_MAX, Omission, Omissions};
 use crate::core::request::RedisType;
 

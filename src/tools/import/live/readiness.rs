@@ -11,9 +11,9 @@ use crate::status::poll::ClusterResponses;
 use crate::terminal::progress::KeyCounter;
 use crate::terminal::ticker::Ticker;
 use crate::tools::admin::{AdminClient, AdminError, DEFAULT_TIMEOUT, Patience, Target};
-use crate::tools::import::capacity::{COLLECTION_LEVEL, Capacity};
-use crate::tools::import::probe::Prober;
-use crate::tools::import::put::Destination;
+use crate::tools::import::destination::Destination;
+use crate::tools::import::destination::capacity::{COLLECTION_LEVEL, Capacity};
+use crate::tools::import::destination::probe::Prober;
 
 /// A new cluster raises its level by itself, once its members have met.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -137,4 +137,9 @@ async fn complete_reports(
             return Ok(Err(address));
         }
     }
+}
+
+pub(super) async fn evictable_prefixes(target: &Target) -> Vec<String> {
+    let gauges = target.client().gauges(&target.node).await;
+    gauges.unwrap_or_default().evictable_prefixes
 }

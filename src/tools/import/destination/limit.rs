@@ -1,0 +1,78 @@
+//! Finds out whether a key or a body is within a limit of the replica, without writing anything.
+//!
+//! A probe of the same size shows whether an entry fits. Far beyond the limit on bodies, the
+//! replica closes the connection before the client can read the refusal. Each probe is therefore at
+//! most twice as large as an allowed one.
+
+use super::probe::{ProbeError, Prober, SMALL_PROBE_MAX, start_of};
+use crate::config::Limits;
+
+/// The quantity that a [`Limit`] bounds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Quantity {
+    KeyChars,
+    BodyBytes,
+}
+
+/// The bounds within which a limit of the replica is known to lie.
+pub(crate) struct Limit {
+    quantity: Quantity,
+    largest_allowed: usize,
+    smallest_refused: usize,
+}
+
+impl Limit {
+    pub(crate) fn unknown(quantity: Quantity) -> Self {
+        Self {
+            quantity,
+            largest_allowed: 0,
+            smallest_refused: usize::MAX,
+        }
+    }
+
+    pub(crate) fn assume(&mut self, limit: usize) {
+        self.largest_allowed = limit;
+        self.smallest_refused = limit + 1;
+    }
+
+    /// True if `size` is within the limit. Sends probes only if the bounds leave the answer open.
+    /// They use the start of the entry's `key`, because the token may not cover any other key.
+    pub(crate) async fn allows(
+        &mut self,
+        size: usize,
+        key: &str,
+        prober: &Prober<'_>,
+    ) -> Result<bool, ProbeError> {
+        while self.largest_allowed < size && size < self.smallest_refused {
+            let step = size.min(SMALL_PROBE_MAX.max(2 * self.largest_allowed));
+            let is_allowed = match self.quantity {
+                Quantity::KeyChars => prober.allows_key(start_of(key, step)).await?,
+                Quantity::BodyBytes => prober.allows_body(key, step).await?,
+            };
+            if is_allowed {
+                self.largest_allowed = step;
+            } else {
+                self.smallest_refused = step;
+            }
+        }
+        Ok(size <= self.largest_allowed)
+    }
+
+    /// Returns the limit on bodies, or `at_most` if that is less.
+    pub(crate) async fn find(
+        &mut self,
+        at_most: usize,
+        key: &str,
+        prober: &Prober<'_>,
+    ) -> Result<usize, ProbeError> {
+        let usual = Limits::default().body_max_bytes;
+        for size in [usual, usual + 1, at_most] {
+            self.allows(size.min(at_most), key, prober).await?;
+        }
+        while self.largest_allowed < at_most && self.largest_allowed + 1 < self.smallest_refused {
+            let middle = self.largest_allowed.midpoint(self.smallest_refused);
+            self.allows(middle, key, prober).await?;
+        }
+        Ok(self.largest_allowed.min(at_most))
+    }
+}

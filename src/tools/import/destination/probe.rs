@@ -1,0 +1,114 @@
+//! Requests that show whether the replica would accept an entry, and that never write.
+//!
+//! The replica checks the token first, then the size of the body, then the value, and the length of
+//! the key last. A PUT without a value therefore tests the first two, and needs only the grant that
+//! the import itself needs. The length of a key takes a GET, or without the grant for that, a PUT
+//! whose condition cannot hold.
+
+use hyper::Method;
+
+use crate::tools::admin::{
+    AdminClient, AdminError, Credentials, DenialKind, Endpoint, KeyRequest, Response,
+};
+
+/// A probe of this size fits into the socket's buffer, so its refusal always arrives.
+pub(super) const SMALL_PROBE_MAX: usize = 1_024;
+
+/// Metadata that is not the version of any key, present or absent (contract §2).
+const NO_VERSION: &str = r#"{"stamp":1,"clocks":{}}"#;
+
+/// The reason why a probe showed nothing.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProbeError {
+    #[error(transparent)]
+    Failed(AdminError),
+    #[error("{0} returned {summary}", summary = .1.summary())]
+    Unexpected(Endpoint, Response),
+}
+
+impl ProbeError {
+    /// True if the replica knows the token, but the token does not cover the probe.
+    pub(crate) fn is_not_granted(&self) -> bool {
+        let Self::Failed(error) = self else {
+            return false;
+        };
+        error.denial().map(|denial| denial.kind) == Some(DenialKind::NotGranted)
+    }
+}
+
+pub(crate) struct Prober<'a> {
+    client: AdminClient,
+    node: &'a Endpoint,
+}
+
+impl<'a> Prober<'a> {
+    pub(crate) fn new(node: &'a Endpoint, credentials: &Credentials) -> Self {
+        let client = AdminClient::with_credentials(credentials).without_timeout();
+        Self { client, node }
+    }
+
+    /// True if the token grants `write` on `key`.
+    pub(crate) async fn may_write(&self, key: &str) -> Result<bool, ProbeError> {
+        match self.allows_body(key, 0).await {
+            Err(error) if error.is_not_granted() => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    /// True if the replica allows a PUT to `key` with a body of this size.
+    pub(super) async fn allows_body(&self, key: &str, bytes: usize) -> Result<bool, ProbeError> {
+        let mut put = KeyRequest::new(Method::PUT, start_of(key, SMALL_PROBE_MAX));
+        let padded = " ".repeat(bytes.saturating_sub(put.body().len())) + "null";
+        put.metadata = Some(&padded);
+        self.send(&put, |status| match status {
+            400 => Some(true),
+            413 => Some(false),
+            _ => None,
+        })
+        .await
+    }
+
+    /// True if the replica allows a key of this length.
+    pub(crate) async fn allows_key(&self, key: &str) -> Result<bool, ProbeError> {
+        let interpret = |status| match status {
+            // A collection that is too large to read gets 413.
+            200 | 404 | 409 | 413 => Some(true),
+            400 => Some(false),
+            _ => None,
+        };
+        match self
+            .send(&KeyRequest::new(Method::GET, key), interpret)
+            .await
+        {
+            // An old version would ignore the condition, but every version with tokens checks it.
+            Err(error) if error.is_not_granted() => {
+                let put = KeyRequest {
+                    value: Some("0"),
+                    if_unchanged: Some(NO_VERSION),
+                    ..KeyRequest::new(Method::PUT, key)
+                };
+                self.send(&put, interpret).await
+            }
+            result => result,
+        }
+    }
+
+    /// Sends a probe, and returns what `interpret` makes of the status of the response.
+    async fn send(
+        &self,
+        request: &KeyRequest<'_>,
+        interpret: fn(u16) -> Option<bool>,
+    ) -> Result<bool, ProbeError> {
+        let sent = self.client.send_key_request(self.node, request).await;
+        let sent = sent.map_err(|cause| ProbeError::Failed(AdminError::at(self.node, cause)));
+        let response = sent?.http;
+        interpret(response.status)
+            .ok_or_else(|| ProbeError::Unexpected(self.node.clone(), response))
+    }
+}
+
+/// Returns the first `chars` characters of `key`.
+pub(super) fn start_of(key: &str, chars: usize) -> &str {
+    let end = key.char_indices().nth(chars);
+    end.map_or(key, |(end, _)| &key[..end])
+}

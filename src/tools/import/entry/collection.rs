@@ -1,0 +1,158 @@
+//! Recognizes the hashes, sets and sorted sets of the Redis port, and cuts them into slices.
+//!
+//! A collection may have millions of parts, so only one slice is parsed at a time, and it borrows
+//! the entry's text. This module does no I/O.
+
+use std::collections::HashSet;
+
+use serde::Deserialize;
+
+use crate::core::store::REDIS_KEY_ROOT;
+use crate::core::write::boxes::is_box_name;
+use crate::core::write::patch::part_tokens;
+use crate::core::write::score::Score;
+
+/// So many short parts fit into a push. The peers would have to fetch a larger write, and both
+/// sides would then handle several in one step.
+const SLICE_PARTS_MAX: usize = 500;
+
+/// The type of a key of the Redis port, as HTTP responses name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum CollectionType {
+    Hash,
+    Set,
+    #[serde(rename = "zset")]
+    SortedSet,
+}
+
+/// A field or a member, as JSON text.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CollectionPart<'a> {
+    pub(crate) name: &'a str,
+    /// `None` for a member of a set.
+    content: Option<&'a str>,
+}
+
+impl CollectionPart<'_> {
+    /// Returns the part as it stands in a patch.
+    pub(crate) fn text(&self) -> String {
+        match self.content {
+            Some(content) => [self.name, ":", content].concat(),
+            None => self.name.to_owned(),
+        }
+    }
+
+    /// Returns the size in a patch, including a comma.
+    fn bytes(&self) -> usize {
+        self.name.len() + self.content.map_or(0, |it| it.len() + 1) + 1
+    }
+
+    /// `None` unless the name is a string of valid Unicode.
+    fn label(&self) -> Option<String> {
+        serde_json::from_str(self.name).ok()
+    }
+
+    fn has_score(&self) -> bool {
+        let field = self.label().zip(self.content);
+        field.is_some_and(|(label, it)| Score::of_field(label.as_bytes(), it.as_bytes()).is_some())
+    }
+}
+
+/// A collection that patches alone can write.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Collection<'a> {
+    json: &'a str,
+    pub(crate) kind: CollectionType,
+    /// At least 1.
+    pub(crate) count: usize,
+    pub(crate) largest_part_bytes: usize,
+}
+
+impl<'a> Collection<'a> {
+    /// Returns `None` for other keys and values, and if a field is `null`, which no patch can set.
+    pub(crate) fn of(key: &str, json: &'a str) -> Option<Self> {
+        let kind = match json.as_bytes() {
+            _ if !key.starts_with(REDIS_KEY_ROOT) => return None,
+            _ if is_sorted_set(key, json) => CollectionType::SortedSet,
+            [b'{', ..] => CollectionType::Hash,
+            [b'[', ..] => CollectionType::Set,
+            _ => return None,
+        };
+        let mut count = 0;
+        let mut largest_part_bytes = 0;
+        for part in parts(json) {
+            let is_string = is_box_name(part.label()?.as_bytes()) && part.content.is_some();
+            if is_string || part.content == Some("null") {
+                return None;
+            }
+            count += 1;
+            largest_part_bytes = part.bytes().max(largest_part_bytes);
+        }
+        (count > 0).then_some(Self {
+            json,
+            kind,
+            count,
+            largest_part_bytes,
+        })
+    }
+
+    /// Returns the parts in slices of at most `bytes_max`; a larger part has a slice of its own.
+    /// A repeated name starts a new slice, because a patch may not name a field twice.
+    pub(crate) fn slices(self, bytes_max: usize) -> impl Iterator<Item = Vec<CollectionPart<'a>>> {
+        let mut parts = parts(self.json).peekable();
+        std::iter::from_fn(move || {
+            let first = parts.next()?;
+            let mut slice = vec![first];
+            let mut labels = HashSet::from([first.label()]);
+            let mut bytes = first.bytes();
+            while slice.len() < SLICE_PARTS_MAX
+                && let Some(part) =
+                    parts.next_if(|it| bytes + it.bytes() <= bytes_max && labels.insert(it.label()))
+            {
+                bytes += part.bytes();
+                slice.push(part);
+            }
+            Some(slice)
+        })
+    }
+
+    /// Returns the patch that adds `slice`, as JSON text without braces.
+    pub(crate) fn patch(self, slice: &[CollectionPart<'_>]) -> String {
+        let texts: Vec<String> = slice.iter().map(CollectionPart::text).collect();
+        match self.kind {
+            CollectionType::Set => format!(r#""add":[{}]"#, texts.join(",")),
+            _ => format!(r#""fields":{{{}}}"#, texts.join(",")),
+        }
+    }
+}
+
+pub(crate) fn is_sorted_set(key: &str, json: &str) -> bool {
+    let mut parts = parts(json).peekable();
+    key.starts_with(REDIS_KEY_ROOT) && parts.peek().is_some() && parts.all(|it| it.has_score())
+}
+
+/// True if `json` is what lists and watches show in place of a very large collection.
+pub(super) fn is_summary(key: &str, json: &str) -> bool {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Placeholder {
+        #[serde(rename = "$summary")]
+        _summary: Summary,
+    }
+    #[derive(Deserialize)]
+    struct Summary {
+        #[serde(rename = "type")]
+        _kind: CollectionType,
+        #[serde(rename = "parts")]
+        _count: u64,
+    }
+    key.starts_with(REDIS_KEY_ROOT)
+        && json.starts_with('{')
+        && serde_json::from_str::<Placeholder>(json).is_ok()
+}
+
+/// Iterates over a valid object or array. Any other value has no parts.
+fn parts(json: &str) -> impl Iterator<Item = CollectionPart<'_>> {
+    part_tokens(json).map(|(name, content)| CollectionPart { name, content })
+}

@@ -1,0 +1,105 @@
+//! Reads all keys of the source for a dry run, and sums up what they would take in a store.
+
+use std::collections::BTreeMap;
+
+use crate::config::Limits;
+use crate::core::request::RedisType;
+use crate::core::store::estimated_weight;
+use crate::core::write::Value;
+use crate::core::write::boxes::JsonForm;
+use crate::terminal::progress::KeyCounter;
+use crate::tools::import::live::record::ENTRY_BYTES;
+use crate::tools::import::live::source::Source;
+use crate::tools::import::live::source::keys::{KeyScan, Page, Pages, Scanned, SourceKey};
+use crate::tools::import::live::tally::{Omission, Omissions};
+
+#[derive(Debug, Default)]
+pub(super) struct DatabaseSize {
+    pub(super) keys: u64,
+    pub(super) store_bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct KeySurvey {
+    /// By the number that the database has at the cluster.
+    pub(super) databases: BTreeMap<u32, DatabaseSize>,
+    /// The size of the largest string, field or member as JSON.
+    pub(super) largest_bytes: usize,
+    pub(super) omissions: Omissions,
+    counter: KeyCounter,
+}
+
+impl KeySurvey {
+    pub(super) async fn add_database(
+        &mut self,
+        source: &Source,
+        database: u32,
+    ) -> Result<(), String> {
+        let mut scan = KeyScan::new(source);
+        while let Some(scanned) = scan.next().await? {
+            match scanned {
+                Scanned::Small(group) => {
+                    for (key, page) in group {
+                        let bytes = self.measure(&page);
+                        self.add_key(database, &key, bytes);
+                    }
+                }
+                Scanned::Large(key) => {
+                    let bytes = self.measure_large(source, &key).await?;
+                    self.add_key(database, &key, bytes);
+                }
+                Scanned::Uncopyable { name, reason } => {
+                    self.omissions
+                        .add_key(Omission::LeftOut(&reason), database, &name);
+                }
+            }
+            self.counter
+                .update(self.databases.values().map(|it| it.keys).sum());
+        }
+        Ok(())
+    }
+
+    pub(super) fn store_bytes(&self) -> u64 {
+        self.databases.values().map(|it| it.store_bytes).sum()
+    }
+
+    /// Returns the bytes that the page's data takes in a store.
+    fn measure(&mut self, page: &Page) -> usize {
+        let (largest, stored) = match page {
+            Page::String(it) => (
+                JsonForm::of_content(it).size(),
+                Value::of_string(it, false).size(),
+            ),
+            Page::Parts(parts) => {
+                let sizes = parts.iter().map(String::len);
+                (sizes.clone().max().unwrap_or(0), sizes.sum())
+            }
+        };
+        self.largest_bytes = self.largest_bytes.max(largest);
+        stored
+    }
+
+    async fn measure_large(&mut self, source: &Source, key: &SourceKey) -> Result<usize, String> {
+        let length = key.shape.length;
+        // Such a string may not fit into this machine's memory.
+        if key.shape.kind == RedisType::String && length > Limits::default().body_max_bytes {
+            self.largest_bytes = self.largest_bytes.max(JsonForm::size_max(length));
+            return Ok(length);
+        }
+        let mut pages = Pages::new(source, key);
+        let mut bytes = 0;
+        while let Some(page) = pages.next().await? {
+            bytes += self.measure(&page);
+        }
+        Ok(bytes)
+    }
+
+    fn add_key(&mut self, database: u32, key: &SourceKey, bytes: usize) {
+        let key_bytes = "redis/0/".len() + key.name.len();
+        let weight = estimated_weight(key.shape.kind, key_bytes, key.shape.length, bytes);
+        let record_bytes = ENTRY_BYTES * 4 / 3;
+        let size = self.databases.entry(database).or_default();
+        size.keys += 1;
+        size.store_bytes += (weight + record_bytes) as u64;
+    }
+}

@@ -1,0 +1,97 @@
+//! The user's choices for a copy, and the server and databases that they select.
+
+use super::field_deadlines;
+use super::source::address::SourceAddress;
+use super::source::{ServerInfo, Source};
+use super::tally::{Omission, Omissions};
+use crate::core::store::DATABASES;
+use crate::prose::pluralize;
+use crate::terminal::progress::KeyCounter;
+use crate::terminal::ticker::Ticker;
+use crate::tools::admin::Patience;
+
+/// The fate of the copies whose keys the source has deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deletion {
+    Never,
+    AfterQuestion,
+    Confirmed,
+}
+
+/// The user's choices for one pass.
+pub(crate) struct CopyOptions {
+    pub(crate) address: SourceAddress,
+    /// The cluster's database for the one that the address names. `None` keeps its number.
+    pub(crate) into: Option<u32>,
+    pub(crate) deletion: Deletion,
+    /// True if the source also replaces what clients of causet have written.
+    pub(crate) overwrites: bool,
+}
+
+/// A database of the source, and the one of the cluster that takes its keys.
+pub(super) struct DatabasePair {
+    pub(super) from: u32,
+    pub(super) to: u32,
+    /// The number of keys at the source.
+    pub(super) keys: u64,
+}
+
+impl CopyOptions {
+    pub(super) async fn connect(&self) -> Result<(Source, ServerInfo), String> {
+        let address = &self.address;
+        let source = Source::connect(address, address.database.unwrap_or(0)).await?;
+        let mut ticker = Ticker::start();
+        let mut info = source.info("default").await?;
+        while info.number("loading") == 1 {
+            ticker.tick(|| format!("waiting until {address} has loaded its data"));
+            Patience::pause().await;
+            info = source.info("default").await?;
+        }
+        info.check_is_whole()
+            .map_err(|defect| format!("{address} {defect}"))?;
+        Ok((source, info))
+    }
+
+    /// Returns the databases to copy. Empty ones are among them, because they may have had keys.
+    pub(super) async fn pairs(
+        &self,
+        info: &ServerInfo,
+        omissions: &mut Omissions,
+    ) -> Result<Vec<DatabasePair>, String> {
+        let mut sizes = info.databases();
+        for number in (0..DATABASES.into()).chain(self.address.database) {
+            sizes.entry(number).or_default();
+        }
+        let mut pairs = Vec::new();
+        for (from, keys) in sizes {
+            let to = self.into.unwrap_or(from);
+            if self.address.database.is_some_and(|it| it != from) {
+                if keys > 0 {
+                    let keys = pluralize(keys, "key");
+                    KeyCounter::overwrite(&format!(
+                        "note: the URL leaves out database {from}, which has {keys}"
+                    ));
+                }
+                continue;
+            }
+            if to < DATABASES.into() {
+                pairs.push(DatabasePair { from, to, keys });
+            } else {
+                let reason =
+                    "causet has the databases 0 to 15; copy a higher one alone, with --into";
+                omissions.add(
+                    Omission::LeftOut(reason),
+                    keys,
+                    format!("all of database {from}"),
+                );
+            }
+        }
+        for &DatabasePair { from, .. } in &pairs {
+            if let count @ 1.. = info.hashes_with_deadlines(from) {
+                let source = Source::connect(&self.address, from).await?;
+                field_deadlines::report(&source, from, count, omissions).await?;
+            }
+        }
+        Ok(pairs)
+    }
+}

@@ -1,0 +1,168 @@
+//! The order of a pass: it waits for the replicas, deletes stale copies, copies, deletes the keys
+//! that have ended meanwhile, and waits for the replicas again.
+//!
+//! | module | job |
+//! |---|---|
+//! | `writes` | the text of conditional writes |
+//! | `update` | the change that one key needs |
+//! | `mirror` | the pass over one database |
+
+mod mirror;
+mod update;
+mod writes;
+
+use self::mirror::{Mirror, Pass};
+use super::cluster::ClusterSession;
+use super::journal::Journal;
+use super::options::{CopyOptions, DatabasePair, Deletion};
+use super::readiness;
+use super::source::Source;
+use super::tally::Tally;
+use crate::prose::{and_list, pluralize};
+use crate::terminal::confirm;
+use crate::terminal::progress::KeyCounter;
+use crate::tools::admin::{Target, with_hint};
+use crate::tools::import::destination::check_access;
+
+/// Runs one pass, and reports on standard error. Fails unless the cluster then has every key.
+pub(crate) async fn copy(target: &Target, options: &CopyOptions) -> Result<(), String> {
+    let (_, info) = options.connect().await?;
+    check_access(target)
+        .await
+        .map_err(|error| with_hint(&error))?;
+    let mut pass = Pass {
+        cluster: ClusterSession::new(readiness::destination(target, 0).await?),
+        tally: Tally::default(),
+        evictable_prefixes: readiness::evictable_prefixes(target).await,
+        overwrites: options.overwrites,
+    };
+    // This node must know of every logout at the others.
+    readiness::await_replicas(target)
+        .await
+        .map_err(|reason| format!("{reason}; nothing was copied"))?;
+    let mut mirrors = Vec::new();
+    for pair in options.pairs(&info, &mut pass.tally.omissions).await? {
+        let source = format!("{}/{}", options.address, pair.from);
+        let journal = Journal::load(&mut pass.cluster, pair.to, source).await?;
+        mirrors.push((Mirror::new(pair.to, journal), pair));
+    }
+    let result = run_pass(&mut pass, &mut mirrors, options).await;
+    pass.tally.print();
+    result.map_err(|reason| {
+        format!("{reason}; the pass is incomplete, so repeat it before you switch")
+    })?;
+    readiness::await_replicas(target)
+        .await
+        .map_err(|reason| format!("{reason}; repeat the pass before you switch"))?;
+    match pass.tally.omissions.count() {
+        0 => Ok(()),
+        count => Err(format!(
+            "the pass is complete, apart from the {} above, where causet may differ from the source",
+            pluralize(count, "key")
+        )),
+    }
+}
+
+async fn run_pass(
+    pass: &mut Pass,
+    mirrors: &mut [(Mirror, DatabasePair)],
+    options: &CopyOptions,
+) -> Result<(), String> {
+    let source_keys = mirrors.iter().map(|(_, pair)| pair.keys).sum();
+    let keys = pluralize(source_keys, "key");
+    KeyCounter::overwrite(&format!("reading {keys} from {}", options.address));
+    let mut doubts: Vec<_> = mirrors
+        .iter()
+        .filter_map(|(it, _)| it.doubt_about_address(pass))
+        .collect();
+    if source_keys == 0 {
+        doubts.push("the source is empty".to_owned());
+    }
+    if options.deletion == Deletion::Never {
+        warn(&doubts);
+    } else {
+        // Deleting first makes room for the copies, and finds a wrong source before any write.
+        for (mirror, pair) in mirrors.iter_mut().filter(|(_, pair)| pair.keys > 0) {
+            let source = Source::connect(&options.address, pair.from).await?;
+            mirror.compare_names(&source).await?;
+        }
+        delete_stale(pass, mirrors, options, doubts).await?;
+        for (mirror, _) in &mut *mirrors {
+            mirror.rewind();
+        }
+    }
+    for (mirror, pair) in mirrors.iter_mut().filter(|(_, pair)| pair.keys > 0) {
+        let source = Source::connect(&options.address, pair.from).await?;
+        Box::pin(mirror.copy(pass, &source)).await?;
+    }
+    // Keys may have ended at the source during the copy.
+    delete_stale(pass, mirrors, options, Vec::new()).await
+}
+
+/// Deletes the copies of the keys that the last scan has not found, if the user allows it.
+async fn delete_stale(
+    pass: &mut Pass,
+    mirrors: &mut [(Mirror, DatabasePair)],
+    options: &CopyOptions,
+    mut doubts: Vec<String>,
+) -> Result<(), String> {
+    let mut stale = 0;
+    for (mirror, _) in &mut *mirrors {
+        let count = mirror.sweep(pass, false).await?;
+        doubts.extend(mirror.doubt_about_deleting(pass, count));
+        stale += count;
+    }
+    match options.deletion {
+        _ if stale == 0 && doubts.is_empty() => {}
+        Deletion::Never => KeyCounter::overwrite(&format!(
+            "note: without --delete, causet keeps {}, which can undo logouts",
+            stale_keys(stale)
+        )),
+        Deletion::AfterQuestion | Deletion::Confirmed => {
+            confirm(options, stale, &doubts)?;
+            for (mirror, _) in &mut *mirrors {
+                mirror.sweep(pass, true).await?;
+            }
+        }
+    }
+    if options.overwrites {
+        for (mirror, _) in mirrors {
+            mirror.forget_absent(&mut pass.cluster).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless the pass may go on, and delete `count` keys. `doubts` are the signs that the
+/// source is the wrong one, or has lost data.
+fn confirm(options: &CopyOptions, count: u64, doubts: &[String]) -> Result<(), String> {
+    if options.deletion == Deletion::Confirmed {
+        if doubts.is_empty() || options.overwrites {
+            return Ok(());
+        }
+        return Err(format!(
+            "stopped, because {}; if this is the right Redis, and it has lost no data, confirm \
+             at a terminal without --yes",
+            and_list(doubts)
+        ));
+    }
+    KeyCounter::overwrite("the source has been compared with the earlier passes");
+    warn(doubts);
+    let question = match count {
+        0 => "Copy from this source?".to_owned(),
+        _ => format!("Delete {}?", stale_keys(count)),
+    };
+    confirm::ask(&question)
+        .then_some(())
+        .ok_or("stopped without a confirmation".to_owned())
+}
+
+fn stale_keys(count: u64) -> String {
+    format!("{} that the source no longer has", pluralize(count, "key"))
+}
+
+fn warn(doubts: &[String]) {
+    for doubt in doubts {
+        KeyCounter::overwrite(&format!("warning: {doubt}"));
+    }
+}

@@ -1,0 +1,73 @@
+//! The entries of a batch write, as JSON text. Each applies only to the version that was read.
+
+use crate::core::request::RedisType;
+use crate::redis::portable;
+use crate::time::{SystemClock, WallClock};
+use crate::tools::import::entry::parts::quoted;
+use crate::tools::import::live::record::KeyVersion;
+use crate::tools::import::live::source::keys::{Page, SourceKey};
+
+/// The port limits a TTL to these 100 years too.
+const TTL_MAX_MS: u64 = 3_155_760_000_000;
+
+pub(super) fn delete(key: &str, found: KeyVersion) -> String {
+    conditional(key, Some(found), r#""delete":true"#)
+}
+
+/// Returns the writes that give `key` the first page of `original`, and its deadline.
+pub(super) fn replace(
+    key: &str,
+    found: Option<KeyVersion>,
+    original: &SourceKey,
+    page: &Page,
+) -> Vec<String> {
+    let mut change = change(original, page);
+    if let Some(deadline_ms) = original.deadline_ms {
+        let ms = deadline_ms
+            .saturating_sub(SystemClock.now_ms())
+            .clamp(1, TTL_MAX_MS);
+        let member = if matches!(page, Page::String(_)) {
+            "ttl"
+        } else {
+            "expire"
+        };
+        change.extend([format!(r#","{member}":{}.{:03}"#, ms / 1_000, ms % 1_000)]);
+    }
+    match (page, found) {
+        (Page::Parts(_), Some(version)) => {
+            vec![delete(key, version), conditional(key, None, &change)]
+        }
+        _ => vec![conditional(key, found, &change)],
+    }
+}
+
+/// Returns the write that adds a further page to a collection.
+pub(super) fn append(key: &str, version: KeyVersion, original: &SourceKey, page: &Page) -> String {
+    conditional(key, Some(version), &change(original, page))
+}
+
+fn change(original: &SourceKey, page: &Page) -> String {
+    match page {
+        Page::String(bytes) => {
+            let value = portable::string_json(bytes, original.deadline_ms.is_some());
+            format!(r#""value":{}"#, value.json())
+        }
+        Page::Parts(parts) if original.shape.kind == RedisType::Set => {
+            format!(r#""add":[{}]"#, parts.join(","))
+        }
+        Page::Parts(parts) => format!(r#""fields":{{{}}}"#, parts.join(",")),
+    }
+}
+
+fn conditional(key: &str, found: Option<KeyVersion>, change: &str) -> String {
+    let condition = found.map_or("null".to_owned(), |KeyVersion { stamp, read }| {
+        format!(
+            r#"{{"stamp":{},"read":{read},"clocks":{{}}}}"#,
+            stamp.as_u64()
+        )
+    });
+    format!(
+        r#"{{"key":{},"if-unchanged":{condition},{change}}}"#,
+        quoted(key)
+    )
+}

@@ -1,0 +1,372 @@
+//! Reads the keys of one database of the source, in groups of bounded size.
+//!
+//! The type and the size of each key are read first. Small keys are then read together, and a large
+//! key forms a group of its own, whose value the caller reads in [`Pages`].
+
+use std::collections::{BTreeMap, VecDeque};
+
+use redis_client::{Pipeline, cmd, pipe};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Replies, Source};
+use crate::core::request::RedisType;
+use crate::redis::portable;
+use crate::time::{SystemClock, WallClock};
+
+/// The most keys of a group. Each may take two of the 1,000 writes of a batch.
+pub(crate) const GROUP_KEYS: usize = 500;
+/// A group ends at this estimated size.
+const GROUP_BYTES: usize = 1 << 20;
+/// The most parts of a small key or a page. So many short parts fit into a push between replicas.
+const PAGE_PARTS: usize = 500;
+/// The most bytes of a page, unless it has only one part.
+pub(super) const PAGE_BYTES: usize = 64 << 10;
+/// The size that is assumed for a part if the server refuses MEMORY USAGE.
+const ASSUMED_PART_BYTES: usize = 1 << 10;
+
+/// A key's type and size.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shape {
+    pub(crate) kind: RedisType,
+    /// The bytes of a string, or the parts of a collection.
+    pub(crate) length: usize,
+    estimated_bytes: usize,
+}
+
+impl Shape {
+    fn is_large(self) -> bool {
+        self.estimated_bytes > PAGE_BYTES
+            || self.kind != RedisType::String && self.length > PAGE_PARTS
+    }
+}
+
+/// As much of a value as one write takes.
+#[derive(Debug)]
+pub(crate) enum Page {
+    String(Vec<u8>),
+    /// Each part as it stands in a patch. No name is repeated.
+    Parts(Vec<String>),
+}
+
+impl Page {
+    /// Returns a hash whose sum over all pages does not depend on the order of the parts.
+    pub(crate) fn checksum(&self) -> u64 {
+        match self {
+            Self::String(bytes) => xxh3_64_with_seed(bytes, 0),
+            Self::Parts(parts) => (parts.iter())
+                .map(|part| xxh3_64_with_seed(part.as_bytes(), 1))
+                .fold(0, u64::wrapping_add),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct SourceKey {
+    pub(crate) name: Vec<u8>,
+    pub(crate) shape: Shape,
+    /// In milliseconds since 1970, by this machine's clock.
+    pub(crate) deadline_ms: Option<u64>,
+}
+
+/// The result of one step of a scan.
+#[derive(Debug)]
+pub(crate) enum Scanned {
+    Small(Vec<(SourceKey, Page)>),
+    Large(SourceKey),
+    Uncopyable { name: Vec<u8>, reason: String },
+}
+
+/// A scan of the names in one database. It may return a name twice, but not within a step.
+pub(crate) struct NameScan<'a> {
+    source: &'a Source,
+    /// `None` once the server has returned all names.
+    cursor: Option<u64>,
+    /// `None` for all types.
+    kind: Option<RedisType>,
+    /// The server examines a few more keys than this in one step.
+    step_keys: usize,
+}
+
+impl<'a> NameScan<'a> {
+    pub(crate) fn new(source: &'a Source) -> Self {
+        Self {
+            source,
+            cursor: Some(0),
+            kind: None,
+            step_keys: 4 * GROUP_KEYS - 50,
+        }
+    }
+
+    pub(crate) fn of_type(source: &'a Source, kind: RedisType, step_keys: usize) -> Self {
+        Self {
+            kind: Some(kind),
+            step_keys,
+            ..Self::new(source)
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Vec<u8>>>, String> {
+        let Some(cursor) = self.cursor else {
+            return Ok(None);
+        };
+        let mut scan = cmd("SCAN");
+        scan.arg(cursor).arg("COUNT").arg(self.step_keys);
+        if let Some(kind) = self.kind {
+            scan.arg("TYPE").arg(kind.name());
+        }
+        let (next, mut names): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
+        self.cursor = Some(next).filter(|it| *it != 0);
+        names.sort_unstable();
+        names.dedup();
+        Ok(Some(names))
+    }
+}
+
+/// A scan of one database. It may return a key twice, but not within a group.
+pub(crate) struct KeyScan<'a> {
+    source: &'a Source,
+    names: NameScan<'a>,
+    /// The small keys whose values are still unread.
+    small: VecDeque<SourceKey>,
+    ready: VecDeque<Scanned>,
+}
+
+impl<'a> KeyScan<'a> {
+    pub(crate) fn new(source: &'a Source) -> Self {
+        Self {
+            source,
+            names: NameScan::new(source),
+            small: VecDeque::new(),
+            ready: VecDeque::new(),
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Option<Scanned>, String> {
+        while self.ready.is_empty() {
+            if !self.small.is_empty() {
+                self.read_values().await?;
+            } else if let Some(names) = self.names.next().await? {
+                self.read_types(names).await?;
+            } else {
+                break;
+            }
+        }
+        Ok(self.ready.pop_front())
+    }
+
+    async fn read_types(&mut self, names: Vec<Vec<u8>>) -> Result<(), String> {
+        let mut commands = pipe();
+        for name in &names {
+            commands.cmd("TYPE").arg(name);
+        }
+        let mut replies = self.source.query_all(&commands).await?;
+        let mut typed = Vec::new();
+        for name in names {
+            match take_type(&mut replies) {
+                Ok(kind) => typed.extend(kind.map(|it| (name, it))),
+                Err(reason) => self.ready.push_back(Scanned::Uncopyable { name, reason }),
+            }
+        }
+        self.read_shapes(typed).await
+    }
+
+    async fn read_shapes(&mut self, typed: Vec<(Vec<u8>, RedisType)>) -> Result<(), String> {
+        let mut commands = pipe();
+        for (name, kind) in &typed {
+            ask_shape(&mut commands, name, *kind);
+        }
+        let now_ms = SystemClock.now_ms();
+        let mut replies = self.source.query_all(&commands).await?;
+        for (name, kind) in typed {
+            match take_shape(&mut replies, kind) {
+                Err(reason) => self.ready.push_back(Scanned::Uncopyable { name, reason }),
+                // The key has just ended.
+                Ok((_, -2)) => {}
+                Ok((shape, ttl_ms)) => {
+                    let deadline_ms = u64::try_from(ttl_ms).ok().map(|it| now_ms + it);
+                    let key = SourceKey {
+                        name,
+                        shape,
+                        deadline_ms,
+                    };
+                    if shape.is_large() {
+                        self.ready.push_back(Scanned::Large(key));
+                    } else {
+                        self.small.push_back(key);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_values(&mut self) -> Result<(), String> {
+        let mut commands = pipe();
+        let mut bytes = 0;
+        for SourceKey { name, shape, .. } in self.small.iter().take(GROUP_KEYS) {
+            match shape.kind {
+                RedisType::String => commands.cmd("GET").arg(name),
+                RedisType::Hash => commands.cmd("HGETALL").arg(name),
+                RedisType::Set => commands.cmd("SMEMBERS").arg(name),
+                RedisType::SortedSet => {
+                    commands
+                        .cmd("ZRANGE")
+                        .arg(name)
+                        .arg(&["0", "-1", "WITHSCORES"])
+                }
+            };
+            bytes += shape.estimated_bytes;
+            if bytes >= GROUP_BYTES {
+                break;
+            }
+        }
+        let mut replies = self.source.query_all(&commands).await?;
+        let mut group = Vec::new();
+        for key in self.small.drain(..commands.len()) {
+            match take_value(&mut replies, key.shape.kind) {
+                Ok(pages) if pages.len() > 1 => self.ready.push_back(Scanned::Large(key)),
+                Ok(mut pages) => group.extend(pages.pop().map(|page| (key, page))),
+                Err(reason) => self.ready.push_back(Scanned::Uncopyable {
+                    name: key.name,
+                    reason,
+                }),
+            }
+        }
+        self.ready.push_back(Scanned::Small(group));
+        Ok(())
+    }
+}
+
+/// Returns `None` if the key has just ended.
+fn take_type(replies: &mut Replies) -> Result<Option<RedisType>, String> {
+    let name: String = replies.take()?;
+    let kinds = [
+        RedisType::String,
+        RedisType::Hash,
+        RedisType::Set,
+        RedisType::SortedSet,
+    ];
+    match kinds.into_iter().find(|it| it.name() == name) {
+        None if name != "none" => Err(format!(
+            "causet lacks the type {name}; keep such keys in a Redis of their own"
+        )),
+        kind => Ok(kind),
+    }
+}
+
+fn ask_shape(commands: &mut Pipeline, name: &[u8], kind: RedisType) {
+    let length = match kind {
+        RedisType::String => "STRLEN",
+        RedisType::Hash => "HLEN",
+        RedisType::Set => "SCARD",
+        RedisType::SortedSet => "ZCARD",
+    };
+    commands.cmd(length).arg(name).cmd("PTTL").arg(name);
+    if kind != RedisType::String {
+        commands.cmd("MEMORY").arg("USAGE").arg(name);
+    }
+}
+
+/// Takes all replies to [`ask_shape`], even after an error. Returns the reply of PTTL too.
+fn take_shape(replies: &mut Replies, kind: RedisType) -> Result<(Shape, i64), String> {
+    let length = replies.take::<usize>();
+    let ttl_ms = replies.take();
+    let memory = (kind != RedisType::String).then(|| replies.take());
+    let length = length?;
+    let estimated_bytes = memory.map_or(length, |it| it.unwrap_or(length * ASSUMED_PART_BYTES));
+    Ok((
+        Shape {
+            kind,
+            length,
+            estimated_bytes,
+        },
+        ttl_ms?,
+    ))
+}
+
+/// Returns no page if the key has just ended.
+fn take_value(replies: &mut Replies, kind: RedisType) -> Result<Vec<Page>, String> {
+    if kind == RedisType::String {
+        let bytes: Option<Vec<u8>> = replies.take()?;
+        return Ok(bytes.map(Page::String).into_iter().collect());
+    }
+    paginate(kind, &replies.take::<Vec<Vec<u8>>>()?)
+}
+
+/// Cuts the items of a reply into pages. Except in a set, each name is followed by its content.
+fn paginate(kind: RedisType, items: &[Vec<u8>]) -> Result<Vec<Page>, String> {
+    let width = if kind == RedisType::Set { 1 } else { 2 };
+    let distinct: BTreeMap<_, _> = items
+        .chunks_exact(width)
+        .map(|it| (&it[0], &it[width - 1]))
+        .collect();
+    let mut pages: Vec<Vec<String>> = Vec::new();
+    let mut bytes = 0;
+    for (name, content) in distinct {
+        let part = portable::part_json(kind, name, content).ok_or("a score is not a number")?;
+        bytes += part.len();
+        match pages.last_mut() {
+            Some(page) if page.len() < PAGE_PARTS && bytes <= PAGE_BYTES => page.push(part),
+            _ => {
+                bytes = part.len();
+                pages.push(vec![part]);
+            }
+        }
+    }
+    Ok(pages.into_iter().map(Page::Parts).collect())
+}
+
+/// A scan of one large key. A string has one page.
+pub(crate) struct Pages<'a> {
+    source: &'a Source,
+    key: &'a SourceKey,
+    /// `None` once the server has returned all parts.
+    cursor: Option<u64>,
+    ready: Vec<Page>,
+}
+
+impl<'a> Pages<'a> {
+    pub(crate) fn new(source: &'a Source, key: &'a SourceKey) -> Self {
+        Self {
+            source,
+            key,
+            cursor: Some(0),
+            ready: Vec::new(),
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Option<Page>, String> {
+        let SourceKey { name, shape, .. } = self.key;
+        while self.ready.is_empty()
+            && let Some(cursor) = self.cursor.take()
+        {
+            let mut scan = cmd(match shape.kind {
+                RedisType::String => {
+                    let bytes: Option<Vec<u8>> = self.source.query(cmd("GET").arg(name)).await?;
+                    return Ok(bytes.map(Page::String));
+                }
+                RedisType::Hash => "HSCAN",
+                RedisType::Set => "SSCAN",
+                RedisType::SortedSet => "ZSCAN",
+            });
+            let count = GROUP_BYTES * shape.length / shape.estimated_bytes.max(1);
+            scan.arg(name)
+                .arg(cursor)
+                .arg("COUNT")
+                .arg(count.clamp(1, 4 * PAGE_PARTS - 50));
+            let (next, items): (u64, Vec<Vec<u8>>) = self.source.query(&scan).await?;
+            self.cursor = Some(next).filter(|it| *it != 0);
+            self.ready = paginate(shape.kind, &items)?;
+        }
+        Ok(self.ready.pop())
+    }
+
+    /// Returns the sum of the [checksums](Page::checksum) of all pages.
+    pub(crate) async fn checksum(mut self) -> Result<u64, String> {
+        let mut sum = 0_u64;
+        while let Some(page) = self.next().await? {
+            sum = sum.wrapping_add(page.checksum());
+        }
+        Ok(sum)
+    }
+}

@@ -1,0 +1,184 @@
+//! A connection to the Redis server that is copied, and that server's description of itself.
+
+pub(super) mod address;
+pub(super) mod keys;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use redis_client::aio::{ConnectionLike, MultiplexedConnection};
+use redis_client::{
+    AsyncConnectionConfig, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, Value, cmd,
+};
+
+use self::address::SourceAddress;
+use crate::tools::admin::{AttemptError, Patience};
+
+/// A server that the previous command has started listens within this time.
+const START_TIME: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A string of 8 MiB takes half of this on the slowest supported link.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
+
+/// A connection to one database. It never reconnects, because a server that has restarted would
+/// misread the cursor of a scan.
+pub(super) struct Source {
+    connection: MultiplexedConnection,
+    name: String,
+}
+
+impl Source {
+    pub(super) async fn connect(address: &SourceAddress, database: u32) -> Result<Self, String> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(Some(RESPONSE_TIMEOUT));
+        let name = address.to_string();
+        let client = &address.client;
+        let attempt = async || {
+            let connecting = client.get_multiplexed_async_connection_with_config(&config);
+            match Box::pin(connecting).await {
+                Err(error) if error.is_connection_refusal() => Err(AttemptError::Transient(error)),
+                result => result.map_err(AttemptError::Fatal),
+            }
+        };
+        let connected = Patience::up_to(START_TIME).retry(attempt).await;
+        let connection = connected.map_err(|it| describe(&name, &it))?;
+        let source = Self { connection, name };
+        if database != 0 {
+            source.query::<()>(cmd("SELECT").arg(database)).await?;
+        }
+        Ok(source)
+    }
+
+    pub(super) async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, String> {
+        let reply = command.query_async(&mut self.connection.clone()).await;
+        reply.map_err(|error| describe(&self.name, &error))
+    }
+
+    /// Returns the reply to each command, which may be an error.
+    pub(super) async fn query_all(&self, commands: &Pipeline) -> Result<Replies, String> {
+        let mut replies = Vec::new();
+        if !commands.is_empty() {
+            let mut connection = self.connection.clone();
+            let result = connection
+                .req_packed_commands(commands, 0, commands.len())
+                .await;
+            replies = result.map_err(|error| describe(&self.name, &error))?;
+        }
+        Ok(Replies(replies.into_iter()))
+    }
+
+    pub(super) async fn info(&self, section: &str) -> Result<ServerInfo, String> {
+        let text: Vec<u8> = self.query(cmd("INFO").arg(section)).await?;
+        let text = String::from_utf8_lossy(&text);
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Ok(ServerInfo(
+            fields
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect(),
+        ))
+    }
+}
+
+fn describe(name: &str, error: &RedisError) -> String {
+    let text = error.to_string();
+    if text.contains("Parse error") {
+        return format!("{name} does not speak the Redis protocol; check the port");
+    }
+    let advice =
+        if error.kind() == ErrorKind::AuthenticationFailed || error.code() == Some("NOAUTH") {
+            "; if it has a password, give it as REDISCLI_AUTH, or as in redis://USER:PASSWORD@HOST"
+        } else if error.code() == Some("NOPERM") {
+            "; the user needs the permissions ~* +@read +info +select"
+        } else if text.contains("UnknownIssuer") {
+            "; name the server's CA with --source-ca-file"
+        } else if error.is_connection_refusal() {
+            ""
+        } else if error.is_io_error() {
+            "; check that it runs, and whether it needs redis://, rediss:// or --source-cert-file"
+        } else {
+            ""
+        };
+    format!("cannot read from Redis at {name}: {text}{advice}")
+}
+
+/// The replies to a pipeline that have not been taken yet.
+pub(super) struct Replies(std::vec::IntoIter<Value>);
+
+impl Replies {
+    pub(super) fn take<T: FromRedisValue>(&mut self) -> Result<T, String> {
+        let reply = self.0.next().unwrap_or_default().extract_error();
+        let reply = reply.map_err(|error| format!("Redis replied {error}"))?;
+        T::from_redis_value(reply).map_err(|_| "Redis sent an unexpected reply".to_owned())
+    }
+}
+
+/// The fields of INFO.
+pub(super) struct ServerInfo(BTreeMap<String, String>);
+
+impl ServerInfo {
+    /// Returns an empty text for a missing field.
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns 0 for a missing field.
+    pub(super) fn number(&self, name: &str) -> u64 {
+        self.text(name).parse().unwrap_or(0)
+    }
+
+    /// Returns a figure within a field, such as `keys` of `db0:keys=7,expires=0`.
+    fn figure(&self, field: &str, name: &str) -> u64 {
+        let mut figures = self
+            .text(field)
+            .split(',')
+            .filter_map(|it| it.split_once('='));
+        let found = figures.find(|it| it.0 == name);
+        found.and_then(|it| it.1.parse().ok()).unwrap_or(0)
+    }
+
+    /// Fails unless the server is a Redis that has all the data.
+    pub(super) fn check_is_whole(&self) -> Result<(), &'static str> {
+        let modes = [self.text("redis_mode"), self.text("server_mode")];
+        if self.number("cluster_enabled") == 1 || modes.contains(&"cluster") {
+            Err(
+                "is a node of a Redis Cluster, and has only a part of the keys; causet copies \
+                 only a single server",
+            )
+        } else if self.text("server_name") == "causet" {
+            Err("is a node of causet; name the old Redis here, and causet's HTTP port with --node")
+        } else if modes.contains(&"sentinel") {
+            Err("is a Sentinel; name its master, which `SENTINEL MASTERS` shows")
+        } else if self.text("master_link_status") == "down" {
+            Err("is a replica that has lost its master, so its keys may be stale; name the master")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the number of keys in each database that has any.
+    pub(super) fn databases(&self) -> BTreeMap<u32, u64> {
+        let entry = |field: &String| {
+            Some((
+                field.strip_prefix("db")?.parse().ok()?,
+                self.figure(field, "keys"),
+            ))
+        };
+        self.0.keys().filter_map(entry).collect()
+    }
+
+    /// Returns the number of hashes whose fields have deadlines of their own.
+    pub(super) fn hashes_with_deadlines(&self, database: u32) -> u64 {
+        let field = format!("db{database}");
+        self.figure(&field, "subexpiry") + self.figure(&field, "keys_with_volatile_items")
+    }
+
+    /// Iterates over the commands that have run, with names such as `CLIENT LIST`.
+    pub(super) fn calls(&self) -> impl Iterator<Item = (String, u64)> {
+        let calls = self.0.keys().filter_map(|field| {
+            let name = field.strip_prefix("cmdstat_")?.replace('|', " ");
+            Some((name.to_uppercase(), self.figure(field, "calls")))
+        });
+        calls.filter(|(_, count)| *count > 0)
+    }
+}

@@ -1,0 +1,136 @@
+//! Writes many small entries with one unordered batch, in one attempt.
+
+use std::fmt::Write as _;
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::put::lacks_copies;
+use crate::core::batch::BATCH_MAX;
+use crate::tools::admin::Patience;
+use crate::tools::import::destination::Destination;
+use crate::tools::import::entry::ImportEntry;
+use crate::tools::import::input::records::Place;
+use crate::tools::import::plan::pending::remaining_s;
+use crate::tools::import::report::ImportOutcome;
+
+/// A batch is sent once its keys and values have this size.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Entries that wait to be sent together.
+#[derive(Default)]
+pub(super) struct Batch {
+    entries: Vec<(Place, ImportEntry)>,
+    bytes: usize,
+}
+
+impl Batch {
+    pub(super) fn push(&mut self, place: Place, entry: ImportEntry) {
+        self.bytes += entry.key.len() + entry.value.len();
+        self.entries.push((place, entry));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.entries.len() >= BATCH_MAX || self.bytes >= BATCH_BYTES
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// The result of one request.
+#[derive(Default)]
+pub(super) struct Written {
+    pub(super) outcomes: Vec<(Place, ImportOutcome)>,
+    /// The entries that still need a PUT.
+    pub(super) left: Vec<(Place, ImportEntry)>,
+    /// The entries whose keys exist, and which have no outcome yet.
+    pub(super) kept: Vec<(Place, ImportEntry)>,
+    /// The outcome of the only such entry, unless its examination finds that it has lost parts.
+    pub(super) doubt: Option<ImportOutcome>,
+    /// Covers the states of those keys, as JSON text.
+    pub(super) metadata: Option<Box<RawValue>>,
+}
+
+#[derive(Deserialize, Default)]
+struct Body {
+    results: Vec<EntryResult>,
+    #[serde(rename = "causal-metadata")]
+    metadata: Option<Box<RawValue>>,
+}
+
+#[derive(Deserialize)]
+struct EntryResult {
+    status: u16,
+}
+
+/// Fails only if the node has stalled for longer than a PUT would be retried.
+pub(super) async fn write(to: &Destination, batch: Batch) -> Result<Written, (Place, String)> {
+    let Destination { client, node, .. } = to;
+    let mut written = Written::default();
+    let mut sent = Vec::new();
+    let patience = Patience::for_request();
+    let mut body = String::with_capacity(2 * batch.bytes);
+    body.push_str(r#"{"ordered":false,"writes":["#);
+    for (place, entry) in batch.entries {
+        match remaining_s(&entry) {
+            Some(..=0.0) => written.outcomes.push((place, ImportOutcome::Expired)),
+            ttl_s => {
+                body.push_str(if sent.is_empty() { "" } else { "," });
+                push_write(&mut body, &entry, ttl_s, to.only_missing);
+                sent.push((place, entry));
+            }
+        }
+    }
+    let (results, lacks_copies) = match client
+        .send_batch(node, "/batch/write", body + "]}", None)
+        .await
+    {
+        Ok(response) => {
+            let body: Body = serde_json::from_str(&response.body).unwrap_or_default();
+            written.metadata = body.metadata;
+            (body.results, lacks_copies(&response))
+        }
+        Err(error) => match sent.first() {
+            Some((place, _)) if !patience.has_time() => {
+                return Err((*place, format!("no response from {node}: {error}")));
+            }
+            _ => (Vec::new(), false),
+        },
+    };
+    for (index, (place, entry)) in sent.into_iter().enumerate() {
+        match results.get(index).map(|it| it.status) {
+            Some(status @ (200 | 201)) => {
+                let is_new = status == 201;
+                written.outcomes.push((
+                    place,
+                    ImportOutcome::Written {
+                        is_new,
+                        lacks_copies,
+                    },
+                ));
+            }
+            Some(409) if to.only_missing => written.kept.push((place, entry)),
+            _ => written.left.push((place, entry)),
+        }
+    }
+    Ok(written)
+}
+
+fn push_write(body: &mut String, entry: &ImportEntry, ttl_s: Option<f64>, only_missing: bool) {
+    let key = serde_json::to_string(&entry.key).expect("a string always serializes");
+    body.extend([r#"{"key":"#, &key, r#","value":"#, &entry.value]);
+    if let Some(seconds) = ttl_s {
+        // Writing to a string cannot fail.
+        let _ = write!(body, r#","ttl":{seconds}"#);
+    }
+    if only_missing {
+        body.push_str(r#","if-unchanged":null"#);
+    }
+    body.push('}');
+}

@@ -1,0 +1,148 @@
+//! Finds the parts of an entry that an existing key has lost. It does no I/O.
+//!
+//! A patch creates its key if that was lost. The aim is the value that the key would have without
+//! the loss: the entry, with the newer patches on top. A key from a PUT has replaced the entry, and
+//! one that is older than the export has never lost it.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde::Deserialize;
+
+use crate::core::write::patch::{ReservedId, array_strings, object_fields};
+use crate::prose::pluralize;
+use crate::tools::import::entry::ImportEntry;
+use crate::tools::import::entry::collection::{CollectionPart, CollectionType, is_sorted_set};
+use crate::tools::import::entry::parts::quoted;
+
+/// The member `patched` of a batch read's result.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct ReportedForm {
+    pub(super) created_ms: Option<u64>,
+    pub(super) touched: bool,
+    initial: i64,
+    restored: Option<i64>,
+}
+
+/// The member `collection` of a batch read's result.
+#[derive(Debug, Deserialize)]
+pub(super) struct ReportedCollection {
+    #[serde(rename = "type")]
+    kind: CollectionType,
+    /// Tells for each part that the read has named whether the key has it.
+    has: Vec<bool>,
+}
+
+/// The parts that a key lacks, each as JSON text.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Gap {
+    /// Each is the members of one patch.
+    Increments(Vec<String>),
+    Fields(Vec<String>),
+    Members(Vec<String>),
+    /// The key has all parts, but only one of it and the entry expires.
+    Deadline,
+    /// No patch can add these parts.
+    Unfillable(&'static str),
+}
+
+impl Gap {
+    pub(super) const OTHER_TYPE: Self =
+        Self::Unfillable("its earlier value, which has another type");
+
+    /// Compares a slice with a collection that patches have created since the export.
+    pub(super) fn of_slice(
+        kind: CollectionType,
+        slice: &[CollectionPart<'_>],
+        stored: &ReportedCollection,
+    ) -> Option<Self> {
+        let absent = slice.iter().zip(&stored.has).filter(|(_, has)| !**has);
+        let lost: Vec<String> = absent.map(|(part, _)| part.text()).collect();
+        match kind {
+            _ if kind != stored.kind => Some(Self::OTHER_TYPE),
+            _ if lost.is_empty() => None,
+            CollectionType::Set => Some(Self::Members(lost)),
+            CollectionType::Hash | CollectionType::SortedSet => Some(Self::Fields(lost)),
+        }
+    }
+
+    /// Compares `entry` with the value of a key that patches have created since the export.
+    pub(super) fn between(entry: &ImportEntry, stored: &str, form: &ReportedForm) -> Option<Self> {
+        if is_sorted_set(&entry.key, &entry.value) != is_sorted_set(&entry.key, stored) {
+            return Some(Self::OTHER_TYPE);
+        }
+        if let Some((old, new)) = object_fields(&entry.value).zip(object_fields(stored)) {
+            let mut lost = BTreeMap::from_iter(old);
+            for (name, _) in &new {
+                lost.remove(name);
+            }
+            let settable = lost.iter().filter(|(_, value)| value.get() != "null");
+            let fields: Vec<_> = settable
+                .map(|(name, value)| format!("{}:{value}", quoted(name)))
+                .collect();
+            return match (lost.len(), fields.len()) {
+                (0, _) => None,
+                (_, 0) => Some(Self::Unfillable("fields whose value is null")),
+                _ => Some(Self::Fields(fields)),
+            };
+        }
+        if let Some((old, new)) = array_strings(&entry.value).zip(array_strings(stored)) {
+            let present: HashSet<_> = new.into_iter().collect();
+            let lost: Vec<_> = old
+                .iter()
+                .filter(|it| !present.contains(*it))
+                .map(|it| quoted(it))
+                .collect();
+            return (!lost.is_empty()).then_some(Self::Members(lost));
+        }
+        match (entry.value.parse(), stored.parse::<i128>()) {
+            (Ok(total), Ok(_)) => Self::of_counter(entry, total, form),
+            _ => Some(Self::OTHER_TYPE),
+        }
+    }
+
+    /// Each increment has an ID, so it counts once even if a client or an import repeats it. An
+    /// initial value is taken back, because the key would have refused it.
+    fn of_counter(entry: &ImportEntry, total: i128, form: &ReportedForm) -> Option<Self> {
+        let named = entry
+            .ids
+            .iter()
+            .map(|(id, amount)| (id.as_str(), *amount))
+            .filter(|(id, _)| *id != ReservedId::Restored.label());
+        let amounts = named
+            .clone()
+            .map(|(_, amount)| amount)
+            .chain([form.initial]);
+        let Ok(rest) = i64::try_from(total.saturating_sub(amounts.map(i128::from).sum())) else {
+            return Some(Self::Unfillable("its earlier count, which exceeds 64 bits"));
+        };
+        if let Some(restored) = form.restored {
+            return (restored != rest).then_some(Self::Unfillable(
+                "the count of this export, because it has that of another",
+            ));
+        }
+        let patch = |(id, amount)| format!(r#""increment":{amount},"id":{}"#, quoted(id));
+        Some(Self::Increments(
+            named
+                .chain([(ReservedId::Restored.label(), rest)])
+                .map(patch)
+                .collect(),
+        ))
+    }
+
+    /// Completes "the key lacks".
+    pub(super) fn description(&self, entry: &ImportEntry) -> String {
+        match self {
+            Self::Increments(_) => "its earlier count".to_owned(),
+            Self::Fields(parts) | Self::Members(parts) => describe_parts(entry, parts.len()),
+            Self::Deadline => "its earlier lifetime".to_owned(),
+            Self::Unfillable(parts) => (*parts).to_owned(),
+        }
+    }
+}
+
+/// Returns a text such as "3 fields", for parts of `entry`.
+pub(super) fn describe_parts(entry: &ImportEntry, count: usize) -> String {
+    let has_members = entry.value.starts_with('[') || is_sorted_set(&entry.key, &entry.value);
+    pluralize(count as u64, if has_members { "member" } else { "field" })
+}

@@ -1,0 +1,328 @@
+//! Examines the keys that an import has not overwritten, and restores the parts that they have lost.
+
+mod gaps;
+mod sliced;
+
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use self::gaps::{Gap, ReportedCollection, ReportedForm};
+use super::restore::send_patches;
+use super::write_method::BATCH_BYTES;
+use crate::core::write::patch::PARTS_MAX;
+use crate::tools::admin::{AttemptError, KeyRequest, Patience, RequestError};
+use crate::tools::import::destination::Destination;
+use crate::tools::import::entry::ImportEntry;
+use crate::tools::import::entry::collection::{CollectionPart, CollectionType};
+use crate::tools::import::input::records::Place;
+use crate::tools::import::plan::pending::remaining_s;
+use crate::tools::import::report::ImportOutcome;
+
+const TOUCH_LEVEL: u64 = 3;
+/// A larger collection is compared in slices, so the replica need not build its value.
+const WHOLE_MAX_BYTES: usize = 8 << 10;
+
+/// The treatment of existing keys under `--missing` or `--merge`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeptKeys {
+    /// A key that was created up to this Unix time has not been lost since the export.
+    pub(crate) exported_ms: u64,
+    /// False if the keys that lack parts are only named.
+    pub(crate) merges: bool,
+    pub(crate) is_dry_run: bool,
+}
+
+#[derive(Deserialize)]
+struct BatchRead {
+    results: Vec<StoredKey>,
+    #[serde(rename = "causal-metadata")]
+    metadata: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+struct StoredKey {
+    value: Option<Box<RawValue>>,
+    ttl: Option<f64>,
+    version: Box<RawValue>,
+    patched: Option<ReportedForm>,
+    collection: Option<ReportedCollection>,
+}
+
+/// The share of an entry that is compared with its key.
+#[derive(Clone, Copy)]
+enum Extent<'a> {
+    Whole,
+    Slice(CollectionType, &'a [CollectionPart<'a>]),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ReadFailure {
+    #[error("the value exceeds --body-max-bytes")]
+    TooLarge,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl KeptKeys {
+    /// Returns the outcomes of entries whose keys exist. `metadata` covers the states that have
+    /// shown that.
+    pub(crate) async fn examine(
+        self,
+        at: &Destination,
+        entries: &[(Place, ImportEntry)],
+        metadata: &str,
+    ) -> Vec<(Place, ImportOutcome)> {
+        let mut outcomes = Vec::new();
+        let mut small = Vec::new();
+        for (place, entry) in entries {
+            if entry.value.len() > WHOLE_MAX_BYTES
+                && let Some(outcome) = self.examine_in_slices(at, entry, metadata).await
+            {
+                outcomes.push((*place, outcome));
+            } else {
+                small.push((*place, entry));
+            }
+        }
+        let mut groups = vec![&small[..]];
+        while let Some(group) = groups.pop().filter(|it| !it.is_empty()) {
+            let keys: Vec<&str> = group.iter().map(|(_, it)| it.key.as_str()).collect();
+            match self.read(at, &keys, Extent::Whole, metadata).await {
+                Ok(read) => {
+                    for ((place, entry), stored) in group.iter().zip(read.results) {
+                        outcomes.push((
+                            *place,
+                            self.settle(at, entry, stored, read.metadata.get()).await,
+                        ));
+                    }
+                }
+                Err(ReadFailure::TooLarge) if group.len() > 1 => {
+                    groups.extend(group.chunks(group.len() / 2).rev());
+                }
+                Err(failure @ ReadFailure::TooLarge) => {
+                    let (place, entry) = group[0];
+                    let outcome = self.examine_in_slices(at, entry, metadata).await;
+                    let unexamined = || self.unexamined(entry, &failure.to_string());
+                    outcomes.push((place, outcome.unwrap_or_else(unexamined)));
+                }
+                Err(failure) => {
+                    let reason = failure.to_string();
+                    outcomes.extend(
+                        group
+                            .iter()
+                            .map(|(place, entry)| (*place, self.unexamined(entry, &reason))),
+                    );
+                }
+            }
+        }
+        outcomes
+    }
+
+    fn unexamined(self, entry: &ImportEntry, reason: &str) -> ImportOutcome {
+        if self.merges {
+            return ImportOutcome::refused(
+                entry,
+                format!("it exists, and cannot be compared: {reason}"),
+            );
+        }
+        ImportOutcome::KeptUnexamined(reason.to_owned())
+    }
+
+    /// Returns the form of a key that patches have created since the export.
+    fn recreated_form(self, stored: &StoredKey) -> Option<&ReportedForm> {
+        let form = stored.patched.as_ref();
+        form.filter(|it| it.created_ms > Some(self.exported_ms))
+    }
+
+    fn gap(self, entry: &ImportEntry, extent: Extent<'_>, stored: &StoredKey) -> Option<Gap> {
+        let form = self.recreated_form(stored)?;
+        let lacks_deadline = !form.touched && remaining_s(entry).is_some() != stored.ttl.is_some();
+        let parts = match (extent, &stored.collection) {
+            (Extent::Whole, _) => Gap::between(entry, stored.value.as_ref()?.get(), form),
+            (Extent::Slice(kind, slice), Some(stored)) => Gap::of_slice(kind, slice, stored),
+            (Extent::Slice(..), None) => Some(Gap::OTHER_TYPE),
+        };
+        parts.or(lacks_deadline.then_some(Gap::Deadline))
+    }
+
+    async fn settle(
+        self,
+        at: &Destination,
+        entry: &ImportEntry,
+        stored: StoredKey,
+        metadata: &str,
+    ) -> ImportOutcome {
+        let result = match self.gap(entry, Extent::Whole, &stored) {
+            None => return ImportOutcome::Kept,
+            Some(gap) if !self.merges => {
+                return ImportOutcome::KeptIncomplete(entry.key.clone(), gap.description(entry));
+            }
+            Some(Gap::Unfillable(parts)) => Err(unfillable(parts)),
+            Some(_) if self.is_dry_run => Ok(()),
+            Some(_) => {
+                self.merge(at, entry, Extent::Whole, stored, &mut metadata.to_owned())
+                    .await
+            }
+        };
+        result.map_or_else(
+            |reason| ImportOutcome::refused(entry, reason),
+            |()| ImportOutcome::Merged,
+        )
+    }
+
+    /// Adds parts until the key has no gap. A field must not replace a client's newer one, so its
+    /// patch is conditional. Members and increments commute with those of clients.
+    async fn merge(
+        self,
+        at: &Destination,
+        entry: &ImportEntry,
+        extent: Extent<'_>,
+        mut stored: StoredKey,
+        metadata: &mut String,
+    ) -> Result<(), String> {
+        let mut expire = lost_deadline(at, entry, &stored).await;
+        let mut bytes_max = BATCH_BYTES;
+        let mut patience = Patience::for_request();
+        while let Some(gap) = self.gap(entry, extent, &stored) {
+            let (patch, condition) = match (&gap, &expire) {
+                (Gap::Unfillable(parts), _) => return Err(unfillable(parts)),
+                (_, Some(expire)) => (format!(r#""expire":{expire}"#), None),
+                (Gap::Deadline, None) => {
+                    return Err("its earlier lifetime needs level 3".to_owned());
+                }
+                (Gap::Fields(fields), _) => (
+                    format!(r#""fields":{{{}}}"#, first_of(fields, bytes_max)),
+                    Some(stored.version.get()),
+                ),
+                (Gap::Members(members), _) => {
+                    (format!(r#""add":[{}]"#, first_of(members, bytes_max)), None)
+                }
+                (Gap::Increments(patches), _) => {
+                    // The last one marks the counter as restored.
+                    let (named, last) = patches.split_at(patches.len() - 1);
+                    send_patches(at, entry, named, metadata).await?;
+                    return send_patches(at, entry, last, metadata).await;
+                }
+            };
+            let request = KeyRequest {
+                patch: Some(&patch),
+                if_unchanged: condition,
+                metadata: Some(metadata),
+                ..KeyRequest::new(Method::PATCH, &entry.key)
+            };
+            let response = at
+                .client
+                .send_key_request(&at.node, &request)
+                .await
+                .map_err(|error| error.to_string())?;
+            let failure = || {
+                let parts = gap.description(entry);
+                format!("it still lacks {parts}: {}", response.http.summary())
+            };
+            match response.http.status {
+                200 | 201 | 404 => {
+                    expire = None;
+                    patience.renew();
+                }
+                409 if patience.has_time() => {}
+                413 if bytes_max > 1 => bytes_max /= 2,
+                503 => patience.wait(failure()).await?,
+                _ => return Err(failure()),
+            }
+            let read = self
+                .read(
+                    at,
+                    &[&entry.key],
+                    extent,
+                    response.metadata.as_ref().unwrap_or(metadata),
+                )
+                .await;
+            let mut read = read.map_err(|it| it.to_string())?;
+            stored = read.results.swap_remove(0);
+            read.metadata.get().clone_into(metadata);
+        }
+        Ok(())
+    }
+
+    /// Returns one result for each key. Only a merge waits for a cluster that cannot answer yet.
+    async fn read(
+        self,
+        at: &Destination,
+        keys: &[&str],
+        extent: Extent<'_>,
+        metadata: &str,
+    ) -> Result<BatchRead, ReadFailure> {
+        let parts = match extent {
+            Extent::Whole => String::new(),
+            Extent::Slice(_, slice) => {
+                let names: Vec<&str> = slice.iter().map(|it| it.name).collect();
+                format!(r#","parts":[{}]"#, names.join(","))
+            }
+        };
+        let body = format!(
+            r#"{{"keys":{}{parts},"patched":true,"causal-metadata":{metadata}}}"#,
+            json!(keys)
+        );
+        let fatal = |reason: &str| AttemptError::Fatal(ReadFailure::Other(reason.to_owned()));
+        let attempt = async || {
+            let sent = at
+                .client
+                .send_batch(&at.node, "/batch/get", body.clone(), None);
+            let reason = match sent.await {
+                Err(RequestError::Denied(_)) => return Err(fatal("the token lacks a read grant")),
+                Err(error) => error.to_string(),
+                Ok(response) => match (
+                    response.status,
+                    serde_json::from_str::<BatchRead>(&response.body),
+                ) {
+                    (200, Ok(read)) if read.results.len() == keys.len() => return Ok(read),
+                    (413, _) => return Err(AttemptError::Fatal(ReadFailure::TooLarge)),
+                    (400 | 404, _) => return Err(fatal("the node is older than 0.4.0")),
+                    _ => response.summary(),
+                },
+            };
+            if !self.merges {
+                return Err(fatal(&reason));
+            }
+            Err(AttemptError::Transient(ReadFailure::Other(reason)))
+        };
+        Patience::for_request().retry(attempt).await
+    }
+}
+
+/// Returns the `expire` that gives the key the entry's deadline. An import does not raise the
+/// level for it. The key does not tell whether its patch had `ttl` or `expire`, so a later
+/// deadline stays.
+async fn lost_deadline(
+    at: &Destination,
+    entry: &ImportEntry,
+    stored: &StoredKey,
+) -> Option<String> {
+    let seconds = remaining_s(entry).map(|it| it.max(0.001));
+    let is_lost = !stored.patched.as_ref()?.touched
+        && stored
+            .ttl
+            .map_or(seconds.is_some(), |own| seconds.is_none_or(|it| own < it));
+    let is_possible = is_lost
+        && !at
+            .client
+            .level(&at.node)
+            .await
+            .is_ok_and(|level| level < TOUCH_LEVEL);
+    is_possible.then(|| json!(seconds).to_string())
+}
+
+/// Joins the first parts that fit into one patch, and at least one.
+fn first_of(parts: &[String], bytes_max: usize) -> String {
+    let mut bytes = 0;
+    let fitting = parts.iter().take(PARTS_MAX).take_while(|part| {
+        bytes += part.len();
+        bytes <= bytes_max
+    });
+    parts[..fitting.count().max(1)].join(",")
+}
+
+fn unfillable(parts: &str) -> String {
+    format!("it lacks {parts}; no patch can restore that")
+}

@@ -1,0 +1,94 @@
+//! Chooses between a PUT and patches for a Redis collection, by the limits of the target.
+//!
+//! The choice precedes the first write, so a collection that is refused leaves its key as it was.
+
+use super::put::{NOT_GRANTED, value_too_large};
+use crate::tools::import::destination::Destination;
+use crate::tools::import::destination::capacity::COLLECTION_LEVEL;
+use crate::tools::import::destination::probe::ProbeError;
+use crate::tools::import::entry::ImportEntry;
+use crate::tools::import::entry::collection::{Collection, CollectionType};
+use crate::tools::import::entry::parts::{self, quoted};
+
+/// The bytes of a PUT's body besides its value.
+pub(super) const PUT_OVERHEAD_BYTES: usize = 64;
+/// A batch of patches ends at this size, or at a smaller one after a 413.
+pub(crate) const BATCH_BYTES: usize = 256 << 10;
+/// The bytes of a slice's request besides its parts and keys, with the metadata of a few writers.
+const SLICE_OVERHEAD_BYTES: usize = 512;
+/// The first command for a part parses all parts of a PUT, and more would exceed a step.
+const PUT_PARTS_MAX: usize = 50_000;
+
+/// The way in which a collection is written.
+pub(crate) enum WriteMethod {
+    /// By a PUT, like any other value.
+    Put,
+    /// By patches alone, each with at most this many bytes of parts.
+    Slices(usize),
+    /// Not at all, for this reason.
+    Refused(String),
+}
+
+impl Destination {
+    /// Returns the size of the slices of `entry`. Half of the body is left for further metadata.
+    pub(super) async fn slice_bytes(&self, entry: &ImportEntry) -> Result<usize, ProbeError> {
+        let overhead = slice_overhead(entry);
+        let wanted = 2 * entry.value.len().min(BATCH_BYTES) + overhead;
+        let limit = self.body_limit(&entry.key, wanted).await?;
+        Ok(limit.saturating_sub(overhead) / 2)
+    }
+
+    pub(crate) async fn write_method(
+        &self,
+        entry: &ImportEntry,
+        collection: Collection<'_>,
+    ) -> Result<WriteMethod, ProbeError> {
+        match self.method_if_granted(entry, collection).await {
+            Err(error) if error.is_not_granted() => Ok(WriteMethod::Refused(NOT_GRANTED.into())),
+            result => result,
+        }
+    }
+
+    async fn method_if_granted(
+        &self,
+        entry: &ImportEntry,
+        collection: Collection<'_>,
+    ) -> Result<WriteMethod, ProbeError> {
+        // The replica indexes only those members of a sorted set that patches have written.
+        let is_sorted = collection.kind == CollectionType::SortedSet;
+        let put_bytes = entry.value.len() + PUT_OVERHEAD_BYTES;
+        let limit = self.body_limit(&entry.key, put_bytes).await?;
+        if limit == put_bytes && !is_sorted && collection.count <= PUT_PARTS_MAX {
+            return Ok(WriteMethod::Put);
+        }
+        let level = self.level().await?;
+        let part_bytes = collection.largest_part_bytes + slice_overhead(entry);
+        let parts_fit = self.body_limit(&entry.key, part_bytes).await? == part_bytes;
+        if parts_fit && level >= COLLECTION_LEVEL {
+            return Ok(WriteMethod::Slices(self.slice_bytes(entry).await?));
+        }
+        let room = limit.saturating_sub(PUT_OVERHEAD_BYTES);
+        if !is_sorted
+            && (entry.value.len() < limit || parts::of_large(&entry.value, room).is_some())
+        {
+            return Ok(WriteMethod::Put);
+        }
+        if !parts_fit {
+            return Ok(WriteMethod::Refused(value_too_large(entry)));
+        }
+        let subject = if is_sorted {
+            "a sorted set"
+        } else {
+            "a collection of this size"
+        };
+        Ok(WriteMethod::Refused(format!(
+            "{subject} needs level {COLLECTION_LEVEL}, and the cluster has level {level}; \
+             run `causet level {COLLECTION_LEVEL}`"
+        )))
+    }
+}
+
+/// The first request names the key twice: to delete it, and to create it.
+fn slice_overhead(entry: &ImportEntry) -> usize {
+    2 * quoted(&entry.key).len() + SLICE_OVERHEAD_BYTES
+}
