@@ -62,9 +62,9 @@ fn handler(route: Route) -> RouteService {
     };
     let wrapper = HandlerWrapper::new(Some(route), route.label(), body);
     match route {
-        Route::ReadKey => wrapper.around(keys::read),
-        Route::WriteKey => wrapper.around(keys::write),
-        Route::PatchKey => wrapper.around(keys::patch),
+        Route::ReadKey => wrapper.around_hot(keys::read),
+        Route::WriteKey => wrapper.around_hot(keys::write),
+        Route::PatchKey => wrapper.around_hot(keys::patch),
         Route::Peer(call) => {
             wrapper.around(async move |request: &Request<'_>| peer::call(request, call).await)
         }

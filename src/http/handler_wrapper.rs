@@ -47,6 +47,23 @@ pub(super) trait Handler:
 
 impl<H> Handler for H where H: AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + 'static {}
 
+/// A [`Handler`] whose type is erased, at the price of one allocation for each request.
+trait BoxedHandler {
+    fn answer<'a>(
+        &'a self,
+        request: &'a Request<'_>,
+    ) -> LocalBoxFuture<'a, Result<HttpResponse, ApiError>>;
+}
+
+impl<H: Handler> BoxedHandler for H {
+    fn answer<'a>(
+        &'a self,
+        request: &'a Request<'_>,
+    ) -> LocalBoxFuture<'a, Result<HttpResponse, ApiError>> {
+        Box::pin(self(request))
+    }
+}
+
 /// Answers the requests of one entry of the route table.
 pub(super) type RouteService = Rc<
     dyn Fn(
@@ -97,6 +114,16 @@ impl HandlerWrapper {
     /// Returns a service that authorizes the request, reads the body, calls `handler`, turns an
     /// error into a response, and records metrics.
     pub(super) fn around(self, handler: impl Handler) -> RouteService {
+        self.around_boxed(Box::new(handler))
+    }
+
+    fn around_boxed(self, handler: Box<dyn BoxedHandler>) -> RouteService {
+        self.around_hot(async move |request: &Request<'_>| handler.answer(request).await)
+    }
+
+    /// Like [`Self::around`], for the most frequent requests. It saves them an allocation, but
+    /// compiles all steps again for `handler`.
+    pub(super) fn around_hot(self, handler: impl Handler) -> RouteService {
         let parts = Rc::new((self, handler));
         Rc::new(move |request, worker| {
             let parts = parts.clone();
