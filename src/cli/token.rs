@@ -184,7 +184,7 @@ fn add(file: &FileSource, name: &str, grants: &GrantArgs) -> Result<(), String> 
     let print = |token: &str| print_token(&output, token).map_err(|error| error.to_string());
     tokens::add_and_deliver(file, name, grants.grants(), print).map_err(|it| it.to_string())?;
     let mut prefixes: Vec<_> = grants.read.iter().chain(&grants.write).collect();
-    prefixes.sort();
+    prefixes.sort_unstable();
     prefixes.dedup();
     for prefix in prefixes {
         if let Some(note) = note_on(prefix) {

@@ -7,6 +7,7 @@
 //!
 //! Each module imports only the modules above it in this list:
 //!
+//! - `collect`: small B-trees from iterators.
 //! - [`id`]: addresses, keys, timestamps, writers and write IDs.
 //! - [`sharding`]: the mapping from keys to slots, shards and nodes.
 //! - [`clock`]: vector clocks, watermarks and wall time.
@@ -28,6 +29,7 @@
 
 pub mod batch;
 pub mod clock;
+pub(crate) mod collect;
 pub mod compat;
 pub mod gate;
 pub mod home;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::core::collect::CollectTree;
 use crate::core::id::Key;
 
 const SEPARATORS: [char; 2] = ['/', ':'];
@@ -113,7 +114,7 @@ impl UsageTally {
         for (_, figures) in ranked.drain(count.min(ranked.len())..) {
             self.other.add(figures);
         }
-        self.prefixes = ranked.into_iter().collect();
+        self.prefixes = ranked.into_iter().collect_map();
     }
 
     fn rank(&mut self, key: &str, bytes: u64) {
@@ -192,7 +193,7 @@ impl From<UsageReport> for UsageTally {
                 .prefixes
                 .into_iter()
                 .map(|it| (it.prefix, it.figures))
-                .collect(),
+                .collect_map(),
             direct: report.direct,
             other: report.other,
             largest: report.largest_keys,

@@ -7,8 +7,6 @@
 //! A secret is 32 random bytes and never a password, because a recorded handshake lets an attacker
 //! test guesses offline.
 
-use std::collections::BTreeSet;
-
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
@@ -16,6 +14,7 @@ use super::crypto;
 use super::file::{FileError, TextFile};
 use super::peer_key::{KeyId, PeerKey};
 use crate::config::TOKEN_PREFIX;
+use crate::core::collect::CollectTree;
 
 const SECRET_BYTES: usize = 32;
 
@@ -161,9 +160,9 @@ fn decode(text: &str) -> Result<[u8; SECRET_BYTES], String> {
 
 /// True for repetitions, for sequences, and for an encoded password.
 fn is_obviously_chosen(secret: &[u8]) -> bool {
-    let values: BTreeSet<u8> = secret.iter().copied().collect();
+    let values = secret.iter().copied().collect_set();
     let steps = secret.windows(2).map(|pair| pair[1].wrapping_sub(pair[0]));
-    let steps: BTreeSet<u8> = steps.collect();
+    let steps = steps.collect_set();
     let is_text = (secret.iter()).all(|it| it.is_ascii_graphic() || it.is_ascii_whitespace());
     values.len().min(steps.len()) < DISTINCT_MIN || is_text
 }
@@ -173,6 +172,8 @@ mod tests {
     //! Tests of the secret file.
 
     use std::path::Path;
+
+    use std::collections::BTreeSet;
 
     use super::*;
     use crate::security::file::FileSource;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::finding::Finding;
 use super::links::LinkState;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::prose::{and_list, format_bytes, format_duration, short_list};
 
@@ -176,7 +177,7 @@ fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String 
 /// Reports the nodes that cannot forward to a shard although it has an owner that serves. Nodes
 /// that miss the same shards share a finding.
 fn unreachable_shards(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
-    let mut served: BTreeMap<_, _> = shards(cluster).collect();
+    let mut served = shards(cluster).collect_map();
     served.retain(|_, owners| {
         owners.retain(|it| it.state == ReplicaState::Up);
         !owners.is_empty()

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::links::{Link, links};
 use super::samples::{Samples, Series};
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::core::memory::MemoryPressure;
 use crate::core::wire::envelope::RejectionReason;
@@ -241,7 +242,7 @@ fn by_label(samples: &Samples<'_>, name: &str, label: &str) -> BTreeMap<String, 
     let series = samples.series(name);
     series
         .filter_map(|it| it.label(label).zip(it.integer()))
-        .collect()
+        .collect_map()
 }
 
 fn key_requests(samples: &Samples<'_>) -> u64 {
@@ -263,7 +264,7 @@ fn redis_home(samples: &Samples<'_>, scope: &str) -> Option<Address> {
 fn missed_since_s(samples: &Samples<'_>) -> BTreeMap<Address, u64> {
     let series = samples.raised("causet_member_missed_timestamp_seconds");
     let times = series.filter_map(|it| it.label("member").zip(it.integer()));
-    times.collect()
+    times.collect_map()
 }
 
 fn refusals(samples: &Samples<'_>) -> Vec<MisdirectedMessage> {

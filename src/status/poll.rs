@@ -14,6 +14,7 @@ use super::gauges::Gauges;
 use super::home_groups::{HomeGroup, groups_of};
 use super::links::{allowance, longest_round_trip};
 use super::report::{ClusterStatus, CredentialFailure, NodeReport};
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 
 /// A member that takes longer than this to respond is treated as not responding. A query takes a
@@ -83,7 +84,7 @@ pub(crate) async fn poll<S: ReportSource>(source: &S) -> Result<ClusterResponses
         let report = query(source, member.address, timeout).await?;
         Some((member.address, PolledMember::new(report)))
     });
-    let members = join_all(queries).await.into_iter().flatten().collect();
+    let members = join_all(queries).await.into_iter().flatten().collect_map();
     let mut responses = ClusterResponses {
         status,
         members,

@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use prometheus::proto::{MetricFamily, MetricType};
 
+use crate::core::collect::CollectTree;
+
 /// The series of each metric, by its name.
 #[derive(Debug, Default)]
 pub(super) struct Samples<'a>(BTreeMap<&'a str, Vec<Series<'a>>>);
@@ -73,7 +75,7 @@ impl<'a> Samples<'a> {
     /// Returns the sorted values of `label` in the series whose value is not 0.
     pub(super) fn labels<T: FromStr + Ord>(&self, name: &str, label: &str) -> Vec<T> {
         let mut values: Vec<T> = self.raised(name).filter_map(|it| it.label(label)).collect();
-        values.sort();
+        values.sort_unstable();
         values
     }
 
@@ -86,7 +88,7 @@ impl<'a> Samples<'a> {
         let series = self.series(name);
         series
             .filter_map(|it| Some((it.label(label)?, it)))
-            .collect()
+            .collect_map()
     }
 }
 

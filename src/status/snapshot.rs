@@ -7,6 +7,7 @@ use super::gauges::Gauges;
 use super::links::{Link, LinkState};
 use super::poll::ClusterResponses;
 use super::report::{CopyProgress, CredentialFailure, MemberStatus, NodeReport, Readiness};
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::prose::pluralize;
 
@@ -176,7 +177,7 @@ fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStat
     let away = known.filter(|it| it.away && !lists_away);
     away.chain(&responses.status.members)
         .map(|it| (it.address, it))
-        .collect()
+        .collect_map()
 }
 
 /// Returns the progress as the selected node sees it, with the members that the nodes in its view

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::Instant;
 
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::status::gauges::Gauges;
 use crate::status::links::allowance;
@@ -94,7 +95,7 @@ impl DirectSource<'_> {
             };
             (member.address, contact)
         });
-        join_all(contacts).await.into_iter().collect()
+        join_all(contacts).await.into_iter().collect_map()
     }
 }
 

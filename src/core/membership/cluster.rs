@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::forgetting::{ForgetDecision, NodeIdentity};
 pub use self::removals::RemovalMark;
+use crate::core::collect::CollectTree;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
 use crate::core::sharding::slots::SlotSet;
@@ -57,7 +58,7 @@ impl ClusterState {
     pub fn new(own: Member, generation: Generation, view: &[Member], map: ShardMap) -> Self {
         let members = view.iter().copied().chain(map.nodes());
         let mut cluster = Self {
-            records: members.map(|m| (m, MemberRecord::default())).collect(),
+            records: members.map(|m| (m, MemberRecord::default())).collect_map(),
             forget_decisions: BTreeMap::new(),
             removals: BTreeMap::new(),
             newest_map: map.clone(),
@@ -85,7 +86,7 @@ impl ClusterState {
             )
         };
         Self {
-            records: generations.map(record).collect(),
+            records: generations.map(record).collect_map(),
             forget_decisions,
             removals,
             active_map,

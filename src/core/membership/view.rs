@@ -32,6 +32,7 @@ pub use self::heartbeats::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
 use self::peer::{PeerRecord, PeerStatus};
 use crate::core::Millis;
+use crate::core::collect::CollectTree;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, Zone};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
@@ -158,7 +159,7 @@ impl Membership {
             config,
             peers: configured
                 .map(|a| (*a, PeerRecord::configured(grace_end)))
-                .collect(),
+                .collect_map(),
             reported_map: cluster.active_map().id(),
             cluster,
             previous_identity,

@@ -17,6 +17,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use self::assignment::Candidate;
 use super::placement;
+use crate::core::collect::CollectTree;
 use crate::core::id::writer::{Member, ShardRange};
 use crate::core::id::{Address, Key, ShardId, Zone};
 use crate::core::sharding::slots::SlotSet;
@@ -202,7 +203,7 @@ impl ShardMap {
         shards: usize,
         origin: MapOrigin,
     ) -> Result<Self, TooFewNodes> {
-        let nodes: BTreeMap<Member, Option<&Zone>> = nodes.into_iter().collect();
+        let nodes = nodes.into_iter().collect_map();
         require_enough_nodes(nodes.keys().copied(), shards)?;
         let mut zones: BTreeMap<Option<&Zone>, Vec<Candidate>> = BTreeMap::new();
         for (member, zone) in nodes {
@@ -376,7 +377,7 @@ impl TryFrom<EncodedMap> for ShardMap {
             .all(|members| members.is_sorted_by(|a, b| a < b));
         let replicated = shards.iter().all(|members| members.len() >= REPLICAS_MIN);
         let all: Vec<&Member> = shards.iter().flatten().collect();
-        let unique = all.iter().collect::<BTreeSet<_>>().len() == all.len();
+        let unique = all.iter().collect_set().len() == all.len();
         let id_matches = match (id.author, shards.is_empty()) {
             (Some(_), empty) => !empty && id.epoch >= MapId::FIRST_EPOCH,
             (None, true) => id == MapId::default(),

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::admin::{self, ReplicaDigest, ReshardStatus};
 use super::probe::probe_shards;
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::core::id::writer::WriteId;
 use crate::core::wire::ServingStatus;
@@ -171,11 +172,11 @@ impl From<ReplicaDigest> for Digest {
         let watermarks = digest.watermark.iter();
         Self {
             domain: (digest.shard_range).map_or_else(|| "none".to_owned(), |it| it.to_string()),
-            clock: unstable.map(entry).collect(),
-            latest: digest.latest_writes.into_iter().map(entry).collect(),
+            clock: unstable.map(entry).collect_map(),
+            latest: digest.latest_writes.into_iter().map(entry).collect_map(),
             watermarks: watermarks
                 .map(|(member, mark)| (member.address(), mark.as_u64()))
-                .collect(),
+                .collect_map(),
             hash: format!("{:016x}", digest.summary.hash),
             slots: digest.slot_clocks,
         }

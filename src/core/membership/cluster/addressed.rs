@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::collect::CollectTree;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 
@@ -23,5 +24,5 @@ pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     let members = members.into_iter();
     Ok(members
         .map(|(address, value)| (Member::new(address), value))
-        .collect())
+        .collect_map())
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::peer::PeerRecord;
 use super::{Membership, MembershipEffect};
 use crate::core::Millis;
+use crate::core::collect::CollectTree;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
 use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
@@ -85,14 +86,14 @@ impl Membership {
         let down = self.known_peers();
         let down = down.filter_map(|(at, peer)| Some((at, peer.unreached_since()?)));
         Topology {
-            down_since: away.chain(down).collect(),
+            down_since: away.chain(down).collect_map(),
             own_address: self.own_address,
             map: self.cluster.active_map().clone(),
             unreachable: view.iter().copied().filter(is_unreachable).collect(),
             view,
-            round_trips_ms: round_trips.collect(),
-            versions: versions.collect(),
-            zones: zones.collect(),
+            round_trips_ms: round_trips.collect_map(),
+            versions: versions.collect_map(),
+            zones: zones.collect_map(),
         }
     }
 

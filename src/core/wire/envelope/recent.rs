@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Rejection, RejectionReason};
 use crate::core::Millis;
+use crate::core::collect::CollectTree;
 
 /// A rejection counts as recent for this long after its last occurrence.
 pub(super) const REPORTED_MS: Millis = 10_000;
@@ -103,6 +104,6 @@ impl RecentRejections {
     /// The rejections of the last 10 s.
     pub fn reported(&self, now: Millis) -> BTreeSet<RejectedPeer> {
         let recent = self.0.iter().filter(|(_, last)| last.is_reported(now));
-        recent.map(|(peer, _)| peer.clone()).collect()
+        recent.map(|(peer, _)| peer.clone()).collect_set()
     }
 }

@@ -12,6 +12,7 @@ use serde::de::IgnoredAny;
 use self::collection::is_summary;
 use super::input::members::Members;
 use super::input::records::Record;
+use crate::core::collect::CollectTree;
 use crate::core::id::Key;
 use crate::core::write::Value;
 use crate::core::write::patch::ReservedId;
@@ -215,7 +216,7 @@ fn content(key: &str, members: &Members<'_>, format: Format) -> Result<ImportEnt
             .into_iter()
             .flatten()
             .filter(|(id, _)| id != ReservedId::Initial.label())
-            .collect(),
+            .collect_map(),
         unknown,
         export_warnings: export_warnings.unwrap_or_default(),
     })

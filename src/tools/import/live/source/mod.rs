@@ -12,6 +12,7 @@ use redis_client::{
 };
 
 use self::address::SourceAddress;
+use crate::core::collect::CollectTree;
 use crate::tools::admin::{AttemptError, Patience};
 
 /// A server that the previous command has started listens within this time.
@@ -75,7 +76,7 @@ impl Source {
         Ok(ServerInfo(
             fields
                 .map(|(name, value)| (name.into(), value.into()))
-                .collect(),
+                .collect_map(),
         ))
     }
 }
@@ -164,7 +165,7 @@ impl ServerInfo {
                 self.figure(field, "keys"),
             ))
         };
-        self.0.keys().filter_map(entry).collect()
+        self.0.keys().filter_map(entry).collect_map()
     }
 
     /// Returns the number of hashes whose fields have deadlines of their own.
