@@ -4,4 +4,5 @@ mod bodies;
 mod responses;
 
 pub(crate) use self::bodies::{BodyBudget, BudgetExceeded, Reservation};
-pub(crate) use self::responses::{Charge, Hold, ResponseBudget};
+pub use self::responses::ResponseBudget;
+pub(crate) use self::responses::{Charge, Hold};

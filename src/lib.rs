@@ -9,11 +9,11 @@
 //! | [`config`], [`time`], `encoding`, `prose` | settings, clocks, text files, and phrases for messages |
 //! | [`security`] | secrets, certificates and tokens |
 //! | [`transport`], [`disk`] | the network and storage |
+//! | [`budget`] | limits on the memory of requests and responses |
 //! | [`messages`], [`metrics`] | the messages between actors; Prometheus metrics |
 //! | [`actors`] | the actors that own the state machines and perform their effects |
 //! | `status` | the verdict on a cluster's health, from its members' reports |
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
-//! | `budget` | limits on the memory of requests and responses |
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
 //! | `lua` | the sandbox and the threads for Redis scripts |
 //! | [`redis`] | the Redis port: a second interface to the service |
@@ -31,7 +31,7 @@
 #![forbid(unsafe_code)]
 
 pub mod actors;
-mod budget;
+pub mod budget;
 pub mod checker;
 pub mod cli;
 pub mod config;

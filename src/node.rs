@@ -12,6 +12,7 @@ mod memory_watch;
 mod open_files;
 mod own_address;
 mod serve;
+mod site;
 mod turns;
 
 use std::cell::RefCell;
@@ -34,6 +35,7 @@ use self::initial_state::InitialState;
 use self::link_acceptor::LinkAcceptor;
 pub use self::open_files::TooFewFiles;
 pub use self::serve::{ServeError, serve};
+use self::site::{PendingSite, SiteInputs};
 use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges, LinkStarter};
 use crate::actors::causality::{Causality, CausalityParts};
 use crate::actors::peer_link::{PeerLink, PeerLinkParts, RequestExecutor};
@@ -52,7 +54,7 @@ use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
 use crate::messages::lifecycle::{Halt, MemoryMeasured};
 use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
-use crate::messages::peers::{RelayOpened, SayGoodbye};
+use crate::messages::peers::SayGoodbye;
 use crate::messages::shared_value::SharedValue;
 use crate::messages::view::Leave;
 use crate::messages::write_tap::WriteTap;
@@ -97,13 +99,13 @@ pub struct Node {
     say_goodbye: Edge<SayGoodbye>,
     await_condition: Edge<AwaitCondition>,
     leave: Edge<Leave>,
-    halt: [Edge<Halt>; 4],
+    halt: RefCell<Vec<Edge<Halt>>>,
     memory_measured: [Edge<MemoryMeasured>; 2],
     disk: Option<Rc<dyn Disk>>,
     flush_timeout: Duration,
     seed: u64,
-    /// The new connections of the links, until the Redis port takes them. `None` without a site.
-    relay_connections: RefCell<Option<mpsc::UnboundedReceiver<RelayOpened>>>,
+    /// `None` without a site, and once its actor has started.
+    site_inputs: RefCell<Option<SiteInputs>>,
 }
 
 impl Node {
@@ -201,8 +203,13 @@ impl Node {
             metrics: metrics.clone(),
         });
         turns::start("store", store, actor, &metrics);
-        let (relay_opened, relay_connections) = mpsc::unbounded_channel();
+        let (relay_opened, connections) = mpsc::unbounded_channel();
         let has_site = settings.redis_port.is_some() && settings.redis_site.is_some();
+        let site_inputs = has_site.then_some(SiteInputs {
+            connections,
+            topology: topology.clone(),
+            read_health: graph.to_causality(),
+        });
         let links = PeerLinkParts {
             relay_opened,
             config: peer_link_config(&settings.replication),
@@ -270,14 +277,14 @@ impl Node {
             await_condition: graph.to_causality(),
             leave: graph.to_view(),
             memory_measured: [graph.to_store(), graph.to_causality()],
-            halt: [
+            halt: RefCell::new(vec![
                 graph.to_causality(),
                 graph.to_store(),
                 graph.to_broadcaster(),
                 graph.to_view(),
-            ],
+            ]),
             disk: initial.disk,
-            relay_connections: RefCell::new(has_site.then_some(relay_connections)),
+            site_inputs: RefCell::new(site_inputs),
             seed: environment.seed,
             flush_timeout: Duration::from_millis(settings.replication.flush_ms),
         }
@@ -285,7 +292,7 @@ impl Node {
 
     /// Stops all actors immediately, as a crash would.
     pub fn halt(&self) {
-        for actor in &self.halt {
+        for actor in &*self.halt.borrow() {
             actor.tell(Halt);
         }
     }
@@ -305,12 +312,17 @@ impl Node {
         let handle = self.handle.clone();
         let transport = self.transport.clone();
         let new_router = move || Router::new(handle.clone(), transport.clone());
-        EmbeddedPort::start(
+        let site = PendingSite::new(settings);
+        let embedded = EmbeddedPort::start(
             self.seed,
             settings,
             new_router,
-            self.relay_connections.take(),
-        )
+            site.as_ref().map(PendingSite::handle),
+        );
+        if let Some(site) = site {
+            site.start(self, &embedded.port, self.router());
+        }
+        embedded
     }
 
     /// Takes over a connection that a peer has opened for a link. No byte must have been read from

@@ -15,6 +15,7 @@
 //! - [`broadcaster`] starts one [`peer_link`] for each peer, and routes messages to them.
 //! - [`peer_link`] sends pushes, heartbeats and repair requests to one peer, and reports the
 //!   results to `Causality` and `View`.
+//! - [`site`] chooses the homes of the Redis port, and owns the connections for relayed commands.
 //!
 //! No actor's module imports another's. Actors send each other messages only through typed channels
 //! (`Edge`), which the `node` module connects.
@@ -22,5 +23,6 @@
 pub mod broadcaster;
 pub mod causality;
 pub mod peer_link;
+pub mod site;
 pub mod store;
 pub mod view;

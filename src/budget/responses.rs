@@ -18,13 +18,14 @@ struct Usage {
 
 /// A limit on the bytes that unsent responses refer to. Clones share the count.
 #[derive(Debug, Clone)]
-pub(crate) struct ResponseBudget {
+pub struct ResponseBudget {
     usage: Arc<Mutex<Usage>>,
     limit: usize,
 }
 
 impl ResponseBudget {
-    pub(crate) fn with_limit(limit: usize) -> Self {
+    /// Returns an unused budget of so many bytes.
+    pub fn with_limit(limit: usize) -> Self {
         Self {
             usage: Arc::default(),
             limit,

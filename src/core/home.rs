@@ -40,7 +40,7 @@ const STALL_MS: Millis = 1_000;
 
 /// The way that a command must take now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Route {
+pub enum NextHop {
     /// This node is the home.
     Here,
     /// This node is about to be the home. The command waits.
@@ -56,7 +56,7 @@ pub enum Route {
 /// Numbers the periods in which a node keeps one choice of a home.
 pub type Tenure = u64;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct SitePeer {
     /// `None` for a node without a site.
     report: Option<SiteReport>,
@@ -69,7 +69,7 @@ struct SitePeer {
     handed_over: [Tenure; 2],
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct HomeChoice {
     /// `None` while the node seeks a home.
     home: Option<Address>,
@@ -82,7 +82,7 @@ struct HomeChoice {
 }
 
 /// One node's view of the homes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Homes {
     own: Address,
     report: SiteReport,
@@ -157,11 +157,11 @@ impl Homes {
         self.review(now);
     }
 
-    /// Returns true once if the process has been paused. It must precede each other call, because a
-    /// command can come before the first tick.
+    /// Returns true once if the process has been paused. It must precede each other event, because
+    /// one can come before the first tick.
     pub fn detect_pause(&mut self, now: Millis) -> bool {
-        let was_paused = self.started_at.is_some() && now > self.ticked_at + self.pause_ms;
-        if was_paused || self.started_at.is_some() && now > self.ticked_at + STALL_MS {
+        let was_paused = self.is_outdated(now);
+        if self.has_stalled(now) {
             self.resumed_at = Some(now);
         }
         if was_paused {
@@ -270,28 +270,28 @@ impl Homes {
 /// Queries.
 impl Homes {
     /// Returns the way of a decision or of a plain command.
-    pub fn route(&self, scope: Scope, is_decision: bool, now: Millis) -> Route {
+    pub fn next_hop(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
         match self.role(scope) {
-            HomeRole::Successor if is_decision || self.holds_plain(scope, now) => Route::HereSoon,
-            HomeRole::Successor | HomeRole::Home => Route::Here,
-            HomeRole::Sender => self.route_to_peer(scope, is_decision, now),
+            HomeRole::Successor if is_decision || self.holds_plain(scope, now) => NextHop::HereSoon,
+            HomeRole::Successor | HomeRole::Home => NextHop::Here,
+            HomeRole::Sender => self.hop_to_peer(scope, is_decision, now),
         }
     }
 
-    fn route_to_peer(&self, scope: Scope, is_decision: bool, now: Millis) -> Route {
+    fn hop_to_peer(&self, scope: Scope, is_decision: bool, now: Millis) -> NextHop {
         let choice = &self.choices[scope as usize];
         let Some(home) = choice.home else {
-            return Route::Unknown;
+            return NextHop::Unknown;
         };
         let is_ready = self.role_of_home(scope) != HomeRole::Sender;
         let is_avoided = choice.avoided.is_some_and(|it| it.0 == home && now < it.1);
         let is_overdue = !is_ready && now >= choice.trusted_at + PATIENCE_MS;
         if !is_decision && (is_avoided || is_overdue) {
-            Route::Fallback
+            NextHop::Fallback
         } else if is_ready {
-            Route::To(home)
+            NextHop::To(home)
         } else {
-            Route::Unknown
+            NextHop::Unknown
         }
     }
 
@@ -365,14 +365,29 @@ impl Homes {
         is_due.then_some(tenure)
     }
 
-    /// True from the first observation on.
-    pub fn has_started(&self) -> bool {
-        self.started_at.is_some()
+    /// True once the homes that this node has given up have successors that serve. It keeps a home
+    /// that no other node can take.
+    pub fn are_successors_ready(&self, former_roles: [HomeRole; 2]) -> bool {
+        Scope::ALL.into_iter().all(|scope| {
+            former_roles[scope as usize] == HomeRole::Sender
+                || self.role(scope) != HomeRole::Sender
+                || self.role_of_home(scope) == HomeRole::Home
+        })
     }
 
-    /// Returns the end of the latest pause.
-    pub fn woke_at(&self) -> Option<Millis> {
-        self.woke_at
+    /// True if the process has been paused, and that is yet to be [detected](Self::detect_pause).
+    pub fn is_outdated(&self, now: Millis) -> bool {
+        self.started_at.is_some() && now > self.ticked_at + self.pause_ms
+    }
+
+    /// Like [`Homes::is_outdated`], also for a stall that is too short to break a link.
+    pub fn has_stalled(&self, now: Millis) -> bool {
+        self.started_at.is_some() && now > self.ticked_at + self.pause_ms.min(STALL_MS)
+    }
+
+    /// True if the process has been paused after `time`.
+    pub fn has_paused_since(&self, time: Millis, now: Millis) -> bool {
+        self.is_outdated(now) || self.woke_at > Some(time)
     }
 
     /// True shortly after a pause or a stall.
@@ -506,7 +521,7 @@ mod tests {
             node.link(2, report(Condition::Behind, 1, HomeRole::Sender));
             node.hand_over(2);
             node.hand_over(3);
-            assert_eq!(node.routes(), [Route::Here; 2]);
+            assert_eq!(node.routes(), [NextHop::Here; 2]);
             node
         }
 
@@ -531,35 +546,35 @@ mod tests {
         }
 
         /// Returns the routes of a plain command and of a decision.
-        fn routes(&self) -> [Route; 2] {
-            [false, true].map(|it| self.homes.route(SITE, it, self.now))
+        fn routes(&self) -> [NextHop; 2] {
+            [false, true].map(|it| self.homes.next_hop(SITE, it, self.now))
         }
     }
 
     #[test]
     fn a_node_that_starts_alone_serves_plain_commands_long_before_it_decides() {
         let mut node = Node::started();
-        assert_eq!(node.routes(), [Route::Unknown; 2]);
+        assert_eq!(node.routes(), [NextHop::Unknown; 2]);
         node.pass(SEEK_MS);
-        assert_eq!(node.routes(), [Route::Here, Route::HereSoon]);
+        assert_eq!(node.routes(), [NextHop::Here, NextHop::HereSoon]);
         node.pass(FIRST_CONTACT_MS);
-        assert_eq!(node.routes(), [Route::Here; 2]);
+        assert_eq!(node.routes(), [NextHop::Here; 2]);
     }
 
     #[test]
     fn plain_commands_wait_for_a_late_handover_only_in_a_planned_stop() {
         for (condition, plain) in [
-            (Condition::Stopping, Route::HereSoon),
-            (Condition::SlowDisk, Route::Here),
+            (Condition::Stopping, NextHop::HereSoon),
+            (Condition::SlowDisk, NextHop::Here),
         ] {
             let mut node = Node::second();
             node.link(2, report(condition, 1, HomeRole::Sender));
             node.hand_over(3);
-            assert_eq!(node.routes(), [Route::HereSoon; 2]);
+            assert_eq!(node.routes(), [NextHop::HereSoon; 2]);
             node.pass(PATIENCE_MS);
-            assert_eq!(node.routes(), [plain, Route::HereSoon]);
+            assert_eq!(node.routes(), [plain, NextHop::HereSoon]);
             node.hand_over(2);
-            assert_eq!(node.routes(), [Route::Here; 2]);
+            assert_eq!(node.routes(), [NextHop::Here; 2]);
         }
     }
 
@@ -590,20 +605,20 @@ mod tests {
             node.homes.disconnect(address(peer), node.now);
         }
         node.pass(1_500);
-        assert_eq!(node.routes(), [Route::Unknown; 2]);
+        assert_eq!(node.routes(), [NextHop::Unknown; 2]);
         node.link(3, report(Condition::Healthy, 1, HomeRole::Home));
-        assert_eq!(node.routes(), [Route::To(address(3)); 2]);
+        assert_eq!(node.routes(), [NextHop::To(address(3)); 2]);
         node.pass(60_000);
         assert_eq!(node.homes.report().seniority.condition, Condition::Behind);
     }
 
     #[test]
     fn only_plain_commands_avoid_a_home_whose_link_was_broken() {
-        let home = Route::To(address(2));
-        for (outage_ms, plain) in [(TICK_MS, home), (1_000, Route::Fallback)] {
+        let home = NextHop::To(address(2));
+        for (outage_ms, plain) in [(TICK_MS, home), (1_000, NextHop::Fallback)] {
             let mut node = Node::second();
             node.homes.disconnect(address(2), node.now);
-            assert_eq!(node.routes(), [Route::Unknown; 2]);
+            assert_eq!(node.routes(), [NextHop::Unknown; 2]);
             node.pass(outage_ms);
             node.link(2, report(Condition::Healthy, 1, HomeRole::Home));
             assert_eq!(node.routes(), [plain, home]);
@@ -616,9 +631,9 @@ mod tests {
     fn only_plain_commands_fall_back_from_a_peer_that_follows_another_home() {
         let mut node = Node::second();
         node.link(2, report(Condition::Healthy, 1, HomeRole::Sender));
-        assert_eq!(node.routes(), [Route::Unknown; 2]);
+        assert_eq!(node.routes(), [NextHop::Unknown; 2]);
         node.pass(PATIENCE_MS);
-        assert_eq!(node.routes(), [Route::Fallback, Route::Unknown]);
+        assert_eq!(node.routes(), [NextHop::Fallback, NextHop::Unknown]);
     }
 
     #[test]

@@ -4,7 +4,8 @@ use mlua::{Error, Lua, Result, Table, Value};
 
 use super::buffer::Charge;
 use super::host::Host;
-use super::{number, resp};
+use super::number;
+use super::reply::{CallReply, ReplyItem};
 
 /// Sends a command to the caller, and returns the reply. An error reply is a runtime error.
 pub(super) fn call(
@@ -43,7 +44,82 @@ pub(super) fn call(
     let reply = host.exchange(lua, arguments, is_resp3)?;
     charge = Charge::new(host, lua);
     // One loan for the reply and its copy, so that runs do not wait while holding half.
-    host.make_room(lua, 2 * reply.len())?;
-    charge.add(reply.len())?;
-    resp::decode(host, lua, &reply)
+    host.make_room(lua, 2 * reply.size())?;
+    charge.add(reply.size())?;
+    ReplyReader::new(host, lua, &reply).value()
+}
+
+/// Builds the value of a reply by Redis' rules.
+struct ReplyReader<'a> {
+    host: &'a Host,
+    lua: &'a Lua,
+    items: &'a [ReplyItem],
+    texts: &'a [u8],
+}
+
+impl<'a> ReplyReader<'a> {
+    fn new(host: &'a Host, lua: &'a Lua, reply: &'a CallReply) -> Self {
+        Self {
+            host,
+            lua,
+            items: &reply.items,
+            texts: &reply.texts,
+        }
+    }
+
+    fn value(&mut self) -> Result<Value> {
+        let lua = self.lua;
+        let tagged = |tag, value| lua.create_table_from([(tag, value)]).map(Value::Table);
+        match *self.items.split_off_first().ok_or_else(malformed)? {
+            ReplyItem::Integer(number) => Ok(Value::Integer(number)),
+            ReplyItem::Null => Ok(Value::Nil),
+            ReplyItem::NullString | ReplyItem::NullArray => Ok(Value::Boolean(false)),
+            ReplyItem::String(length) => self.string(length),
+            ReplyItem::Status(length) => tagged("ok", self.string(length)?),
+            ReplyItem::Error(length) => {
+                Err(Error::runtime(String::from_utf8_lossy(self.text(length)?)))
+            }
+            ReplyItem::Double(length) => tagged(
+                "double",
+                number::parse(self.text(length)?).ok_or_else(malformed)?,
+            ),
+            ReplyItem::Verbatim(length) => {
+                let table = lua.create_table()?;
+                table.raw_set("format", "txt")?;
+                table.raw_set("string", self.string(length)?)?;
+                tagged("verbatim_string", Value::Table(table))
+            }
+            ReplyItem::Array(count) | ReplyItem::Push(count) => {
+                let table = self.host.array(lua, count)?;
+                for index in 1..=count {
+                    table.raw_seti(index, self.value()?)?;
+                }
+                Ok(Value::Table(table))
+            }
+            ReplyItem::Set(count) => {
+                tagged("set", self.pairs(count, |_| Ok(Value::Boolean(true)))?)
+            }
+            ReplyItem::Map(count) => tagged("map", self.pairs(count, Self::value)?),
+        }
+    }
+
+    fn pairs(&mut self, count: usize, value: fn(&mut Self) -> Result<Value>) -> Result<Value> {
+        let table = self.lua.create_table()?;
+        for _ in 0..count {
+            table.raw_set(self.value()?, value(self)?)?;
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn string(&mut self, length: usize) -> Result<Value> {
+        self.host.string(self.lua, self.text(length)?)
+    }
+
+    fn text(&mut self, length: usize) -> Result<&'a [u8]> {
+        self.texts.split_off(..length).ok_or_else(malformed)
+    }
+}
+
+fn malformed() -> Error {
+    Error::runtime("ERR the command's reply is malformed")
 }

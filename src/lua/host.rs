@@ -7,6 +7,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 use super::ScriptEvent;
 use super::limits::{Limit, TimeMeter};
 use super::memory::Allowance;
+use super::reply::CallReply;
 use super::run::Caller;
 
 /// Native code checks the limits after this many steps.
@@ -112,7 +113,7 @@ impl Host {
         lua: &Lua,
         arguments: Vec<Vec<u8>>,
         is_resp3: bool,
-    ) -> Result<Vec<u8>> {
+    ) -> Result<CallReply> {
         if let Some(meter) = self.meter.borrow_mut().as_mut() {
             meter.count_call();
         }

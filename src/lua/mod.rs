@@ -1,8 +1,8 @@
 //! Runs Redis' Lua scripts in a sandbox, on a small pool of threads.
 //!
 //! A script runs on a thread where `redis.call` blocks. The caller sees it as a sequence of
-//! [`ScriptEvent`]s, and answers each call with RESP. This module knows no commands, keys or
-//! grants, and imports nothing else from the crate.
+//! [`ScriptEvent`]s, and answers each call with a [`CallReply`]. This module knows no commands,
+//! keys or grants, and imports nothing else from the crate.
 //!
 //! - Each thread reuses one Lua 5.4 state, in which all that a script can reach is read-only or
 //!   belongs to its run. `prelude.lua` builds that environment, which imitates Redis 7.0's Lua 5.1.
@@ -23,6 +23,7 @@ mod natives;
 mod number;
 mod pattern;
 mod pool;
+mod reply;
 mod resp;
 mod run;
 mod sandbox;
@@ -32,6 +33,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) use self::admission::PoolRefusal;
 pub(crate) use self::pool::ScriptPool;
+pub(crate) use self::reply::{CallReply, ReplyItem};
 pub(crate) use self::run::{Invocation, ScriptEvent, ScriptRun};
 pub(crate) use self::script::{SOURCE_MAX_BYTES, Script, ScriptHash};
 
@@ -44,7 +46,9 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use super::{Invocation, PoolRefusal, Script, ScriptEvent, ScriptPool, ScriptRun};
+    use super::{
+        CallReply, Invocation, PoolRefusal, ReplyItem, Script, ScriptEvent, ScriptPool, ScriptRun,
+    };
 
     const MEMORY_BYTES: usize = 16 << 20;
 
@@ -103,7 +107,16 @@ mod tests {
             }
         );
         let reply = "*4\r\n:1\r\n$-1\r\n+OK\r\n$1\r\na\r\n";
-        run.reply(reply.into());
+        run.reply(CallReply {
+            items: vec![
+                ReplyItem::Array(4),
+                ReplyItem::Integer(1),
+                ReplyItem::NullString,
+                ReplyItem::Status(2),
+                ReplyItem::String(1),
+            ],
+            texts: b"OKa".into(),
+        });
         assert_eq!(run.next().await, done(reply));
     }
 
@@ -114,7 +127,10 @@ mod tests {
         let script = Script::new(source.as_bytes());
         assert!(script.is_read_only());
         let mut run = until_call(&pool, source).await;
-        run.reply(b"-NOPERM no\r\n".into());
+        run.reply(CallReply {
+            items: vec![ReplyItem::Error(9)],
+            texts: b"NOPERM no".into(),
+        });
         let hash = hex::encode(script.hash());
         assert_eq!(
             run.next().await,

@@ -1,110 +1,11 @@
-//! Converts between RESP and Lua values by Redis' rules. No conversion runs a metamethod.
+//! Converts a script's result into RESP by Redis' rules. No conversion runs a metamethod.
 
-use std::str::FromStr;
-
-use mlua::{Error, Lua, Result, Table, Value};
+use mlua::{Result, Table, Value};
 
 use super::buffer::Buffer;
 use super::host::{Host, NESTING_MAX};
 use super::limits::Limit;
 use super::number;
-
-/// Converts a command's reply. An error reply becomes a runtime error with its text.
-pub(super) fn decode(host: &Host, lua: &Lua, reply: &[u8]) -> Result<Value> {
-    Decoder {
-        host,
-        lua,
-        rest: reply,
-    }
-    .value(0)
-}
-
-struct Decoder<'a> {
-    host: &'a Host,
-    lua: &'a Lua,
-    rest: &'a [u8],
-}
-
-impl<'a> Decoder<'a> {
-    fn value(&mut self, depth: usize) -> Result<Value> {
-        if depth > NESTING_MAX {
-            return Err(self.host.abort(Limit::Nesting));
-        }
-        let length = self
-            .rest
-            .iter()
-            .position(|&byte| byte == b'\r')
-            .ok_or_else(malformed)?;
-        let (&kind, line) = self.take(length)?.split_first().ok_or_else(malformed)?;
-        match kind {
-            b':' => parse(line).map(Value::Integer),
-            b'$' | b'*' if line == b"-1" => Ok(Value::Boolean(false)),
-            b'$' => self.host.string(self.lua, self.take(parse(line)?)?),
-            b'_' => Ok(Value::Nil),
-            b'#' => Ok(Value::Boolean(line == b"t")),
-            b'-' if depth == 0 => Err(Error::runtime(String::from_utf8_lossy(line))),
-            b'-' => self.tagged("err", self.host.string(self.lua, line)?),
-            b'+' => self.tagged("ok", self.host.string(self.lua, line)?),
-            b'(' => self.tagged("big_number", self.host.string(self.lua, line)?),
-            b',' => self.tagged("double", number::parse(line).ok_or_else(malformed)?),
-            b'=' => {
-                let (format, text) = self
-                    .take(parse(line)?)?
-                    .split_at_checked(4)
-                    .ok_or_else(malformed)?;
-                let table = self.lua.create_table()?;
-                table.raw_set("format", self.host.string(self.lua, &format[..3])?)?;
-                table.raw_set("string", self.host.string(self.lua, text)?)?;
-                self.tagged("verbatim_string", Value::Table(table))
-            }
-            b'*' => {
-                let count = parse(line)?;
-                let table = self.host.array(self.lua, count)?;
-                for index in 1..=count {
-                    table.raw_seti(index, self.value(depth + 1)?)?;
-                }
-                Ok(Value::Table(table))
-            }
-            b'%' | b'~' => {
-                let is_map = kind == b'%';
-                let table = self.lua.create_table()?;
-                for _ in 0..parse::<usize>(line)? {
-                    let key = self.value(depth + 1)?;
-                    let value = if is_map {
-                        self.value(depth + 1)?
-                    } else {
-                        Value::Boolean(true)
-                    };
-                    table.raw_set(key, value)?;
-                }
-                self.tagged(if is_map { "map" } else { "set" }, Value::Table(table))
-            }
-            _ => Err(malformed()),
-        }
-    }
-
-    /// Takes `length` bytes, and skips the line ending after them.
-    fn take(&mut self, length: usize) -> Result<&'a [u8]> {
-        let (bytes, rest) = self.rest.split_at_checked(length).ok_or_else(malformed)?;
-        self.rest = rest.strip_prefix(b"\r\n").ok_or_else(malformed)?;
-        Ok(bytes)
-    }
-
-    fn tagged(&self, tag: &str, value: Value) -> Result<Value> {
-        self.lua.create_table_from([(tag, value)]).map(Value::Table)
-    }
-}
-
-fn parse<T: FromStr>(line: &[u8]) -> Result<T> {
-    str::from_utf8(line)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .ok_or_else(malformed)
-}
-
-fn malformed() -> Error {
-    Error::runtime("ERR the command's reply is malformed")
-}
 
 /// Converts a script's result into the client's reply.
 pub(super) struct ReplyEncoder<'a> {

@@ -10,6 +10,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use super::Script;
 use super::admission::OverdueReporter;
 use super::limits::Limit;
+use super::reply::CallReply;
 
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// A script is not overdue within this time of a reply: a slow command is not its fault.
@@ -53,7 +54,7 @@ impl From<Limit> for ScriptEvent {
 #[derive(Debug)]
 struct Step {
     event: ScriptEvent,
-    resume: Option<oneshot::Sender<(Vec<u8>, Caller)>>,
+    resume: Option<oneshot::Sender<(CallReply, Caller)>>,
 }
 
 /// The caller's end of a run. Dropping it ends the script.
@@ -61,7 +62,7 @@ struct Step {
 pub(crate) struct ScriptRun {
     /// `None` while a call is unanswered, and after the last event.
     step: Option<oneshot::Receiver<Step>>,
-    resume: Option<oneshot::Sender<(Vec<u8>, Caller)>>,
+    resume: Option<oneshot::Sender<(CallReply, Caller)>>,
     timer: Pin<Box<Sleep>>,
     reporter: OverdueReporter,
 }
@@ -101,8 +102,8 @@ impl ScriptRun {
         event
     }
 
-    /// Answers the last call with one RESP reply, which may be an error.
-    pub(crate) fn reply(&mut self, resp: Vec<u8>) {
+    /// Answers the last call with its reply, which may be an error.
+    pub(crate) fn reply(&mut self, reply: CallReply) {
         let Some(resume) = self.resume.take() else {
             return;
         };
@@ -112,7 +113,7 @@ impl ScriptRun {
         }
         let (sender, receiver) = oneshot::channel();
         self.step = Some(receiver);
-        let _ = resume.send((resp, Caller(sender)));
+        let _ = resume.send((reply, Caller(sender)));
     }
 }
 
@@ -126,7 +127,7 @@ impl Caller {
     }
 
     /// Blocks until the call is answered. Returns `None` if the run was dropped.
-    pub(super) fn call(self, event: ScriptEvent) -> Option<(Vec<u8>, Self)> {
+    pub(super) fn call(self, event: ScriptEvent) -> Option<(CallReply, Self)> {
         let (sender, receiver) = oneshot::channel();
         self.0
             .send(Step {

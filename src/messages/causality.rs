@@ -154,7 +154,7 @@ pub struct ReadCatchUp {
     pub reply: Reply<CatchUpStatus>,
 }
 
-/// Service → `Causality`: asks for the facts that decide whether the node is fit to be a home.
+/// `Site` → `Causality`: asks for the facts that decide whether the node is fit to be a home.
 #[derive(Debug)]
 pub struct ReadHealth {
     /// Receives the facts.

@@ -85,7 +85,6 @@ impl Graph {
             raise_level: self.to_causality(),
             dismiss_losses: self.to_causality(),
             read_catch_up: self.to_causality(),
-            read_health: self.to_causality(),
             read_waiver: self.to_causality(),
             read_backlog: self.to_causality(),
             pin_time: self.to_causality(),

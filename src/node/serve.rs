@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use super::actor_config::repair_response_max;
 use super::actor_config::{connect_timeout_ms, peer_message_max};
 use super::open_files::{FileBudget, TooFewFiles};
+use super::site::PendingSite;
 use super::{Environment, Node, listener, memory_watch, own_address};
 use crate::config::Settings;
 use crate::core::id::Address;
@@ -34,6 +35,7 @@ use crate::metrics::Metrics;
 use crate::redis;
 use crate::security::Security;
 use crate::server::{self, Acceptor, Listeners, RedisServer};
+use crate::service::site::SiteHandle;
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::call_slots::CallSlots;
@@ -107,7 +109,16 @@ pub async fn serve(
     let handle = Arc::new(OnceLock::new());
     let (listeners, address) = listen(&settings, &dialer).await?;
     let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
-    let started = start_http(listeners, &settings, security, &budget, new_router.clone());
+    let site = PendingSite::new(&settings);
+    let site_handle = site.as_ref().map(PendingSite::handle);
+    let started = start_http(
+        listeners,
+        &settings,
+        security,
+        &budget,
+        site_handle,
+        new_router.clone(),
+    );
     let (server, redis, mut new_links) =
         started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
@@ -145,10 +156,8 @@ pub async fn serve(
         ));
     }
     handle.get_or_init(|| node.handle().clone());
-    if let (Some(redis), Some(router), Some(connections)) =
-        (&redis, new_router(), node.relay_connections.take())
-    {
-        actix_rt::spawn(redis::join_site(redis.port(), router, connections));
+    if let (Some(redis), Some(router), Some(site)) = (&redis, new_router(), site) {
+        site.start(&node, redis.port(), router);
     }
     for (_, stream) in held_links {
         accept_link(stream, &node);
@@ -208,6 +217,7 @@ fn start_http(
     settings: &Settings,
     security: Security,
     budget: &FileBudget,
+    site: Option<SiteHandle>,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, Option<RedisServer>, mpsc::Receiver<Stream>)> {
     let shared = SharedState::new(settings.limits, peer_message_max(settings))
@@ -216,7 +226,7 @@ fn start_http(
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);
-    let (server, redis) = server::serve(listeners, settings, acceptor, shared, new_router)?;
+    let (server, redis) = server::serve(listeners, settings, acceptor, shared, site, new_router)?;
     Ok((server, redis, new_links))
 }
 

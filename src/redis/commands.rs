@@ -1,24 +1,25 @@
-//! One function for each command. It runs in its keys' turn, and writes its reply to the context.
+//! The [`table`] of all commands, and their functions, in one file for each type.
+//!
+//! A function gets its arguments as a [`Call`](call::Call), after all checks and in its keys' turn.
+//! It reads and writes through its [`Context`](context::Context) and the typed operations in
+//! [`ops`], and writes its reply to the context's output. It does not know whether a client, a
+//! peer, a transaction or a script has sent it.
 
-pub(super) mod answers;
-mod assignment;
-pub(super) mod client;
-pub(super) mod edits;
-pub(super) mod expiry;
-pub(super) mod info;
-pub(super) mod keys;
-mod level_3;
-mod lifetime;
-pub(super) mod part_decisions;
-pub(super) mod publishing;
-pub(super) mod questions;
-pub(super) mod rename;
-pub(super) mod scans;
-pub(super) mod scripts;
-pub(super) mod sentinel;
-pub(super) mod server;
-pub(super) mod set;
-pub(super) mod sets;
-pub(super) mod sorted_sets;
-pub(super) mod strings;
-pub(super) mod watch;
+pub(crate) mod call;
+mod client;
+pub(crate) mod context;
+mod hashes;
+pub(crate) mod keys;
+pub(crate) mod ops;
+pub(crate) mod publishing;
+pub(crate) mod reasons;
+pub(crate) mod scripts;
+mod server;
+mod sets;
+pub(crate) mod sharing;
+pub(crate) mod signature;
+mod sorted_sets;
+pub(crate) mod spec;
+mod strings;
+pub(crate) mod support;
+pub(crate) mod table;

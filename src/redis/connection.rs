@@ -6,40 +6,31 @@
 //!
 //! Invariant: no reply is sent before its write is as durable as an HTTP response promises.
 
-use std::cell::OnceCell;
+mod pipeline;
+mod session;
+pub(crate) mod socket;
+
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
-use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{self, Poll, ready};
+use std::task::{self, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::call::ReplicaWait;
-use super::executor::Executor;
-use super::input::{Input, READ_BYTES};
-use super::pipeline::Pipeline;
-use super::port::Port;
-use super::session::Session;
-use super::shutdown;
-use super::transaction::Execution;
+use self::pipeline::Pipeline;
+use self::session::Session;
+use self::socket::{ClientStream, LINGER, Socket};
+use super::commands::call::{Outcome, ReplicaWait};
+use super::exec::Executor;
+use super::exec::origin::{Origin, SEND_BYTES, SendTimer};
+use super::resp::output::Output;
+use super::state::shutdown;
 use crate::core::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
-use crate::service::{Router, SharedClient};
-
-/// Replies are sent once they have this size, even if further requests are ready.
-pub(super) const SEND_BYTES: usize = 64 << 10;
-
-/// Replies are also sent after this time. Clients repeat a pipeline that is silent for too long.
-const SEND_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A client that is still sending has this long to read its last reply.
-const LINGER: Duration = Duration::from_secs(1);
 
 /// A client that reads nothing for this long gets replies beyond the size of one request.
 const READER_PAUSE: Duration = Duration::from_millis(50);
@@ -47,125 +38,34 @@ const READER_PAUSE: Duration = Duration::from_millis(50);
 /// A client that reads nothing for this long at the end of the budgets is stuck in its sending.
 const DEADLOCK_TIME: Duration = Duration::from_secs(1);
 
-/// A connection waits this long for a node that is loading its data directory.
-const LOADING_WAIT: Duration = Duration::from_secs(3);
-const LOADING_POLL: Duration = Duration::from_millis(20);
-
-const LOADING: &[u8] = b"-LOADING the node is loading its data directory\r\n";
-
-/// The stream of a client.
-pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin {
-    /// Makes the last bytes leave together with the end of the stream, where the system can.
-    fn cork(&self);
-
-    /// True if the client has ended its side, even if some of its bytes are still unread.
-    fn has_hung_up(&self) -> bool;
-}
-
-/// Serves the Redis connections of one thread.
-pub(crate) struct Worker {
-    port: Arc<Port>,
-    new_router: Box<dyn Fn() -> Option<Router>>,
-    executor: OnceCell<Executor>,
-}
-
-impl Worker {
-    /// Returns a worker that calls `new_router` for each connection, until that returns a router.
-    pub(crate) fn new(port: Arc<Port>, new_router: impl Fn() -> Option<Router> + 'static) -> Self {
-        Self {
-            port,
-            new_router: Box::new(new_router),
-            executor: OnceCell::new(),
-        }
-    }
-
-    /// Ends when a connection that opens now must get the signal to close.
-    pub(crate) async fn closing(&self) {
-        self.port.shutdown.closing().await;
-    }
-
-    /// Serves a connection until it ends, or is idle after the signal `closing`. A client that
-    /// needs a token must send it within `login_time`.
-    pub(crate) async fn serve<S: ClientStream>(
-        &self,
-        stream: &mut S,
-        address: SocketAddr,
-        login_time: Duration,
-        closing: oneshot::Receiver<()>,
-    ) {
-        let loading_deadline = Instant::now() + LOADING_WAIT;
-        while self.executor().is_none() && Instant::now() < loading_deadline {
-            sleep(LOADING_POLL).await;
-        }
-        let Some(executor) = self.executor() else {
-            return close(stream, LOADING).await;
-        };
-        let metrics = executor.store.handle().metrics();
-        let open = metrics.redis_connections.with_label_values::<&str>(&[]);
-        open.inc();
-        let connection = Connection {
-            stream: &mut *stream,
-            input: Input::new(&self.port.bodies, &self.port.overdraft),
-            session: Session::new(&self.port, executor, self.port.new_client(address)),
-            has_input_ended: false,
-            is_unflushed: false,
-            login_deadline: Instant::now() + login_time,
-            request_deadline: None,
-            is_reader_stalled: false,
-            stop: Stop::Awaited(closing),
-            flushed_upto: Timestamp::ZERO,
-        };
-        match connection.run().await {
-            Ok(()) => close(stream, b"").await,
-            Err(error) => log::debug!("the Redis connection from {address} has ended: {error}"),
-        }
-        open.dec();
-    }
-
-    fn executor(&self) -> Option<&Executor> {
-        self.executor.get().or_else(|| {
-            let router = (self.new_router)()?;
-            Some(
-                self.executor
-                    .get_or_init(|| Executor::new(&self.port, router)),
-            )
-        })
-    }
-}
-
-/// Sends `last`, and ends the stream. Closing a socket with unread bytes would reset it, which can
-/// discard the last reply.
-async fn close(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), last: &[u8]) {
-    let exchange = async {
-        stream.write_all(last).await?;
-        stream.shutdown().await?;
-        tokio::io::copy(stream, &mut tokio::io::sink()).await
+/// Serves a connection until it ends, or is idle after the signal `closing`.
+pub(super) async fn serve(
+    executor: &Executor,
+    stream: &mut impl ClientStream,
+    address: SocketAddr,
+    login_time: Duration,
+    closing: oneshot::Receiver<()>,
+) {
+    let open = executor
+        .store
+        .handle()
+        .metrics()
+        .redis_connections
+        .with_label_values::<&str>(&[]);
+    open.inc();
+    let connection = Connection {
+        socket: Socket::new(&mut *stream),
+        session: Session::new(executor, address),
+        login_deadline: Instant::now() + login_time,
+        request_deadline: None,
+        stop: Stop::Awaited(closing),
+        flushed_upto: Timestamp::ZERO,
     };
-    let _ = timeout(LINGER, exchange).await;
-}
-
-/// Drives a command, unless it waits out a pause of the process during which its client has gone.
-/// That client may since have written through another node, and the command would undo that.
-fn unless_abandoned<T>(
-    mut command: Pin<&mut impl Future<Output = T>>,
-    store: &SharedClient,
-    stream: &impl ClientStream,
-) -> impl Future<Output = io::Result<T>> {
-    let refusals = store.pause_refusals();
-    poll_fn(move |task| match command.as_mut().poll(task) {
-        Poll::Pending if store.pause_refusals() != refusals && stream.has_hung_up() => {
-            Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
-        }
-        progress => progress.map(Ok),
-    })
-}
-
-/// True once [`SEND_INTERVAL`] has passed since the first call. The next call begins a new
-/// interval.
-pub(super) fn is_due(send_at: &mut Option<Instant>) -> bool {
-    let now = Instant::now();
-    send_at.get_or_insert(now + SEND_INTERVAL);
-    send_at.take_if(|it| *it <= now).is_some()
+    match connection.run().await {
+        Ok(()) => socket::close(stream, b"").await,
+        Err(error) => log::debug!("the Redis connection from {address} has ended: {error}"),
+    }
+    open.dec();
 }
 
 /// A connection's part in the node's shutdown.
@@ -197,17 +97,12 @@ impl Stop {
 }
 
 struct Connection<'a, S> {
-    stream: &'a mut S,
-    input: Input<'a>,
+    socket: Socket<'a, S>,
     session: Session<'a>,
-    has_input_ended: bool,
-    /// True while TLS may hold bytes that it has accepted.
-    is_unflushed: bool,
     login_deadline: Instant,
     /// The time by which an incomplete request must have arrived.
     request_deadline: Option<Instant>,
-    /// True if the client has read nothing for [`READER_PAUSE`].
-    is_reader_stalled: bool,
+
     stop: Stop,
     /// The connection's latest write that it has passed on during the shutdown.
     flushed_upto: Timestamp,
@@ -230,14 +125,16 @@ impl<S: ClientStream> Connection<'_, S> {
                 Box::pin(self.verify_end()).await?;
             }
             poll_fn(|task| Poll::Ready(self.finish_round(task))).await?;
-            let has_request = self.session.has_request(&mut self.input);
+            let has_request = self.session.has_request();
             let is_within_message = self.session.is_within_message();
             let may_receive =
-                !self.has_input_ended && !self.session.is_closing && !is_within_message;
+                !self.socket.has_input_ended && !self.session.is_closing && !is_within_message;
             let has_work =
                 has_request || is_within_message || self.session.context.out.owes_refusals();
             match (self.is_sending(), has_work, may_receive) {
-                _ if self.input.lacks_room() => Box::pin(self.input.await_room()).await,
+                _ if self.session.queue.input.lacks_room() => {
+                    Box::pin(self.session.queue.input.await_room()).await
+                }
                 (false, true, _) => self.session.context.pace.spend(0).await,
                 (false, false, false) => return Ok(()),
                 (true, _, true) if has_request => Box::pin(self.relieve_client()).await?,
@@ -247,7 +144,7 @@ impl<S: ClientStream> Connection<'_, S> {
     }
 
     fn seems_at_end(&self) -> bool {
-        self.input.is_drained()
+        self.session.queue.is_drained()
             && (self.session.pipeline != Pipeline::Overflowed || self.unsent() == 0)
     }
 
@@ -261,7 +158,10 @@ impl<S: ClientStream> Connection<'_, S> {
             } else {
                 Duration::ZERO
             };
-            let more = poll_fn(|task| self.poll_receive(task));
+            let more = poll_fn(|task| {
+                self.socket
+                    .poll_receive(&mut self.session.queue.input, task)
+            });
             timeout(limit, more).await.ok().transpose()?;
         }
         let context = &self.session.context;
@@ -280,15 +180,17 @@ impl<S: ClientStream> Connection<'_, S> {
             self.session.end_pipeline();
         }
         if let Some(deadline) = self.stop.deadline()
-            && !self.session.has_doubts()
+            && !self.session.queue.has_doubts()
             && (is_at_end && self.session.is_idle() || deadline <= Instant::now())
         {
             self.session.is_closing = true;
             // A pool then finds the connection closed before it sends another command.
-            self.stream.cork();
+            self.socket.stream.cork();
         }
         self.session.context.out.write_owed_refusals();
-        self.send(task).map(drop)
+        self.socket
+            .send(&mut self.session.context.out, task)
+            .map(drop)
     }
 
     /// Makes room for a client that sends further requests without reading its replies.
@@ -300,12 +202,17 @@ impl<S: ClientStream> Connection<'_, S> {
             return Ok(());
         }
         let port = self.session.context.port;
-        if self.input.reserve_read(port.limits.body_max_bytes) {
+        if self
+            .session
+            .queue
+            .input
+            .reserve_read(port.limits.body_max_bytes)
+        {
             return self.transfer(true).await;
         }
         let unsent = self.unsent();
-        if unsent >= port.limits.body_max_bytes && !self.is_reader_stalled {
-            self.is_reader_stalled = !self.sends_within(READER_PAUSE).await?;
+        if unsent >= port.limits.body_max_bytes && !self.socket.is_reader_stalled {
+            self.socket.is_reader_stalled = !self.sends_within(READER_PAUSE).await?;
             return Ok(());
         }
         if port.responses.has_spare_room() {
@@ -324,60 +231,53 @@ impl<S: ClientStream> Connection<'_, S> {
 
     /// Answers requests until the unsent replies have `limit` bytes, and confirms their writes.
     async fn answer_up_to(&mut self, limit: usize) -> io::Result<()> {
-        while self.session.pipeline == Pipeline::Overflowed
-            && self.session.has_request(&mut self.input)
-        {
+        while self.session.pipeline == Pipeline::Overflowed && self.session.has_request() {
             self.request_deadline = None;
-            self.session.skip(&mut self.input);
+            Box::pin(self.session.skip()).await;
             self.session.context.pace.spend(0).await;
         }
-        let mut send_at = None;
+        let mut timer = SendTimer::default();
         while self.session.context.out.begin_reply()
             && self.unsent() < limit
-            && self.session.has_request(&mut self.input)
+            && self.session.has_request()
         {
             self.request_deadline = None;
             let before = self.unsent();
-            let store = self.session.context.store;
-            unless_abandoned(
-                pin!(self.session.answer(&mut self.input)),
-                store,
-                self.stream,
-            )
-            .await?;
-            let replied = self.unsent() - before;
+            let outcome = self.answer_unless_abandoned().await?;
+            let replied = self.unsent().saturating_sub(before);
             self.session.context.pace.spend(replied).await;
-            if let Some(wait) = self.session.context.replica_wait.take() {
-                Box::pin(self.await_replicas(wait)).await?;
+            match outcome {
+                Outcome::AwaitsReplicas(wait) => Box::pin(self.await_replicas(wait)).await?,
+                Outcome::Unconfirmed => return Err(io::Error::other("the disk has failed")),
+                _ => {}
             }
-            if let Some(execution) = self.session.execution.take() {
-                Box::pin(self.execute(execution)).await?;
-            }
-            if !self.input.is_drained() && is_due(&mut send_at) {
+            if !self.session.queue.is_drained() && timer.is_due() {
                 break;
             }
         }
         self.confirm().await
     }
 
-    /// Completes an EXEC, even if its replies cannot be sent. It never waits for the client,
-    /// because it holds the turn of its keys.
-    async fn execute(&mut self, mut execution: Execution<'_>) -> io::Result<()> {
-        let mut send_at = None;
-        let executor = self.session.executor;
-        while unless_abandoned(
-            pin!(execution.step(executor, &mut self.session.context)),
-            &executor.store,
-            self.stream,
-        )
-        .await?
-        {
-            if is_due(&mut send_at) {
-                self.confirm().await?;
-                let _ = poll_fn(|task| Poll::Ready(self.send(task))).await;
+    /// Drops a command that waits out a pause of the process during which its client has gone. That
+    /// client may since have written through another node, and the command would undo that.
+    async fn answer_unless_abandoned(&mut self) -> io::Result<Outcome> {
+        let store = self.session.context.store;
+        let refusals = store.pause_refusals();
+        let socket = RefCell::new(&mut self.socket);
+        // An EXEC goes on even if its replies cannot be sent.
+        let send = |out: &mut Output, task: &mut task::Context<'_>| {
+            drop(socket.borrow_mut().send(out, task))
+        };
+        let mut answer = pin!(self.session.answer(Origin::Client(&send)));
+        poll_fn(|task| match answer.as_mut().poll(task) {
+            Poll::Pending
+                if store.pause_refusals() != refusals && socket.borrow().stream.has_hung_up() =>
+            {
+                Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
             }
-        }
-        Ok(())
+            progress => progress.map(Ok),
+        })
+        .await
     }
 
     async fn confirm(&mut self) -> io::Result<()> {
@@ -397,9 +297,13 @@ impl<S: ClientStream> Connection<'_, S> {
         let _blocked = port.statistics.blocked.hold();
         let mut count = context.store.replicas_of(&context.caller);
         let interruption = async {
-            while !self.has_input_ended
+            while !self.socket.has_input_ended
                 && self.stop.deadline().is_none()
-                && self.input.reserve_read(port.limits.body_max_bytes)
+                && self
+                    .session
+                    .queue
+                    .input
+                    .reserve_read(port.limits.body_max_bytes)
             {
                 poll_fn(|task| self.poll_transfer(task, true)).await?;
             }
@@ -425,7 +329,7 @@ impl<S: ClientStream> Connection<'_, S> {
     }
 
     fn is_sending(&self) -> bool {
-        self.unsent() > 0 || self.is_unflushed
+        self.unsent() > 0 || self.socket.is_unflushed
     }
 
     /// Waits until some bytes have been sent or received, a message is due, or the node stops.
@@ -457,8 +361,12 @@ impl<S: ClientStream> Connection<'_, S> {
         may_receive: bool,
     ) -> Poll<io::Result<()>> {
         if self.stop.poll_signal(task)
-            || self.send(task)?
-            || may_receive && self.poll_receive(task)?.is_ready()
+            || self.socket.send(&mut self.session.context.out, task)?
+            || may_receive
+                && self
+                    .socket
+                    .poll_receive(&mut self.session.queue.input, task)?
+                    .is_ready()
         {
             return Poll::Ready(Ok(()));
         }
@@ -469,7 +377,7 @@ impl<S: ClientStream> Connection<'_, S> {
     fn deadline(&mut self) -> Option<Instant> {
         let port = self.session.context.port;
         let from_now = || Instant::now() + port.client_timeout();
-        let awaits_rest = self.input.is_within_request() && !self.is_sending();
+        let awaits_rest = self.session.queue.input.is_within_request() && !self.is_sending();
         self.request_deadline = awaits_rest.then(|| self.request_deadline.unwrap_or_else(from_now));
         let stall = (self.is_sending() || self.session.holds_budget()).then(from_now);
         let login = self.session.needs_login().then_some(self.login_deadline);
@@ -478,36 +386,5 @@ impl<S: ClientStream> Connection<'_, S> {
             .into_iter()
             .flatten()
             .min()
-    }
-
-    /// Sends as much as the socket takes now. Returns true if that was progress.
-    fn send(&mut self, task: &mut task::Context<'_>) -> io::Result<bool> {
-        let out = &mut self.session.context.out;
-        let mut has_progressed = false;
-        while !out.unsent().is_empty() {
-            match Pin::new(&mut self.stream).poll_write(task, out.unsent())? {
-                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(count) => out.advance(count),
-                Poll::Pending => return Ok(has_progressed),
-            }
-            has_progressed = true;
-            self.is_unflushed = true;
-            self.is_reader_stalled = false;
-        }
-        if self.is_unflushed && Pin::new(&mut self.stream).poll_flush(task)?.is_ready() {
-            self.is_unflushed = false;
-            has_progressed = true;
-        }
-        Ok(has_progressed)
-    }
-
-    /// Reads through the stack, so that an idle connection needs no buffer.
-    fn poll_receive(&mut self, task: &mut task::Context<'_>) -> Poll<io::Result<()>> {
-        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
-        let mut buffer = ReadBuf::uninit(&mut space);
-        ready!(Pin::new(&mut self.stream).poll_read(task, &mut buffer))?;
-        self.has_input_ended = buffer.filled().is_empty();
-        self.input.receive(buffer.filled());
-        Poll::Ready(Ok(()))
     }
 }

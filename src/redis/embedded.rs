@@ -6,18 +6,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::io::{DuplexStream, duplex};
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
 
-use super::connection::{ClientStream, SEND_BYTES, Worker};
-use super::peering::join_site;
-use super::port::Port;
+use super::connection::socket::ClientStream;
+use super::exec::origin::SEND_BYTES;
+use super::port::{Port, Worker};
+use super::state::PortState;
 use crate::budget::{BodyBudget, ResponseBudget};
 use crate::config::Settings;
 use crate::core::id::{Address, Scope};
 use crate::security::Security;
-use crate::service::{RelayOpened, Router};
+use crate::service::Router;
+use crate::service::site::SiteHandle;
 
 impl ClientStream for DuplexStream {
     fn cork(&self) {}
@@ -29,7 +30,7 @@ impl ClientStream for DuplexStream {
 
 /// The Redis port of a node without sockets.
 pub struct EmbeddedPort {
-    port: Arc<Port>,
+    pub(crate) port: Arc<Port>,
     worker: Rc<Worker>,
     new_router: Box<dyn Fn() -> Router>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
@@ -47,24 +48,19 @@ impl EmbeddedPort {
         run: u64,
         settings: &Settings,
         new_router: impl Fn() -> Router + Clone + 'static,
-        connections: Option<UnboundedReceiver<RelayOpened>>,
+        site: Option<SiteHandle>,
     ) -> Self {
         let limit = settings.limits.bodies_max_bytes;
         let bodies = BodyBudget::with_limit(limit);
         let responses = ResponseBudget::with_limit(limit);
-        let port = Arc::new(Port::new(
-            run,
-            settings,
-            Security::default(),
-            bodies,
-            responses,
-        ));
-        let site = connections.map(|it| spawn_local(join_site(port.clone(), new_router(), it)));
+        let state = PortState::new(run, settings, Security::default(), bodies, responses, site);
+        // Without workers, all relayed commands run on this thread.
+        let port = Arc::new(Port::new(state, Arc::new(Semaphore::new(0))));
         Self {
             new_router: Box::new(new_router.clone()),
             worker: Rc::new(Worker::new(port.clone(), move || Some(new_router()))),
             port,
-            tasks: RefCell::new(Vec::from_iter(site)),
+            tasks: RefCell::default(),
             is_open: Cell::new(true),
         }
     }
@@ -73,7 +69,7 @@ impl EmbeddedPort {
     pub fn connect(&self) -> Option<DuplexStream> {
         let (client, mut server) = self.is_open.get().then(|| duplex(SEND_BYTES))?;
         let worker = self.worker.clone();
-        let login_time = self.port.client_timeout();
+        let login_time = self.port.state.client_timeout();
         let mut tasks = self.tasks.borrow_mut();
         tasks.retain(|it| !it.is_finished());
         tasks.push(spawn_local(async move {
@@ -107,6 +103,11 @@ impl EmbeddedPort {
 
     /// Returns the node that this one takes for the home.
     pub fn home(&self, scope: Scope) -> Option<Address> {
-        self.port.site.as_ref()?.read(|homes, _| homes.home(scope))
+        self.port
+            .state
+            .site
+            .as_ref()?
+            .handle
+            .read(|view, _| view.homes.home(scope))
     }
 }

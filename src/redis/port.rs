@@ -1,274 +1,163 @@
-//! The state that a node's Redis connections share, and the settings of one connection.
+//! Assembles a node's Redis port, and gives each thread its part.
 
+use std::cell::OnceCell;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::cursors::Cursors;
-use super::error::{CommandError, CommandResult};
-use super::input::Overdraft;
-use super::names::Database;
-use super::parser::RequestLimits;
-use super::request::ARGUMENT_WEIGHT;
-use super::shutdown::Shutdown;
-use super::signature::Usage;
-use super::site::Site;
-use super::statistics::{Counted, Statistics};
-use super::turns::KeyTurns;
-use crate::budget::{BodyBudget, ResponseBudget};
-use crate::config::{Limits, Settings};
-use crate::core::store::KeyPrefixes;
-use crate::core::wire::relay::{RelayedClient, decode_head, encode_head};
-use crate::security::Security;
-use crate::security::tokens::{Grants, Token};
-use crate::service::{LogLimiter, Router, SharedClient, SharedMetadata};
-use crate::time::Uptime;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep, timeout};
 
-/// The range of the most arguments of a command, and of the most commands or keys of a transaction.
-const ITEMS_MIN: usize = 100_000;
-const ITEMS_MAX: usize = 1 << 20;
+use super::connection::socket::{self, ClientStream};
+use super::connection::{self};
+use super::exec::Executor;
+use super::exec::origin::SEND_BYTES;
+use super::exec::turns::KeyTurns;
+use super::site::events;
+use super::site::threads::RelayThreads;
+use super::state::PortState;
+use super::state::statistics::Counted;
+use crate::service::site::SitePort;
+use crate::service::{Router, SharedClient};
 
 /// This leaves the node time to pass on its writes and sync its disk before its stop is overdue.
 const SITE_STOP_TIME: Duration = Duration::from_secs(6);
 
+/// A connection waits this long for a node that is loading its data directory.
+const LOADING_WAIT: Duration = Duration::from_secs(3);
+const LOADING_POLL: Duration = Duration::from_millis(20);
+
+const LOADING: &[u8] = b"-LOADING the node is loading its data directory\r\n";
+
 /// The Redis port of one node.
 #[derive(Debug)]
 pub(crate) struct Port {
-    pub(super) limits: Limits,
-    pub(super) evictable: KeyPrefixes,
-    pub(super) local: KeyPrefixes,
-    pub(super) site: Option<Site>,
-    pub(super) has_directory: bool,
-    pub(super) security: Security,
-    pub(super) bodies: BodyBudget,
-    pub(super) responses: ResponseBudget,
-    pub(super) metadata: SharedMetadata,
-    pub(super) turns: KeyTurns,
-    pub(super) uptime: Uptime,
-    pub(super) denial_log: LogLimiter,
-    pub(super) overdraft: Overdraft,
-    pub(super) statistics: Statistics,
-    pub(super) shutdown: Shutdown,
-    cursors: Mutex<Cursors>,
-    latest_client_id: AtomicU64,
+    pub(super) state: Arc<PortState>,
+    turns: Arc<KeyTurns>,
+    threads: RelayThreads,
 }
 
 impl Port {
-    /// The number `run` must differ from those of the earlier processes at this address.
-    pub(crate) fn new(
-        run: u64,
-        settings: &Settings,
-        security: Security,
-        bodies: BodyBudget,
-        responses: ResponseBudget,
-    ) -> Self {
-        let uptime = Uptime::starting();
+    /// Relayed commands run on the actors' thread while one of the `inline_places` is free.
+    pub(crate) fn new(state: PortState, inline_places: Arc<Semaphore>) -> Self {
         Self {
-            limits: settings.limits,
-            evictable: settings.evict.clone(),
-            local: settings.redis_local.clone(),
-            site: Site::new(settings, run, uptime),
-            has_directory: settings.storage.data_dir.is_some(),
-            security,
-            bodies,
-            responses,
-            metadata: SharedMetadata::default(),
-            turns: KeyTurns::default(),
-            uptime,
-            denial_log: LogLimiter::new(uptime),
-            overdraft: Overdraft::new(settings.limits.body_max_bytes / 2),
-            statistics: Statistics::default(),
-            shutdown: Shutdown::default(),
-            cursors: Mutex::new(Cursors::new(rand::random())),
-            latest_client_id: AtomicU64::new(0),
+            state: Arc::new(state),
+            turns: Arc::default(),
+            threads: RelayThreads::new(inline_places),
         }
     }
 
     /// Counts a connection until the result is dropped.
     pub(crate) fn count_connection(&self) -> Counted<'_> {
-        self.statistics.accepted.increment();
-        self.statistics.connected.hold()
+        self.state.statistics.accepted.increment();
+        self.state.statistics.connected.hold()
+    }
+
+    /// Starts the port's task for the events of the `Site` actor, which must be on this thread.
+    /// Returns `None` without a site.
+    pub(crate) fn join_site(self: &Arc<Self>, router: Router) -> Option<SitePort> {
+        let memory = self.state.site.as_ref()?.memory;
+        let (sender, received) = mpsc::unbounded_channel();
+        let port = self.clone();
+        spawn_local(async move {
+            events::serve(port.new_executor(router), &port.threads, received).await
+        });
+        Some(SitePort {
+            events: sender,
+            budget: self.state.responses.clone(),
+            relay_max_bytes: 2 * (self.state.limits.bodies_max_bytes + SEND_BYTES),
+            assured_response_bytes: 2 * SEND_BYTES,
+            script_max_bytes: memory.sources / 2,
+            publication_max_bytes: memory.transit,
+        })
     }
 
     /// Hands the homes over, lets the running commands finish, and closes all connections.
     pub(crate) async fn stop(&self, router: Router, refuse_connections: impl FnOnce()) {
-        let store = SharedClient::new(router, self.metadata.clone());
-        let closing = self.shutdown.run(&store, refuse_connections);
-        let Some(site) = &self.site else {
+        let state = &self.state;
+        let store = SharedClient::new(router, state.metadata.clone());
+        let closing = state.shutdown.run(&store, refuse_connections);
+        let Some(site) = &state.site else {
             return closing.await;
         };
         let steps = async {
-            site.leave().await;
+            site.handle.leave().await;
             closing.await;
             site.publisher.drain().await;
         };
-        let _ = tokio::time::timeout(SITE_STOP_TIME, steps).await;
-        self.shutdown.end_relays().await;
+        let _ = timeout(SITE_STOP_TIME, steps).await;
+        state.shutdown.end_relays().await;
     }
 
-    pub(super) fn cursors(&self) -> MutexGuard<'_, Cursors> {
-        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+    fn new_executor(&self, router: Router) -> Rc<Executor> {
+        Rc::new(Executor::new(
+            self.state.clone(),
+            self.turns.clone(),
+            router,
+        ))
     }
+}
 
-    /// Frameworks clear a cache by one DEL of all its keys. The bytes and the arguments of a command
-    /// may each take half of the budget for bodies.
-    pub(super) fn request_limits(&self) -> RequestLimits {
-        let half = self.limits.bodies_max_bytes / 2;
-        RequestLimits {
-            bytes: half.max(self.limits.body_max_bytes),
-            arguments: (half / ARGUMENT_WEIGHT).clamp(ITEMS_MIN, ITEMS_MAX),
+/// Serves the Redis connections and the relayed commands of one thread.
+pub(crate) struct Worker {
+    port: Arc<Port>,
+    new_router: Box<dyn Fn() -> Option<Router>>,
+    executor: OnceCell<Rc<Executor>>,
+}
+
+impl Worker {
+    /// Returns a worker that calls `new_router` for each connection, until that returns a router.
+    pub(crate) fn new(port: Arc<Port>, new_router: impl Fn() -> Option<Router> + 'static) -> Self {
+        Self {
+            port,
+            new_router: Box::new(new_router),
+            executor: OnceCell::new(),
         }
     }
 
-    pub(super) fn client_timeout(&self) -> Duration {
-        Duration::from_millis(self.limits.client_timeout_ms)
+    /// Ends when a connection that opens now must get the signal to close.
+    pub(crate) async fn closing(&self) {
+        self.port.state.shutdown.closing().await;
     }
 
-    pub(super) fn new_client(&self, address: SocketAddr) -> ClientState {
-        ClientState {
-            id: self.latest_client_id.fetch_add(1, Ordering::Relaxed) + 1,
-            address,
-            database: Database::default(),
-            name: Vec::new(),
-            has_listed_masters: false,
-            has_new_token: false,
-            login: Login::Anonymous,
+    /// Serves a connection until it ends, or is idle after the signal `closing`. A client that
+    /// needs a token must send it within `login_time`.
+    pub(crate) async fn serve<S: ClientStream>(
+        &self,
+        stream: &mut S,
+        address: SocketAddr,
+        login_time: Duration,
+        closing: oneshot::Receiver<()>,
+    ) {
+        let loading_deadline = Instant::now() + LOADING_WAIT;
+        while self.executor().is_none() && Instant::now() < loading_deadline {
+            sleep(LOADING_POLL).await;
+        }
+        match self.executor() {
+            Some(executor) => {
+                connection::serve(executor, stream, address, login_time, closing).await
+            }
+            None => socket::close(stream, LOADING).await,
         }
     }
-}
 
-/// The settings of one connection.
-#[derive(Debug)]
-pub(super) struct ClientState {
-    pub(super) id: u64,
-    pub(super) address: SocketAddr,
-    pub(super) database: Database,
-    /// Empty if the client has set none.
-    pub(super) name: Vec<u8>,
-    /// True once the client has sent SENTINEL MASTERS.
-    pub(super) has_listed_masters: bool,
-    /// True if the token has changed since the subscriptions were last checked.
-    pub(super) has_new_token: bool,
-    login: Login,
-}
+    /// Runs a share of the commands that peers relay, for as long as the thread lives.
+    pub(crate) async fn serve_relays(self: Rc<Self>) {
+        let mut jobs = self.port.threads.add_worker();
+        while let Some(job) = jobs.recv().await {
+            let executor = self
+                .executor()
+                .expect("a node joins its site only once it has routers");
+            spawn_local(job.run(executor.clone()));
+        }
+    }
 
-#[derive(Debug)]
-enum Login {
-    /// Before AUTH, and at a node without a tokens file.
-    Anonymous,
-    Token(Arc<Token>),
-    /// The client's own node has authenticated it. `None` if that node needs no token.
-    Relayed(Option<Grants>),
-}
-
-impl ClientState {
-    /// Returns `None` if the description is malformed.
-    pub(super) fn of_relayed(client: RelayedClient) -> Option<Self> {
-        let grants = match client.grants {
-            Some(bytes) => Some(decode_head(&bytes)?.0),
-            None => None,
-        };
-        Some(Self {
-            id: client.id,
-            address: client.address,
-            database: Database::new(client.database.into())?,
-            name: client.name,
-            has_listed_masters: false,
-            has_new_token: false,
-            login: Login::Relayed(grants),
+    fn executor(&self) -> Option<&Rc<Executor>> {
+        self.executor.get().or_else(|| {
+            let router = (self.new_router)()?;
+            Some(self.executor.get_or_init(|| self.port.new_executor(router)))
         })
-    }
-
-    /// Describes the client for its home. [`Self::check_token`] must precede it.
-    pub(super) fn to_relayed(&self, is_resp3: bool) -> RelayedClient {
-        RelayedClient {
-            id: self.id,
-            address: self.address,
-            database: self.database.to_byte(),
-            name: self.name.clone(),
-            is_resp3,
-            grants: self.grants().map(|it| encode_head(it, 0).into()),
-        }
-    }
-
-    fn grants(&self) -> Option<&Grants> {
-        match &self.login {
-            Login::Anonymous => None,
-            Login::Token(token) => Some(token.grants()),
-            Login::Relayed(grants) => grants.as_ref(),
-        }
-    }
-
-    pub(super) fn reset(&mut self) {
-        self.database = Database::default();
-        self.name.clear();
-        self.login = Login::Anonymous;
-    }
-
-    /// True if the token grants the size of `database`.
-    pub(super) fn may_count(&self, database: Database) -> bool {
-        let grants = self.grants();
-        grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))
-    }
-
-    /// A node without a tokens file takes any password, so that clients can get theirs first.
-    pub(super) fn log_in(&mut self, password: &[u8], port: &Port) -> CommandResult {
-        if let Some(tokens) = &port.security.tokens {
-            let token = tokens.current().find(password.trim_ascii()).cloned();
-            self.set_token(token.ok_or(CommandError::WrongPassword)?);
-        }
-        Ok(())
-    }
-
-    fn set_token(&mut self, token: Arc<Token>) {
-        self.has_new_token |= !matches!(&self.login, Login::Token(it) if Arc::ptr_eq(it, &token));
-        self.login = Login::Token(token);
-    }
-
-    pub(super) fn check_script_grant(&self) -> CommandResult {
-        if self.grants().is_none_or(Grants::may_script) {
-            return Ok(());
-        }
-        Err(CommandError::NotGranted("the script grant".to_owned()))
-    }
-
-    pub(super) fn needs_login(&self, port: &Port) -> bool {
-        port.security.tokens.is_some() && matches!(self.login, Login::Anonymous)
-    }
-
-    /// Takes the token's grants from the present tokens file, and fails if it is not there.
-    pub(super) fn check_token(&mut self, port: &Port) -> CommandResult {
-        if let Some(tokens) = &port.security.tokens {
-            let token = match &self.login {
-                Login::Anonymous => None,
-                Login::Token(token) => tokens.current().find_again(token).cloned(),
-                Login::Relayed(_) => return Ok(()),
-            };
-            self.set_token(token.ok_or(CommandError::NoAuth)?);
-        }
-        Ok(())
-    }
-
-    /// Checks the grants for all keys that begin with `start`. [`Self::check_token`] must precede it.
-    pub(super) fn check_grants(&self, usage: Usage, start: &str) -> CommandResult {
-        let lacked = match self.grants() {
-            Some(grants) if usage.writes() && !grants.may_write(start) => "write",
-            Some(grants) if usage.reads() && !grants.may_read(start) => "read",
-            _ => return Ok(()),
-        };
-        let start: String = start.chars().take(64).collect();
-        Err(CommandError::NotGranted(format!(
-            "a {lacked} grant for {start:?}"
-        )))
-    }
-
-    /// Checks that the token grants the use of some key.
-    pub(super) fn check_any_grant(&self) -> CommandResult {
-        let grants = self.grants();
-        if grants.is_none_or(|it| it.may_read_some() || it.may_write_some()) {
-            return Ok(());
-        }
-        Err(CommandError::NotGranted("a read or write grant".to_owned()))
     }
 }

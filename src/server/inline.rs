@@ -45,6 +45,11 @@ impl InlineThread {
         )
     }
 
+    /// Returns the places, for other work that counts like a connection.
+    pub(super) fn places(&self) -> Arc<Semaphore> {
+        self.places.clone()
+    }
+
     /// Has the actors' thread serve `admitted`, and waits until the connection has ended, so that
     /// the worker goes on counting it. Returns the connection at once if no place is free.
     pub(super) async fn offer(&self, admitted: Admitted, peer: SocketAddr) -> Option<Admitted> {

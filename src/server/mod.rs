@@ -47,6 +47,7 @@ use crate::http::{self, ConnectionState, SharedState, cors};
 use crate::redis;
 use crate::security::tokens::TokenCache;
 use crate::service::Router;
+use crate::service::site::SiteHandle;
 use crate::transport::stream::Stream;
 
 /// Serves the requests of a connection on one thread, until the connection ends.
@@ -82,8 +83,8 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    pub(crate) fn port(&self) -> Arc<redis::Port> {
-        self.port.clone()
+    pub(crate) fn port(&self) -> &Arc<redis::Port> {
+        &self.port
     }
 
     /// Refuses new connections, and closes the others once their running commands have finished.
@@ -111,6 +112,7 @@ pub fn serve(
     settings: &Settings,
     acceptor: Acceptor,
     shared: SharedState,
+    site: Option<SiteHandle>,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, Option<RedisServer>)> {
     let limits = *acceptor.limits();
@@ -118,15 +120,18 @@ pub fn serve(
         .workers(limits.workers)
         .max_concurrent_connections(limits.total().div_ceil(limits.workers))
         .disable_signals();
+    let (inline, transfers) = InlineThread::with_places(limits.inline);
     let redis = listeners.redis.as_ref().map(|_| {
         let security = shared.security.clone();
-        Arc::new(redis::Port::new(
+        let state = redis::PortState::new(
             rand::random(),
             settings,
             security,
             shared.client_bodies.clone(),
             shared.responses.clone(),
-        ))
+            site,
+        );
+        Arc::new(redis::Port::new(state, inline.places()))
     });
     let parts = ServiceParts {
         redis: redis.clone(),
@@ -136,8 +141,8 @@ pub fn serve(
         client_timeout: Duration::from_millis(settings.limits.client_timeout_ms),
         stopping: server.graceful_shutdown_signal(),
     };
-    let (inline, transfers) = InlineThread::with_places(limits.inline);
-    actix_rt::spawn(parts.clone().build().then(async |service| {
+
+    actix_rt::spawn(parts.clone().build(false).then(async |service| {
         if let Ok(service) = service {
             transfers
                 .serve(move |admitted, peer| service(admitted, peer))
@@ -160,7 +165,7 @@ pub fn serve(
                         .redis
                         .clone()
                         .filter(|_| interface == Interface::Redis),
-                    service: parts.build().await?,
+                    service: parts.build(interface == Interface::Redis).await?,
                     acceptor,
                     inline,
                 });
@@ -218,14 +223,16 @@ impl WorkerThread {
 }
 
 impl<R: Fn() -> Option<Router> + Clone + 'static> ServiceParts<R> {
-    async fn build(self) -> Result<ConnectionService, ()> {
+    /// With `takes_relays`, the thread also runs Redis commands that peers relay.
+    async fn build(self, takes_relays: bool) -> Result<ConnectionService, ()> {
         let origins = &self.allowed_origins;
         let stopping = self.stopping;
         let redis = self.redis.map(|port| {
-            redis_service(
-                redis::Worker::new(port, self.new_router.clone()),
-                stopping.clone(),
-            )
+            let worker = Rc::new(redis::Worker::new(port, self.new_router.clone()));
+            if takes_relays {
+                actix_rt::spawn(worker.clone().serve_relays());
+            }
+            redis_service(worker, stopping.clone())
         });
         let app = App::new()
             .wrap(Condition::new(!origins.is_empty(), cors::allowing(origins)))
@@ -281,8 +288,7 @@ impl redis::ClientStream for Stream {
 }
 
 /// Returns the service for Redis clients. It closes their connections when the server stops.
-fn redis_service(worker: redis::Worker, stopping: GracefulShutdownSignal) -> ConnectionService {
-    let worker = Rc::new(worker);
+fn redis_service(worker: Rc<redis::Worker>, stopping: GracefulShutdownSignal) -> ConnectionService {
     Rc::new(move |mut admitted: Admitted, peer| {
         let worker = worker.clone();
         let stopping = stopping.clone();

@@ -21,6 +21,7 @@
 //! | `operator` | view changes, resharding, the status and exports |
 //! | `router` | [`Router`]: the entry point for clients' requests |
 //! | `shared_client` | one causal client for all callers of the Redis port |
+//! | [`site`] | the Redis port's access to the `Site` actor |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub(crate) mod conversion;
@@ -34,6 +35,7 @@ mod reads;
 mod router;
 mod routing;
 mod shared_client;
+pub mod site;
 mod writes;
 
 pub use self::error::{PeerError, ServiceError};
@@ -48,7 +50,6 @@ pub use self::router::{Router, availability, examination};
 pub(crate) use self::shared_client::shared_metadata::SharedMetadata;
 pub(crate) use self::shared_client::{Caller, SharedClient};
 pub use self::writes::batch::{Batch, BatchResponse};
-pub(crate) use crate::messages::peers::RelayOpened;
 pub(crate) use crate::messages::shared_value::SharedValue;
 pub use crate::status::capacity::Shortfall;
 
@@ -228,7 +229,6 @@ mod tests {
             }),
             dismiss_losses: stub(actors, |_, _| {}),
             read_catch_up: stub(actors, |_, _| {}),
-            read_health: stub(actors, |_, _| {}),
             read_waiver: stub(actors, |_, _| {}),
             read_backlog: stub(actors, |_, _| {}),
             pin_time: stub(actors, |_, _| {}),

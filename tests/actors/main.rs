@@ -10,6 +10,7 @@ mod coverage;
 mod fake_link;
 mod fake_transport;
 mod peer_link;
+mod site;
 mod store;
 mod support;
 mod view;

@@ -26,9 +26,12 @@ const LAYERS: &[(&str, &str)] = &[
     ("security", "config core encoding time"),
     ("transport", "core security"),
     ("disk", "core"),
-    ("messages", "core transport"),
+    ("messages", "budget core transport"),
     ("metrics", "core messages"),
-    ("actors", "config core disk messages metrics time transport"),
+    (
+        "actors",
+        "budget config core disk messages metrics time transport",
+    ),
     (
         "service",
         "config core messages metrics status time transport",
@@ -186,7 +189,14 @@ fn the_core_uses_no_clock_global_randomness_or_hash_table() {
 
 #[test]
 fn no_actor_imports_another() {
-    let actors = ["broadcaster", "causality", "peer_link", "store", "view"];
+    let actors = [
+        "broadcaster",
+        "causality",
+        "peer_link",
+        "site",
+        "store",
+        "view",
+    ];
     let mut violations = Vec::new();
     for source in sources_of("actors") {
         let module = source.module();

@@ -11,7 +11,7 @@ const SLOW_DISK_MS: Millis = 1_000;
 /// start or a heal, the home then keeps its place.
 const DEFERENCE_MS: Millis = 1_000;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct HealthTracker {
     /// The last time at which the node may have missed writes; `None` once it has caught up.
     behind_at: Option<Millis>,

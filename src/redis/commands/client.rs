@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use super::call::{Call, Outcome, ReplicaWait};
+use super::context::Context;
 use super::server::REDIS_VERSION;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::metadata::Metadata;
 use crate::core::write::boxes::integer;
-use crate::redis::call::{Call, Context, ReplicaWait};
-use crate::redis::error::{CommandError, CommandResult, SYNTAX, shown};
-use crate::redis::names::Database;
-use crate::redis::output::Aggregate;
-use crate::redis::request::is_word;
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX, shown};
+use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::request::is_word;
 use crate::time::{SystemClock, WallClock};
 
 const NAME_MAX_BYTES: usize = 1_024;
@@ -18,7 +19,7 @@ const NAME_MAX_BYTES: usize = 1_024;
 /// Real metadata is far shorter, and all of the node's commands would carry a token's entries.
 const TOKEN_MAX_BYTES: usize = 32 << 10;
 
-pub(in crate::redis) fn hello(context: &mut Context, call: Call) -> CommandResult {
+pub(crate) fn hello(context: &mut Context, call: Call) -> CommandResult {
     let mut arguments = call.request.arguments(1);
     let is_resp3 = match arguments.next().map(integer) {
         None => context.out.is_resp3,
@@ -71,7 +72,7 @@ fn describe_connection(context: &mut Context) -> CommandResult {
     Ok(())
 }
 
-pub(in crate::redis) fn auth(context: &mut Context, call: Call) -> CommandResult {
+pub(crate) fn auth(context: &mut Context, call: Call) -> CommandResult {
     let count = call.request.count();
     if count > 3 {
         return Err(SYNTAX);
@@ -83,14 +84,14 @@ pub(in crate::redis) fn auth(context: &mut Context, call: Call) -> CommandResult
     Ok(())
 }
 
-pub(in crate::redis) fn select(context: &mut Context, call: Call) -> CommandResult {
+pub(crate) fn select(context: &mut Context, call: Call) -> CommandResult {
     let database = Database::new(call.integer(1)?);
     context.client.database = database.ok_or(CommandError::invalid("DB index is out of range"))?;
     context.out.ok();
     Ok(())
 }
 
-pub(in crate::redis) fn client(context: &mut Context, call: Call) -> CommandResult {
+pub(crate) fn client(context: &mut Context, call: Call) -> CommandResult {
     let subcommand = shown(call.argument(1)).to_string().to_ascii_uppercase();
     match (subcommand.as_str(), call.request.count()) {
         ("ID", 2) => context.out.integer(context.client.id),
@@ -135,12 +136,12 @@ fn set_name(context: &mut Context, name: &[u8]) -> CommandResult {
     Ok(())
 }
 
-pub(in crate::redis) fn echo(context: &mut Context, call: Call) -> CommandResult {
+pub(crate) fn echo(context: &mut Context, call: Call) -> CommandResult {
     context.out.bulk(call.argument(1))
 }
 
 /// Fails like `GET /ready`, so that a load balancer's check can use it.
-pub(in crate::redis) async fn ping(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn ping(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     context.store.check_ready().await?;
     match call.request.count() {
         1 | 2 if context.only_listens() => {
@@ -157,15 +158,15 @@ pub(in crate::redis) async fn ping(context: &mut Context<'_>, call: Call<'_>) ->
     Ok(())
 }
 
-pub(in crate::redis) fn token(context: &mut Context, _: Call) -> CommandResult {
+pub(crate) fn token(context: &mut Context, _: Call) -> CommandResult {
     context.client.check_any_grant()?;
     context.out.bulk(context.store.metadata().to_json())
 }
 
-pub(in crate::redis) async fn await_token(
+pub(crate) async fn await_token(
     context: &mut Context<'_>,
     call: Call<'_>,
-) -> CommandResult {
+) -> CommandResult<Outcome> {
     context.client.check_any_grant()?;
     let text = Some(call.argument(1)).filter(|it| it.len() <= TOKEN_MAX_BYTES);
     let token = text.and_then(|it| Metadata::from_json(str::from_utf8(it).ok()?).ok());
@@ -173,38 +174,33 @@ pub(in crate::redis) async fn await_token(
         "expected a reply of CAUSET.TOKEN, or causal metadata",
     ))?;
     let wait_ms = timeout_ms(call.integer(2)?)?;
-    let wait_ms = if context.is_in_transaction {
-        0
-    } else {
-        wait_ms
-    };
+    let wait_ms = if call.may_wait { wait_ms } else { 0 };
     let _blocked = context.port.statistics.blocked.hold();
     let now = Timestamp::from_ms(SystemClock.now_ms());
     if !context.store.adopt(token, wait_ms, now).await? {
         return Err(CommandError::LostWrites);
     }
     context.out.ok();
-    Ok(())
+    Ok(Outcome::AdoptedMetadata)
 }
 
-pub(in crate::redis) async fn wait(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn wait(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Outcome> {
     context.client.check_any_grant()?;
     let wanted = usize::try_from(call.integer(1)?).unwrap_or(0);
     let malformed = CommandError::invalid("timeout is not an integer or out of range");
     let limit_ms = timeout_ms(integer(call.argument(2)).ok_or(malformed)?)?;
-    if wanted == 0 || context.is_in_transaction {
+    if wanted == 0 || !call.may_wait {
         let mut count = context.store.replicas_of(&context.caller);
         count.poll().await;
         context.out.integer(count.replicas());
-    } else {
-        let limit = if limit_ms == 0 {
-            Duration::MAX
-        } else {
-            Duration::from_millis(limit_ms)
-        };
-        context.replica_wait = Some(ReplicaWait { wanted, limit });
+        return Ok(Outcome::Replied);
     }
-    Ok(())
+    let limit = if limit_ms == 0 {
+        Duration::MAX
+    } else {
+        Duration::from_millis(limit_ms)
+    };
+    Ok(Outcome::AwaitsReplicas(ReplicaWait { wanted, limit }))
 }
 
 fn timeout_ms(number: i64) -> CommandResult<u64> {

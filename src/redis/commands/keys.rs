@@ -1,17 +1,23 @@
 //! The commands for named keys of any type.
 
+pub(crate) mod expiry;
+pub(crate) mod rename;
+pub(crate) mod scans;
+pub(crate) mod watch;
+
 use std::collections::BTreeSet;
 
-use super::answers;
-use super::questions::{KeyFact, Question, ReplyForm};
+use super::call::Call;
+use super::context::{Context, WriteProgress, deletion};
+use super::ops::answers;
+use super::ops::queries::{KeyFact, Query, ReplyForm};
 use crate::core::batch::BATCH_MAX;
 use crate::core::request::KeyQuery;
 use crate::core::write::boxes::integer;
-use crate::redis::call::{Call, Context, WriteProgress, deletion};
-use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
-use crate::redis::request::is_word;
+use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::resp::request::is_word;
 
-pub(in crate::redis) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn del(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let mut progress = WriteProgress::default();
     if let [key] = call.keys {
         progress.record(context.write(deletion(key)).await?);
@@ -26,9 +32,9 @@ pub(in crate::redis) async fn del(context: &mut Context<'_>, call: Call<'_>) -> 
     Ok(())
 }
 
-pub(in crate::redis) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn exists(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     if let [key] = call.keys {
-        return Question::about(KeyFact::Exists).ask(context, key).await;
+        return Query::about(KeyFact::Exists).ask(context, key).await;
     }
     let mut count = 0;
     for keys in call.keys.chunks(BATCH_MAX) {
@@ -43,7 +49,7 @@ pub(in crate::redis) async fn exists(context: &mut Context<'_>, call: Call<'_>) 
 }
 
 /// MEMORY USAGE, whose figure needs no samples.
-pub(in crate::redis) fn memory(call: Call) -> CommandResult<Question> {
+pub(crate) fn memory(call: Call) -> CommandResult<Query> {
     if !is_word(call.argument(1), "USAGE") {
         return Err(CommandError::unsupported(
             "MEMORY has only USAGE; see `causet usage`",
@@ -59,8 +65,8 @@ pub(in crate::redis) fn memory(call: Call) -> CommandResult<Question> {
             return Err(SYNTAX);
         }
     }
-    Ok(Question {
-        query: KeyQuery::Memory,
+    Ok(Query {
+        request: KeyQuery::Memory,
         reply: ReplyForm::Fact(KeyFact::Memory),
     })
 }

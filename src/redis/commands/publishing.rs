@@ -1,16 +1,17 @@
 //! PUBLISH, and the commands that subscribe. Grants name the channel C as `redis/channels/C`.
 
+use super::call::{Call, Outcome};
+use super::context::Context;
 use crate::core::write::label::escape;
-use crate::redis::call::{Call, Context};
-use crate::redis::channels::{NAME_MAX_BYTES, SWITCH_MASTER, Subscriber, Topic};
-use crate::redis::error::{CommandError, CommandResult};
-use crate::redis::glob::Pattern;
-use crate::redis::names::without_unfinished_character;
-use crate::redis::output::{Aggregate, Output};
-use crate::redis::pace::STEP_WORK;
-use crate::redis::port::ClientState;
-use crate::redis::signature::Usage;
-use crate::redis::site::publisher::Message;
+use crate::redis::keyspace::glob::Pattern;
+use crate::redis::keyspace::names::without_unfinished_character;
+use crate::redis::pubsub::channels::{NAME_MAX_BYTES, SWITCH_MASTER, Subscriber, Topic};
+use crate::redis::pubsub::publisher::Message;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::output::{Aggregate, Output};
+use crate::redis::state::client::ClientState;
+use crate::redis::state::pace::STEP_WORK;
+use crate::redis::state::usage::Usage;
 
 const GRANT_ROOT: &str = "redis/channels/";
 
@@ -25,13 +26,14 @@ const SENTINEL_CHANNELS: [&[u8]; 4] = [
     b"+replica-reconf-done",
 ];
 
-pub(in crate::redis) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
-    publish_some(context, &[call]).await.map(drop)
+pub(crate) async fn publish(context: &mut Context<'_>, call: Call<'_>) -> CommandResult<Outcome> {
+    publish_some(context, &[call]).await?;
+    Ok(Outcome::Published)
 }
 
 /// Publishes the first messages of `calls` in one step, so that each subscriber gets them in one
 /// write. Returns their number. After an error, nothing was published.
-pub(in crate::redis) async fn publish_some(
+pub(crate) async fn publish_some(
     context: &mut Context<'_>,
     calls: &[Call<'_>],
 ) -> CommandResult<usize> {
@@ -58,7 +60,7 @@ pub(in crate::redis) async fn publish_some(
         .publisher
         .publish(&messages, &metadata, deliver_here)
         .await;
-    context.has_published = true;
+
     for (message, count) in messages.iter().zip(counts) {
         // The subscribers may share this thread, and must not fall behind a pipeline.
         let work = site.channels.work(message.channel, message.payload, count);
@@ -90,7 +92,7 @@ fn checked_message<'c>(context: &Context, call: Call<'c>) -> CommandResult<Messa
     Ok(Message { channel, payload })
 }
 
-pub(in crate::redis) async fn subscribe(
+pub(crate) async fn subscribe(
     context: &mut Context<'_>,
     call: Call<'_>,
     topic: Topic,
@@ -118,11 +120,7 @@ pub(in crate::redis) async fn subscribe(
     result
 }
 
-pub(in crate::redis) fn unsubscribe(
-    context: &mut Context,
-    call: Call,
-    topic: Topic,
-) -> CommandResult {
+pub(crate) fn unsubscribe(context: &mut Context, call: Call, topic: Topic) -> CommandResult {
     let channels = &context.site()?.channels;
     let subscriber = context
         .subscriber
@@ -169,7 +167,7 @@ fn confirm(out: &mut Output, call: Call, name: Option<&[u8]>, count: usize) -> C
 }
 
 /// Checks all subscriptions again if the client's grants have changed.
-pub(in crate::redis) fn review_grants(context: &mut Context) -> CommandResult {
+pub(crate) fn review_grants(context: &mut Context) -> CommandResult {
     context.client.check_token(context.port)?;
     if std::mem::take(&mut context.client.has_new_token)
         && let Some(subscriber) = &context.subscriber

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use super::call::Call;
+use super::context::Context;
 use crate::core::wire::relay::ScriptUse;
 use crate::lua::{Invocation, SOURCE_MAX_BYTES, Script, ScriptEvent, ScriptHash, ScriptRun};
-use crate::redis::call::{Call, Context};
-use crate::redis::error::{CommandError, CommandResult};
-use crate::redis::output::Aggregate;
-use crate::redis::request::is_word;
-use crate::redis::site::scripting::Scripting;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::request::is_word;
+use crate::redis::scripts::Scripting;
 
-pub(in crate::redis) async fn script(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn script(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let scripting = &context.site()?.scripting;
     let subcommand = call.argument(1).to_ascii_lowercase();
     match (&subcommand[..], call.request.count()) {
@@ -69,7 +70,7 @@ async fn load(scripting: &Scripting, source: &[u8]) -> CommandResult<ScriptHash>
 }
 
 /// Parses EVALSHA if the script is [called](ScriptUse::Called), and otherwise EVAL.
-pub(in crate::redis) fn invocation(
+pub(crate) fn invocation(
     context: &Context,
     call: Call,
     usage: ScriptUse,
@@ -97,7 +98,7 @@ pub(in crate::redis) fn invocation(
     })
 }
 
-pub(in crate::redis) async fn start(
+pub(crate) async fn start(
     scripting: &Scripting,
     invocation: Invocation,
 ) -> CommandResult<ScriptRun> {
@@ -106,7 +107,7 @@ pub(in crate::redis) async fn start(
 }
 
 /// Returns the reply of a script that has ended with `event`.
-pub(in crate::redis) fn result_of(event: ScriptEvent) -> CommandResult<Vec<u8>> {
+pub(crate) fn result_of(event: ScriptEvent) -> CommandResult<Vec<u8>> {
     match event {
         ScriptEvent::Done(reply) => Ok(reply),
         ScriptEvent::Invalid(text) => Err(CommandError::invalid(text)),

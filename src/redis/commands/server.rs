@@ -1,19 +1,24 @@
 //! The commands with which clients learn about their server. None tells anything about keys.
 
+pub(crate) mod info;
+pub(crate) mod sentinel;
+
+use super::call::Call;
+use super::context::Context;
+use super::signature::{KeyPlaces, Signature};
 use crate::core::id::timestamp::Timestamp;
-use crate::redis::call::{Call, Context};
-use crate::redis::error::{CommandError, CommandResult};
-use crate::redis::glob::Pattern;
-use crate::redis::names::Database;
-use crate::redis::output::{Aggregate, Output};
-use crate::redis::request::is_word;
-use crate::redis::signature::{KeyPlaces, Signature, Usage};
+use crate::redis::keyspace::glob::Pattern;
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::output::{Aggregate, Output};
+use crate::redis::resp::request::is_word;
+use crate::redis::state::usage::Usage;
 use crate::time::{SystemClock, WallClock};
 
 /// Libraries choose their commands by this version.
-pub(super) const REDIS_VERSION: &str = "7.0.0";
+pub(crate) const REDIS_VERSION: &str = "7.0.0";
 
-pub(in crate::redis) fn time(context: &mut Context, _: Call) -> CommandResult {
+pub(crate) fn time(context: &mut Context, _: Call) -> CommandResult {
     // The deadlines that a script sets count from its pinned time.
     let pinned = context.caller.as_of().filter(|_| context.script.is_some());
     let now_ms = pinned.map_or_else(|| SystemClock.now_ms(), Timestamp::ms);
@@ -23,7 +28,7 @@ pub(in crate::redis) fn time(context: &mut Context, _: Call) -> CommandResult {
 }
 
 /// Returns Redis' name for the eviction in the selected database.
-pub(super) fn eviction_policy(context: &Context) -> &'static str {
+pub(crate) fn eviction_policy(context: &Context) -> &'static str {
     let database = context.client.database.prefix(b"");
     let overlaps = |prefix: &str| database.starts_with(prefix) || prefix.starts_with(&database);
     if context.port.evictable.iter().any(overlaps) {
@@ -34,13 +39,13 @@ pub(super) fn eviction_policy(context: &Context) -> &'static str {
 }
 
 /// Clients that detect the kind of their server look for the text of this error.
-pub(in crate::redis) fn cluster(_: &mut Context, _: Call) -> CommandResult {
+pub(crate) fn cluster(_: &mut Context, _: Call) -> CommandResult {
     Err(CommandError::invalid(
         "This instance has cluster support disabled",
     ))
 }
 
-pub(in crate::redis) async fn config(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn config(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     if !is_word(call.argument(1), "GET") {
         return Err(CommandError::unsupported(
             "CONFIG has only GET; a node's settings are its flags",
@@ -80,7 +85,7 @@ pub(in crate::redis) async fn config(context: &mut Context<'_>, call: Call<'_>) 
     Ok(())
 }
 
-pub(in crate::redis) async fn command(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn command(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let all = context.signatures;
     let out = &mut context.out;
     let mut arguments = call.request.arguments(1);

@@ -4,19 +4,20 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use super::questions::{Question, ReplyForm, Shown, check_whole};
-use super::{answers, edits};
+use super::call::Call;
+use super::context::{Context, deletion};
+use super::ops::queries::{Query, ReplyForm, Shown, check_whole};
+use super::ops::{answers, edits};
 use crate::core::id::Key;
 use crate::core::request::{
     Answer, ClientWrite, Edit, Extent, KeyQuery, PARTS_PER_STEP, RedisType,
 };
-use crate::redis::call::{Call, Context, deletion};
-use crate::redis::error::{CommandError, CommandResult, SYNTAX};
-use crate::redis::output::{Aggregate, Output};
-use crate::redis::request::ARGUMENT_WEIGHT;
-use crate::redis::stored;
+use crate::redis::keyspace::stored;
+use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
+use crate::redis::resp::output::{Aggregate, Output};
+use crate::redis::resp::request::ARGUMENT_WEIGHT;
 
-pub(in crate::redis) fn srandmember(call: Call) -> CommandResult<Question> {
+pub(crate) fn srandmember(call: Call) -> CommandResult<Query> {
     let (count, reply) = match call.request.count() {
         2 => (1, ReplyForm::Part(RedisType::Set, Shown::Name)),
         3 => (
@@ -36,18 +37,21 @@ pub(in crate::redis) fn srandmember(call: Call) -> CommandResult<Question> {
         count: usize::try_from(magnitude).unwrap_or(usize::MAX),
         may_repeat: count < 0,
     };
-    Ok(Question { query, reply })
+    Ok(Query {
+        request: query,
+        reply,
+    })
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::redis) enum Combination {
+pub(crate) enum Combination {
     Union,
     Intersection,
     Difference,
 }
 
 /// SUNION, SINTER and SDIFF.
-pub(in crate::redis) async fn combine(
+pub(crate) async fn combine(
     context: &mut Context<'_>,
     call: Call<'_>,
     combination: Combination,
@@ -60,7 +64,7 @@ pub(in crate::redis) async fn combine(
 }
 
 /// SUNIONSTORE, SINTERSTORE and SDIFFSTORE, which delete their target and then add the members.
-pub(in crate::redis) async fn store(
+pub(crate) async fn store(
     context: &mut Context<'_>,
     call: Call<'_>,
     combination: Combination,
@@ -149,7 +153,7 @@ async fn probe(
     combination: Combination,
     mut visit: impl FnMut(&mut Output, &str) -> CommandResult,
 ) -> CommandResult<usize> {
-    context.is_lookup = false;
+    context.counts_lookups = false;
     let wants_shared = combination == Combination::Intersection;
     let mut sets: Vec<_> = keys.iter().zip(first_pages).collect();
     if wants_shared {

@@ -1,21 +1,25 @@
-//! Parses the ranges and options of the commands for sorted sets.
+//! The commands for sorted sets, and their ranges.
 
 use std::sync::Arc;
 
-use super::questions::{KeyFact, Question, ReplyForm, Shown};
-use crate::core::request::RedisType::SortedSet;
-use crate::core::request::{Edge, KeyQuery, MemberRange, ScoreOptions};
+use super::call::Call;
+use super::context::{Context, WriteProgress};
+use super::ops::edits;
+use super::ops::parts::NamedPart;
+use super::ops::queries::{KeyFact, Query, ReplyForm, Shown};
+use crate::core::request::RedisType::{self, SortedSet};
+use crate::core::request::{Edge, Edit, KeyQuery, MemberRange, PARTS_PER_STEP, ScoreOptions};
 use crate::core::write::boxes::integer;
 use crate::core::write::score::Score;
-use crate::redis::call::Call;
-use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
-use crate::redis::output::Aggregate;
-use crate::redis::request::is_word;
-use crate::redis::{doubles, refusals, stored};
+use crate::redis::keyspace::stored;
+use crate::redis::resp::doubles;
+use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::request::is_word;
 
 /// The meaning of a range's two arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::redis) enum RangeBy {
+pub(crate) enum RangeBy {
     Rank,
     Score,
     Name,
@@ -23,7 +27,7 @@ pub(in crate::redis) enum RangeBy {
 
 impl RangeBy {
     /// Parses the arguments after the key. A reversed range names its upper end first.
-    pub(super) fn parse(self, call: Call, is_reversed: bool) -> CommandResult<MemberRange> {
+    pub(crate) fn parse(self, call: Call, is_reversed: bool) -> CommandResult<MemberRange> {
         let [low, high] = if is_reversed { [3, 2] } else { [2, 3] }.map(|it| call.argument(it));
         match self {
             Self::Rank => {
@@ -73,26 +77,26 @@ fn name_edge(text: &[u8], is_start: bool) -> Option<Edge<Arc<str>>> {
     }
 }
 
-pub(in crate::redis) fn rank(call: Call, is_reversed: bool) -> Question {
-    Question {
-        query: KeyQuery::Rank(stored::label(SortedSet, call.argument(2))),
+pub(crate) fn rank(call: Call, is_reversed: bool) -> Query {
+    Query {
+        request: KeyQuery::Rank(stored::label(SortedSet, call.argument(2))),
         reply: ReplyForm::Fact(KeyFact::Rank { is_reversed }),
     }
 }
 
-pub(in crate::redis) fn count(call: Call, by: RangeBy) -> CommandResult<Question> {
-    Ok(Question {
-        query: KeyQuery::Count(by.parse(call, false)?),
+pub(crate) fn count(call: Call, by: RangeBy) -> CommandResult<Query> {
+    Ok(Query {
+        request: KeyQuery::Count(by.parse(call, false)?),
         reply: ReplyForm::Fact(KeyFact::RangeLength),
     })
 }
 
 /// ZRANGE if `by` is `None`, and otherwise one of its older forms.
-pub(in crate::redis) fn range(
+pub(crate) fn range(
     call: Call,
     mut by: Option<RangeBy>,
     mut is_reversed: bool,
-) -> CommandResult<Question> {
+) -> CommandResult<Query> {
     let may_reverse = by.is_none();
     let mut has_scores = false;
     let mut offset = 0;
@@ -130,8 +134,8 @@ pub(in crate::redis) fn range(
         RangeBy::Score | RangeBy::Name => {}
     }
     let [offset, limit] = [offset, limit].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
-    Ok(Question {
-        query: KeyQuery::Range {
+    Ok(Query {
+        request: KeyQuery::Range {
             range: by.parse(call, is_reversed)?,
             is_reversed,
             offset,
@@ -145,41 +149,38 @@ pub(in crate::redis) fn range(
     })
 }
 
-/// Returns the options of ZADD, and the index of its first score.
-pub(super) fn score_options(call: Call) -> CommandResult<(ScoreOptions, usize)> {
-    const NAMES: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
-    let mut given = [false; NAMES.len()];
-    let mut first = 2;
-    let arguments = call.request.arguments(first);
-    for index in arguments.map_while(|it| NAMES.iter().position(|name| is_word(it, name))) {
-        given[index] = true;
-        first += 1;
+/// ZREMRANGEBYRANK, BYSCORE and BYLEX.
+pub(crate) async fn remove_range(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    by: RangeBy,
+) -> CommandResult {
+    let mut rest = Some(by.parse(call, false)?);
+    let mut progress = WriteProgress::default();
+    while let Some(range) = rest {
+        let outcome =
+            edits::write(context, call.key(), Edit::RemoveRange(range.clone()), false).await;
+        let outcome = outcome.map_err(|it| progress.explain(it))?;
+        progress.record(outcome);
+        rest = range
+            .after_removal(outcome.count())
+            .filter(|_| outcome.count() as usize == PARTS_PER_STEP);
     }
-    let [nx, xx, gt, lt, counts_changes, increments] = given;
-    let rest = call.request.count() - first;
-    if rest == 0 || !rest.is_multiple_of(2) {
-        Err(SYNTAX)
-    } else if nx && xx {
-        Err(CommandError::invalid(
-            "XX and NX options at the same time are not compatible",
-        ))
-    } else if nx && (gt || lt) || gt && lt {
-        Err(CommandError::invalid(
-            "GT, LT, and/or NX options at the same time are not compatible",
-        ))
-    } else if increments && rest > 2 {
-        Err(CommandError::invalid(
-            "INCR option supports a single increment-element pair",
-        ))
-    } else if increments {
-        let reason = refusals::find(b"ZINCRBY").1;
-        Err(CommandError::unsupported(format!("with INCR, {reason}")))
-    } else {
-        let options = ScoreOptions {
-            must_exist: (nx || xx).then_some(xx),
-            must_rise: (gt || lt).then_some(gt),
-            counts_changes,
-        };
-        Ok((options, first))
-    }
+    context.out.integer(progress.count);
+    Ok(())
+}
+
+pub(crate) async fn zincrby(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let amount = doubles::parse(call.argument(2))
+        .ok_or(CommandError::invalid("value is not a valid float"))?;
+    let member = NamedPart::new(call.key(), RedisType::SortedSet, call.argument(3));
+    let old = member.read(context, true, stored::score).await?;
+    let sum = Score::try_from(old.map_or(0.0, Score::get) + amount.get())
+        .map_err(|_| CommandError::invalid("resulting score is not a number (NaN)"))?;
+    // For a new member, Redis repeats the amount, even with the sign of a zero.
+    let echo = doubles::parse_bound(call.argument(2)).filter(|_| old.is_none());
+    // The reply comes first, because a command that finds no room for it starts again.
+    context.out.score(echo.unwrap_or(sum))?;
+    let edit = Edit::SetScores(vec![(member.label, sum)], ScoreOptions::default());
+    edits::write_after_read(context, call.key(), edit, old.is_some()).await
 }

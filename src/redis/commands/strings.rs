@@ -1,23 +1,26 @@
 //! The commands that read strings, and those for counters.
 
-use super::answers;
-use super::lifetime::{Lifetime, TimeOption};
+pub(crate) mod set;
+
+use super::call::Call;
+use super::context::{Context, deletion};
+use super::ops::answers;
+use super::ops::lifetime::{Lifetime, TimeOption};
 use crate::core::request::{ClientWrite, KeyOutcome, RedisType};
 use crate::core::write::Value;
 use crate::core::write::patch::Patch;
-use crate::redis::call::{Call, Context, deletion};
-use crate::redis::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
-use crate::redis::output::Aggregate;
-use crate::redis::request::is_word;
-use crate::redis::stored;
+use crate::redis::keyspace::stored;
+use crate::redis::resp::error::{CommandError, CommandResult, NOT_AN_INTEGER, SYNTAX};
+use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::request::is_word;
 use crate::service::{ServiceError, conversion};
 
-pub(in crate::redis) async fn get(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn get(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
     context.reply_with(state.value.as_ref()).await
 }
 
-pub(in crate::redis) async fn mget(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn mget(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     context.out.begin(Aggregate::Array, call.keys.len());
     context
         .read_each(call.keys, async |context, value| {
@@ -26,7 +29,7 @@ pub(in crate::redis) async fn mget(context: &mut Context<'_>, call: Call<'_>) ->
         .await
 }
 
-pub(in crate::redis) async fn strlen(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn strlen(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
     context.out.integer(match &state.value {
         Some(value) if value.is_raw() => value.expanded_size(),
@@ -36,7 +39,7 @@ pub(in crate::redis) async fn strlen(context: &mut Context<'_>, call: Call<'_>) 
     Ok(())
 }
 
-pub(in crate::redis) async fn getrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn getrange(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let first = call.integer(2)?;
     let last = call.integer(3)?;
     let Some(mut value) = context.read(call.key()).await?.value else {
@@ -59,7 +62,7 @@ pub(in crate::redis) async fn getrange(context: &mut Context<'_>, call: Call<'_>
     context.out.bulk(selected.unwrap_or_default())
 }
 
-pub(in crate::redis) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn getex(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let call = context.with_exact_time(call).await?;
     let mut time = TimeOption::default();
     let mut persists = false;
@@ -86,7 +89,7 @@ pub(in crate::redis) async fn getex(context: &mut Context<'_>, call: Call<'_>) -
 }
 
 /// Deletes only the value that it returns. One that is still on its way stays for a later GETDEL.
-pub(in crate::redis) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+pub(crate) async fn getdel(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
     let state = context.read(call.key()).await?;
     context.reply_with(state.value.as_ref()).await?;
     if state.value.is_some() {
@@ -97,11 +100,7 @@ pub(in crate::redis) async fn getdel(context: &mut Context<'_>, call: Call<'_>) 
     Ok(())
 }
 
-pub(in crate::redis) async fn incrby(
-    context: &mut Context<'_>,
-    call: Call<'_>,
-    sign: i64,
-) -> CommandResult {
+pub(crate) async fn incrby(context: &mut Context<'_>, call: Call<'_>, sign: i64) -> CommandResult {
     let amount = call.integer(2)?.checked_mul(sign);
     incr(
         context,
@@ -111,11 +110,7 @@ pub(in crate::redis) async fn incrby(
     .await
 }
 
-pub(in crate::redis) async fn incr(
-    context: &mut Context<'_>,
-    call: Call<'_>,
-    amount: i64,
-) -> CommandResult {
+pub(crate) async fn incr(context: &mut Context<'_>, call: Call<'_>, amount: i64) -> CommandResult {
     let write = ClientWrite::patch(call.key().clone(), Patch::Increment { amount, id: None });
     let response = match context.try_write(write).await {
         Err(CommandError::WrongType) => {

@@ -13,7 +13,7 @@ use crate::core::id::{Address, Key};
 use crate::core::link::outbox::AnnouncedWrite;
 use crate::core::metadata::Metadata;
 use crate::core::metadata::waiver::{Waiver, WriterCaps};
-use crate::core::replica::{CatchUpStatus, MemberProgress, ReplicaHealth, TimePin};
+use crate::core::replica::{CatchUpStatus, MemberProgress, TimePin};
 use crate::core::request::{ClientRefusal, ClientWrite};
 use crate::core::sharding::map::ShardMap;
 use crate::core::store::{CacheShare, Examination, Examined, StoreSnapshot};
@@ -27,7 +27,7 @@ use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClusterCondition, DigestReport,
     DismissLosses, ExportSnapshot, NodeStatus, PinTime, RaiseLevel, ReadBacklog, ReadCatchUp,
-    ReadDigest, ReadHealth, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
+    ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -183,11 +183,6 @@ impl NodeHandle {
     pub(in crate::service) async fn backlog_caps(&self) -> Result<WriterCaps, ServiceError> {
         let message = |reply| ReadBacklog { reply };
         self.ask(&self.parts.edges.read_backlog, message).await
-    }
-
-    pub(crate) async fn health(&self) -> Result<ReplicaHealth, ServiceError> {
-        let message = |reply| ReadHealth { reply };
-        self.ask(&self.parts.edges.read_health, message).await
     }
 
     pub(in crate::service) async fn pin_time(

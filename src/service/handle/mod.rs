@@ -30,8 +30,7 @@ use crate::core::wire::link::VersionRange;
 use crate::core::write::Dependencies;
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientRequest, DismissLosses, ExportSnapshot, PinTime, RaiseLevel,
-    ReadBacklog, ReadCatchUp, ReadDigest, ReadHealth, ReadMemberProgress, ReadRepair, ReadStatus,
-    ReadWaiver,
+    ReadBacklog, ReadCatchUp, ReadDigest, ReadMemberProgress, ReadRepair, ReadStatus, ReadWaiver,
 };
 use crate::messages::mailbox::Edge;
 use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
@@ -62,7 +61,6 @@ pub(crate) struct HandleEdges {
     pub(crate) raise_level: Edge<RaiseLevel>,
     pub(crate) dismiss_losses: Edge<DismissLosses>,
     pub(crate) read_catch_up: Edge<ReadCatchUp>,
-    pub(crate) read_health: Edge<ReadHealth>,
     pub(crate) read_waiver: Edge<ReadWaiver>,
     pub(crate) read_backlog: Edge<ReadBacklog>,
     pub(crate) pin_time: Edge<PinTime>,

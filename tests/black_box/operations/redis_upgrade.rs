@@ -153,12 +153,12 @@ fn contents(view: usize) -> Vec<u8> {
     }
 }
 
-/// Returns the program of the earlier release, if that has a Redis port.
-fn earlier_release() -> Option<OsString> {
+/// Returns the program of the earlier release, if that has `flag`.
+fn earlier_release(flag: &str) -> Option<OsString> {
     let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
     let help = run(causet_at(&earlier, &["replica", "--help"])).stdout;
-    if !help.contains("--redis-port") {
-        println!("skipped: the earlier release has no Redis port");
+    if !help.contains(flag) {
+        println!("skipped: the earlier release has no {flag}");
         return None;
     }
     Some(earlier)
@@ -168,7 +168,7 @@ fn upgrade_downgrade_upgrade_and_raise(on_disk: bool) {
     slots::HEAVY.take_slot();
     // The restarts must fail no command with the timeouts that operators have.
     timeouts::use_defaults();
-    let Some(earlier) = earlier_release() else {
+    let Some(earlier) = earlier_release("--redis-port") else {
         return;
     };
     let current = causet(&[]).get_program().to_owned();
@@ -245,7 +245,7 @@ fn no_user_is_logged_out_on_disk() {
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners() {
     slots::HEAVY.take_slot();
-    let Some(earlier) = earlier_release() else {
+    let Some(earlier) = earlier_release("--redis-port") else {
         return;
     };
     let node = |_| {
@@ -271,14 +271,17 @@ fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners
 #[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
 fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
     slots::HEAVY.take_slot();
-    let Some(earlier) = earlier_release() else {
+    let Some(earlier) = earlier_release("--redis-port") else {
         return;
     };
     // A release without sites ignores the variable, but would refuse the flag.
-    let node = |_| {
+    let node = |index: usize| {
+        let site = index
+            .is_multiple_of(2)
+            .then_some(("CAUSET_REDIS_SITE", "east"));
         redis::node(differential::SETTINGS)
             .settings(&[("shard-count", "2")])
-            .variables(&[("CAUSET_REDIS_SITE", "east")])
+            .variables(site.as_slice())
             .program(&earlier)
     };
     let mut cluster = Cluster::spawn((0..NODES).map(node).collect());
@@ -298,4 +301,26 @@ fn a_site_serves_beside_earlier_members_that_own_a_whole_shard() {
     assert_eq!(redis::await_home_among(&cluster, &[0, 2], "site"), 0);
     Client::of(&cluster[2]).expect("FLUSHALL", "OK");
     differential::compare_at(&cluster[2], 2, &names);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn a_site_of_both_releases_replies_like_redis_with_either_as_its_home() {
+    slots::HEAVY.take_slot();
+    let Some(earlier) = earlier_release("--redis-site") else {
+        return;
+    };
+    let programs = [earlier, causet(&[]).get_program().to_owned()];
+    let mut cluster = redis::site_of(
+        programs
+            .iter()
+            .map(|it| redis::site_node("east", &[]).program(it)),
+    );
+    for (home, other) in [(0, 1), (1, 0)] {
+        replace_program(&mut cluster[other], &programs[other]);
+        for protocol in [2, 3] {
+            assert_eq!(redis::await_home(&cluster), home);
+            differential::compare_relayed(&cluster, protocol);
+        }
+    }
 }

@@ -21,7 +21,7 @@ use super::sites::{home_first, restart_home};
 use crate::support::files::temp_dir;
 use crate::support::redis::{self, Client, Reply, encode};
 use crate::support::waiting::{SetOnDrop, now};
-use crate::support::{Replica, slots, tools};
+use crate::support::{Cluster, Replica, slots, tools};
 
 /// The commands that need level 4.
 const SORTED_SET_WRITES: [&str; 5] = [
@@ -371,6 +371,26 @@ fn compare_in_site(protocol: u64, nodes: usize, settings: &[(&str, &str)], refus
         }
     }
     compare_to_the_end(pair, generator, &names);
+}
+
+/// Compares commands and scripts at the node after the home, and messages at the first two nodes.
+pub(crate) fn compare_relayed(cluster: &Cluster, protocol: u64) {
+    let [_, node] = home_first(cluster).map(|it| &cluster[it]);
+    let mut names = commands_of(node);
+    names.retain(|it| !GLOBAL_COMMANDS.contains(&it.as_str()));
+    let clear = || Client::of(node).run_all(["FLUSHALL", "SCRIPT FLUSH"]);
+    clear();
+    compare_at(node, protocol, &names);
+    clear();
+    scripts::compare_at(cluster, protocol);
+    clear();
+    publishing::compare_at(cluster, protocol);
+}
+
+#[test]
+fn a_site_replies_like_redis_from_its_worker_threads() {
+    slots::HEAVY.take_slot();
+    compare_relayed(&redis::site(2, &[("inline-connections", "0")]), 3);
 }
 
 #[test]

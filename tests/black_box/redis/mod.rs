@@ -20,6 +20,7 @@ mod outages;
 mod parts;
 mod pipelines;
 mod reference;
+mod refusals;
 mod rules;
 mod site_status;
 mod sites;

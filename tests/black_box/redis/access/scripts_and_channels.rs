@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::{FOR_KEYS, add_tokens, secured_site};
+use crate::redis::refusals::await_refused;
 use crate::support::files::replace;
 use crate::support::redis::{self, Client};
 use crate::support::{Credentials, Replica, TIMEOUT, until};
@@ -145,4 +146,15 @@ fn a_revoked_grant_ends_subscriptions_and_queued_scripts() {
     for mut listener in listeners {
         assert!(listener.gets_closed());
     }
+}
+
+#[test]
+fn the_status_names_a_call_that_lacks_its_grant() {
+    let credentials = Credentials::new();
+    let tokens = add_tokens(&credentials, &["--script"]);
+    let cluster = secured_site(&credentials, &credentials);
+    let reply =
+        holder(&cluster[0], &tokens[0].1).eval("redis.pcall('INCR', 'foreign') return 1", "0");
+    assert_eq!(reply.number(), Some(1));
+    await_refused(&cluster[0], "INCR");
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::commands::{Command, name};
 use super::{Pair, generator_for, number_from};
 use crate::support::redis::{self, Client, Reply, encode};
-use crate::support::{TIMEOUT, ports, slots};
+use crate::support::{Cluster, TIMEOUT, ports, slots};
 
 const FOR_SUBSCRIBERS: &str = "\
 SUBSCRIBE $s; subscribe $s $h $s; PSUBSCRIBE $pattern; PSUBSCRIBE $pattern $pattern; UNSUBSCRIBE $s $h
@@ -53,7 +53,10 @@ fn normalized(mut replies: Vec<Reply>, cause: &Command) -> (Vec<Reply>, BTreeSet
 
 fn compare_in(protocol: u64) {
     slots::HEAVY.take_slot();
-    let cluster = redis::site(2, &[]);
+    compare_at(&redis::site(2, &[]), protocol);
+}
+
+pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
     let Some(mut publishers) = Pair::start(&cluster[0]) else {
         return;
     };

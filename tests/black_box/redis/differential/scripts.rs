@@ -5,8 +5,8 @@ use super::templates::{FOR_HASHES_AND_SETS, FOR_KEYS, FOR_SITES, FOR_SORTED_SETS
 use super::{Pair, commands_of, generator_for, number_from};
 use crate::redis::sites::home_first;
 use crate::support::redis;
-use crate::support::slots;
 use crate::support::waiting::now;
+use crate::support::{Cluster, slots};
 
 /// One script on each line.
 const SCRIPTS: &str = include_str!("scripts.txt");
@@ -36,8 +36,11 @@ fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> Command {
 
 fn compare_in(protocol: u64) {
     slots::HEAVY.take_slot();
-    let cluster = redis::site(2, &[]);
-    let [_, node] = home_first(&cluster).map(|it| &cluster[it]);
+    compare_at(&redis::site(2, &[]), protocol);
+}
+
+pub(super) fn compare_at(cluster: &Cluster, protocol: u64) {
+    let [_, node] = home_first(cluster).map(|it| &cluster[it]);
     let Some(mut pair) = Pair::start(node) else {
         return;
     };

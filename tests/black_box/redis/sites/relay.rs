@@ -117,3 +117,37 @@ fn wait_and_tokens_cover_relayed_writes() {
     west.expect("GET k", "new");
     relayed.expect("WAIT 2 0", "2");
 }
+
+/// Returns how often the worker threads of `node` have gone to sleep.
+#[cfg(target_os = "linux")]
+fn worker_sleeps(node: &crate::support::Replica) -> u64 {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap();
+    let states =
+        threads.filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("status")).ok());
+    let sleeps = |state: String| {
+        let mut lines = state.lines();
+        lines.find_map(|it| {
+            it.strip_prefix("voluntary_ctxt_switches:")?
+                .trim()
+                .parse::<u64>()
+                .ok()
+        })
+    };
+    states
+        .filter(|it| it.starts_with("Name:\tactix-rt"))
+        .filter_map(sleeps)
+        .sum()
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn relayed_commands_run_on_the_workers_if_the_actors_thread_has_no_place() {
+    let cluster = redis::site(2, &[("inline-connections", "0")]);
+    let [home, other] = home_first(&cluster).map(|it| &cluster[it]);
+    let mut client = Client::of(other);
+    let before = worker_sleeps(home);
+    for count in 1..=1_000 {
+        client.expect("INCR n", &count.to_string());
+    }
+    assert!(worker_sleeps(home) - before > 250);
+}

@@ -1,0 +1,297 @@
+//! The `Site` actor owns a node's choice of homes, its handovers, and the connections on which
+//! Redis commands are relayed (protocol §27, ADR 51). Only a node with `--redis-site` has one.
+//!
+//! [`Homes`] makes the choices. After each step, the actor publishes a [`SiteView`], so a command
+//! sends it no message. Relayed commands and their responses pass its connections, but not its
+//! mailbox.
+//!
+//! Invariant: a command runs as a home only with a permit from a view, and a handover waits until
+//! all permits of the earlier views have returned.
+
+mod assembly;
+mod connection;
+mod gauges;
+mod handovers;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::{
+    Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, StreamHandler, WrapFuture,
+};
+use futures::Stream;
+use tokio::sync::{mpsc, oneshot};
+
+use self::connection::{Connection, ConnectionEvent};
+use self::gauges::HomeGauges;
+use self::handovers::Handovers;
+use crate::core::Millis;
+use crate::core::home::{HANDOVER_MS, Homes, TICK_MS};
+use crate::core::id::{Address, Scope};
+use crate::core::replica::ReplicaHealth;
+use crate::core::sharding::routing::Topology;
+use crate::messages::causality::ReadHealth;
+use crate::messages::lifecycle::Halt;
+use crate::messages::mailbox::{Edge, Mail};
+use crate::messages::peers::RelayOpened;
+use crate::messages::relay_channel::RelayChannel;
+use crate::messages::shared_value::SharedValue;
+use crate::messages::site::{AvoidHome, LeaveSite, SitePort, SiteView};
+use crate::metrics::Metrics;
+use crate::time::Uptime;
+
+const TICK: Duration = Duration::from_millis(TICK_MS);
+
+/// The parts from which a [`Site`] is built.
+#[derive(Debug)]
+pub struct SiteParts {
+    /// The cell in which the actor publishes. It holds the initial state.
+    pub view: SharedValue<SiteView>,
+    /// The members, as `View` publishes them.
+    pub topology: SharedValue<Topology>,
+    /// To `Causality`.
+    pub read_health: Edge<ReadHealth>,
+    /// The receiver of the actor's events.
+    pub port: SitePort,
+    /// The clock that the readers of the view use too.
+    pub uptime: Uptime,
+    /// The node's metrics.
+    pub metrics: Metrics,
+}
+
+/// See the [module documentation](self).
+#[derive(Debug)]
+pub struct Site {
+    parts: SiteParts,
+    homes: Homes,
+    peers: BTreeMap<Address, Peer>,
+    handovers: Handovers,
+    gauges: HomeGauges,
+    /// The links' connections wait here for the node's first health, which has the wall time that
+    /// a report needs.
+    unopened: Option<mpsc::UnboundedReceiver<RelayOpened>>,
+}
+
+/// The present connection to a peer.
+#[derive(Debug)]
+struct Peer {
+    channel: Arc<RelayChannel>,
+    /// For each scope, true while this node awaits the peer's handover.
+    is_asked: [bool; 2],
+}
+
+impl Site {
+    /// Returns an actor that serves the `connections` of the node's links.
+    pub fn new(parts: SiteParts, connections: mpsc::UnboundedReceiver<RelayOpened>) -> Self {
+        Self {
+            homes: parts.view.get().homes.clone(),
+            peers: BTreeMap::new(),
+            handovers: Handovers::default(),
+            gauges: HomeGauges::new(parts.metrics.clone()),
+            unopened: Some(connections),
+            parts,
+        }
+    }
+
+    /// Applies an event, and performs all that follows from the new state.
+    fn step(&mut self, context: &mut Context<Self>, event: impl FnOnce(&mut Self, Millis)) {
+        let now = self.parts.uptime.now();
+        self.homes.detect_pause(now);
+        event(self, now);
+        self.settle(context, now);
+    }
+
+    fn settle(&mut self, context: &mut Context<Self>, now: Millis) {
+        for scope in Scope::ALL {
+            if let Some(returned) = self.handovers.update_permit(scope, self.homes.role(scope)) {
+                context.spawn(returned.into_actor(self).map(move |_, site, context| {
+                    site.step(context, |site, _| site.handovers.permit_returned(scope));
+                }));
+            }
+            self.ask_for_handovers(scope, context);
+        }
+        let mut view = SiteView::initial(self.homes.clone());
+        view.permits = self.handovers.permits();
+        view.channels.extend(
+            self.peers
+                .iter()
+                .map(|(peer, it)| (*peer, it.channel.clone())),
+        );
+        self.parts.view.set(view);
+        self.handovers
+            .answer_due(&self.homes, &self.parts.port, now);
+    }
+
+    fn ask_for_handovers(&mut self, scope: Scope, context: &mut Context<Self>) {
+        for (&address, peer) in &mut self.peers {
+            let due = self.homes.due_handover(scope, address);
+            let Some(tenure) = due.filter(|_| !peer.is_asked[scope as usize]) else {
+                continue;
+            };
+            peer.is_asked[scope as usize] = true;
+            let channel = peer.channel.clone();
+            let request = handovers::fetch_history(channel.clone(), scope, self.parts.port.clone());
+            context.spawn(actix::fut::wrap_future(request).map(
+                move |adopted, site: &mut Self, context| {
+                    site.step(context, |site, now| {
+                        if let Some(peer) = site.current(&channel) {
+                            peer.is_asked[scope as usize] = false;
+                            if adopted {
+                                site.homes.finish_handover(scope, address, tenure, now);
+                            }
+                        }
+                    });
+                },
+            ));
+        }
+    }
+
+    /// Runs apart from the ticks, because a long mailbox at `Causality` is no pause of the process.
+    fn follow_health(&mut self, context: &mut Context<Self>) {
+        let (reply, health) = oneshot::channel();
+        // A refused message drops its reply, and the next attempt follows.
+        let _ = self.parts.read_health.offer(ReadHealth { reply });
+        context.spawn(health.into_actor(self).map(|health, site, context| {
+            if let Ok(health) = health {
+                site.observe(health, context);
+            }
+            context.run_later(TICK, Self::follow_health);
+        }));
+    }
+
+    fn observe(&mut self, health: ReplicaHealth, context: &mut Context<Self>) {
+        let topology = self.parts.topology.get();
+        let all = topology.view.iter().chain(topology.down_since.keys());
+        let is_peer = |it: &_| *it != topology.own_address && !topology.is_removed();
+        let members = all.copied().filter(is_peer).collect();
+        self.step(context, |site, now| {
+            site.homes.observe(health, members, now)
+        });
+        if let Some(connections) = self.unopened.take() {
+            context.add_stream(stream_of(connections));
+        }
+    }
+
+    /// Returns `None` if the connection has ended, or a later one has replaced it.
+    fn current(&mut self, channel: &Arc<RelayChannel>) -> Option<&mut Peer> {
+        self.peers
+            .get_mut(&channel.peer)
+            .filter(|it| Arc::ptr_eq(&it.channel, channel))
+    }
+}
+
+fn stream_of<T>(mut receiver: mpsc::UnboundedReceiver<T>) -> impl Stream<Item = T> {
+    futures::stream::poll_fn(move |task| receiver.poll_recv(task))
+}
+
+impl Actor for Site {
+    type Context = Context<Self>;
+
+    fn started(&mut self, context: &mut Context<Self>) {
+        self.follow_health(context);
+        context.run_interval(TICK, |site, context| {
+            site.step(context, |site, now| site.homes.tick(now));
+            site.gauges.update(&site.homes);
+        });
+    }
+
+    fn stopped(&mut self, _: &mut Context<Self>) {
+        for peer in self.peers.values() {
+            peer.channel.close();
+        }
+    }
+}
+
+impl StreamHandler<RelayOpened> for Site {
+    fn handle(&mut self, opened: RelayOpened, context: &mut Context<Self>) {
+        let channel = Arc::new(RelayChannel::new(opened.peer, opened.outgoing));
+        context.add_stream(stream_of(Connection::start(
+            channel.clone(),
+            opened.incoming,
+            &self.parts,
+        )));
+        self.step(context, |site, now| {
+            site.peers.insert(
+                opened.peer,
+                Peer {
+                    channel,
+                    is_asked: [false; 2],
+                },
+            );
+            site.homes.connect(opened.peer, now);
+        });
+    }
+}
+
+impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
+    fn handle(
+        &mut self,
+        message: (Arc<RelayChannel>, ConnectionEvent),
+        context: &mut Context<Self>,
+    ) {
+        let (channel, event) = message;
+        let is_current = self.current(&channel).is_some();
+        match event {
+            ConnectionEvent::Reported(report) if is_current => {
+                self.step(context, |site, now| {
+                    site.homes.receive(channel.peer, *report, now)
+                });
+            }
+            ConnectionEvent::Reported(_) => {}
+            ConnectionEvent::HandoverRequested(id, scope) => {
+                self.step(context, |site, now| {
+                    site.handovers.add_request(channel, id, scope, now)
+                });
+                // The successor stops waiting at about that time, so the next tick could be late.
+                context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
+                    site.step(context, |_, _| {})
+                });
+            }
+            ConnectionEvent::Ended => {
+                if is_current {
+                    self.peers.remove(&channel.peer);
+                    self.step(context, |site, now| {
+                        site.homes.disconnect(channel.peer, now)
+                    });
+                }
+                // The unanswered commands now find the view without this connection.
+                channel.close();
+            }
+        }
+    }
+
+    /// The actor outlasts each connection.
+    fn finished(&mut self, _: &mut Context<Self>) {}
+}
+
+impl Handler<Mail<AvoidHome>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<AvoidHome>, context: &mut Context<Self>) {
+        let AvoidHome { scope, home, reply } = mail.open();
+        self.step(context, |site, now| site.homes.avoid(scope, home, now));
+        let _ = reply.send(());
+    }
+}
+
+impl Handler<Mail<LeaveSite>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<LeaveSite>, context: &mut Context<Self>) {
+        let LeaveSite { reply } = mail.open();
+        self.step(context, |site, now| {
+            site.handovers
+                .await_successors(site.homes.report().roles, reply, now);
+            site.homes.stop(now);
+        });
+    }
+}
+
+impl Handler<Mail<Halt>> for Site {
+    type Result = ();
+
+    fn handle(&mut self, _: Mail<Halt>, context: &mut Context<Self>) {
+        context.stop();
+    }
+}

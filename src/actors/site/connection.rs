@@ -1,0 +1,168 @@
+//! Serves one connection to a peer: sends this node's reports, and sorts the peer's frames.
+//!
+//! A response goes to its waiting command, and commands, scripts and messages go to the port. Only
+//! the frames that concern the homes go to the actor.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::SiteParts;
+use super::assembly::{Assembly, Discarded};
+use crate::core::id::Scope;
+use crate::core::wire::relay::{Condition, RelayFrame, RelayId, SiteReport};
+use crate::messages::relay_channel::{RelayChannel, RelayFailure, RelayMessage};
+use crate::messages::shared_value::SharedValue;
+use crate::messages::site::{RelayedCommands, SiteEvent, SitePort, SiteView};
+use crate::time::Uptime;
+
+#[derive(Debug)]
+pub(super) enum ConnectionEvent {
+    Reported(Box<SiteReport>),
+    HandoverRequested(RelayId, Scope),
+    Ended,
+}
+
+pub(super) struct Connection {
+    channel: Arc<RelayChannel>,
+    actor: mpsc::UnboundedSender<(Arc<RelayChannel>, ConnectionEvent)>,
+    port: SitePort,
+    view: SharedValue<SiteView>,
+    uptime: Uptime,
+    /// The peer's condition; `None` before its first report.
+    condition: Option<Condition>,
+    requests: Assembly,
+    responses: Assembly,
+    scripts: Assembly,
+    publications: Assembly,
+}
+
+impl Connection {
+    /// Starts the connection's task, and returns its events for the actor.
+    pub(super) fn start(
+        channel: Arc<RelayChannel>,
+        incoming: mpsc::UnboundedReceiver<RelayFrame>,
+        parts: &SiteParts,
+    ) -> mpsc::UnboundedReceiver<(Arc<RelayChannel>, ConnectionEvent)> {
+        let (actor, events) = mpsc::unbounded_channel();
+        let port = &parts.port;
+        // A peer sends one script and one published message at a time, so each is assured its room.
+        let assured = |bytes| Assembly::new(&port.budget, bytes, bytes);
+        let connection = Self {
+            channel,
+            actor,
+            port: port.clone(),
+            view: parts.view.clone(),
+            uptime: parts.uptime,
+            condition: None,
+            requests: Assembly::new(&port.budget, 0, port.relay_max_bytes),
+            responses: Assembly::new(
+                &port.budget,
+                port.assured_response_bytes,
+                port.relay_max_bytes,
+            ),
+            scripts: assured(port.script_max_bytes),
+            publications: assured(port.publication_max_bytes),
+        };
+        actix_rt::spawn(connection.run(incoming));
+        events
+    }
+
+    async fn run(mut self, mut incoming: mpsc::UnboundedReceiver<RelayFrame>) {
+        // With a task of their own, the reports do not check the view at each frame.
+        let reports = actix_rt::spawn(send_reports(self.channel.clone(), self.view.clone()));
+        let mut frames = Vec::new();
+        while incoming.recv_many(&mut frames, usize::MAX).await > 0 {
+            for frame in frames.drain(..) {
+                self.receive(frame);
+            }
+            self.requests.prune();
+            self.responses.prune();
+        }
+        reports.abort();
+        if self.condition == Some(Condition::Stopping) {
+            self.port.tell(SiteEvent::PeerStopped(self.channel.peer));
+        }
+        self.tell_actor(ConnectionEvent::Ended);
+    }
+
+    fn receive(&mut self, frame: RelayFrame) {
+        let channel = &self.channel;
+        match frame {
+            RelayFrame::Report(report) => {
+                if self.condition.replace(report.seniority.condition).is_none() {
+                    self.port.tell(SiteEvent::PeerLinked(
+                        channel.clone(),
+                        report.member.site.clone(),
+                    ));
+                }
+                self.tell_actor(ConnectionEvent::Reported(report));
+            }
+            RelayFrame::Handover(id, scope) => {
+                self.tell_actor(ConnectionEvent::HandoverRequested(id, scope))
+            }
+            RelayFrame::Request(chunk) => {
+                let id = chunk.id;
+                if let Some(message) = self.requests.add(chunk) {
+                    self.pass_commands(id, message);
+                }
+            }
+            RelayFrame::Response(chunk) => {
+                let id = chunk.id;
+                if let Some(message) = self.responses.add(chunk) {
+                    channel.complete(id, message.or(Err(RelayFailure::Unanswered)));
+                }
+            }
+            RelayFrame::Busy(id) => channel.complete(id, Err(RelayFailure::NotTaken)),
+            RelayFrame::Abandoned(id) => channel.complete(id, Err(RelayFailure::Unanswered)),
+            RelayFrame::Script(chunk) => {
+                if let Some(Ok(message)) = self.scripts.add(chunk) {
+                    self.port.tell(SiteEvent::ScriptShared(message));
+                }
+            }
+            RelayFrame::FlushScripts => self.port.tell(SiteEvent::ScriptsFlushed),
+            RelayFrame::Publication(chunk) => {
+                let id = chunk.id;
+                if let Some(message) = self.publications.add(chunk) {
+                    let bytes = message.map(|it| it.bytes).unwrap_or_default();
+                    self.port
+                        .tell(SiteEvent::MessagePublished(channel.clone(), id, bytes));
+                }
+            }
+        }
+    }
+
+    fn pass_commands(&self, id: RelayId, message: Result<RelayMessage, Discarded>) {
+        let channel = self.channel.clone();
+        let received_at = self.uptime.now();
+        match message {
+            Ok(message) if !self.view.get().homes.is_outdated(received_at) => {
+                self.port.tell(SiteEvent::CommandsRelayed(RelayedCommands {
+                    channel,
+                    id,
+                    message,
+                    received_at,
+                }));
+            }
+            _ => channel.decline(id),
+        }
+    }
+
+    fn tell_actor(&self, event: ConnectionEvent) {
+        // The actor stops only with the node.
+        let _ = self.actor.send((self.channel.clone(), event));
+    }
+}
+
+async fn send_reports(channel: Arc<RelayChannel>, view: SharedValue<SiteView>) {
+    loop {
+        let report = view.get().homes.report().clone();
+        if !channel
+            .send([RelayFrame::Report(Box::new(report.clone()))])
+            .await
+        {
+            return;
+        }
+        view.wait_for(|it| *it.homes.report() != report).await;
+    }
+}

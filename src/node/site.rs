@@ -1,0 +1,103 @@
+//! Wires the `Site` actor. The Redis port needs its address before the node's other actors exist,
+//! and the actor needs the port's budget, so it starts last.
+
+use std::sync::Arc;
+
+use actix::{AsyncContext, Context};
+use tokio::sync::mpsc;
+
+use super::{Node, turns};
+use crate::actors::site::{Site, SiteParts};
+use crate::config::Settings;
+use crate::core::home::Homes;
+use crate::core::sharding::routing::Topology;
+use crate::core::wire::relay::SiteMember;
+use crate::messages::causality::ReadHealth;
+use crate::messages::mailbox::{Edge, MailboxDepth};
+use crate::messages::peers::RelayOpened;
+use crate::messages::shared_value::SharedValue;
+use crate::messages::site::SiteView;
+use crate::redis::Port;
+use crate::service::Router;
+use crate::service::site::SiteHandle;
+use crate::time::Uptime;
+
+/// The channels between the other actors and `Site`.
+#[derive(Debug)]
+pub(super) struct SiteInputs {
+    pub(super) connections: mpsc::UnboundedReceiver<RelayOpened>,
+    pub(super) topology: SharedValue<Topology>,
+    pub(super) read_health: Edge<ReadHealth>,
+}
+
+/// A `Site` actor that has an address, and has not started.
+pub(super) struct PendingSite {
+    context: Context<Site>,
+    depth: MailboxDepth,
+    handle: SiteHandle,
+}
+
+impl PendingSite {
+    /// Returns `None` for a node without a site.
+    pub(super) fn new(settings: &Settings) -> Option<Self> {
+        let homes = Homes::new(
+            settings.address,
+            member(settings)?,
+            settings.replication.link_break_ms,
+        );
+        let context = Context::<Site>::new();
+        let depth = MailboxDepth::with_limit(settings.limits.mailbox_max);
+        let handle = SiteHandle {
+            view: SharedValue::new(SiteView::initial(homes)),
+            uptime: Uptime::starting(),
+            avoid_home: Edge::new(&context.address(), &depth),
+            leave_site: Edge::new(&context.address(), &depth),
+        };
+        Some(Self {
+            context,
+            depth,
+            handle,
+        })
+    }
+
+    pub(super) fn handle(&self) -> SiteHandle {
+        self.handle.clone()
+    }
+
+    /// Starts the actor between `node` and the `port` that has its handle.
+    pub(super) fn start(self, node: &Node, port: &Arc<Port>, router: Router) {
+        let Some((inputs, port)) = node.site_inputs.take().zip(port.join_site(router)) else {
+            return;
+        };
+        let metrics = node.handle().metrics();
+        metrics.watch_mailbox("site", &self.depth);
+        let parts = SiteParts {
+            view: self.handle.view,
+            topology: inputs.topology,
+            read_health: inputs.read_health,
+            port,
+            uptime: self.handle.uptime,
+            metrics: metrics.clone(),
+        };
+        let address = turns::start(
+            "site",
+            self.context,
+            Site::new(parts, inputs.connections),
+            metrics,
+        );
+        node.halt
+            .borrow_mut()
+            .push(Edge::new(&address, &self.depth));
+    }
+}
+
+fn member(settings: &Settings) -> Option<SiteMember> {
+    let address = settings.address.to_string();
+    let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let own_endpoint = (host.to_owned(), settings.redis_port?);
+    Some(SiteMember {
+        site: settings.redis_site.clone()?,
+        has_global_keys: !settings.redis_global.is_empty(),
+        endpoint: settings.redis_announce.clone().unwrap_or(own_endpoint),
+    })
+}

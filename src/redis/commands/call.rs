@@ -1,0 +1,71 @@
+//! The arguments that a command's function gets, and the outcome that it returns.
+
+use std::time::Duration;
+
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::write::boxes::integer;
+use crate::redis::resp::error::{CommandResult, NOT_AN_INTEGER};
+use crate::redis::resp::request::{Request, is_word};
+
+/// A command that has passed its checks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Call<'a> {
+    pub(crate) name: &'static str,
+    pub(crate) request: &'a Request,
+    /// The stored keys, in the order of the arguments.
+    pub(crate) keys: &'a [Key],
+    /// The time of the command's transaction, if it has one.
+    pub(crate) as_of: Option<Timestamp>,
+    /// False in a transaction or a script, where a wait would hold up the other clients of its
+    /// keys.
+    pub(crate) may_wait: bool,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn key(self) -> &'a Key {
+        &self.keys[0]
+    }
+
+    pub(crate) fn argument(self, index: usize) -> &'a [u8] {
+        self.request.argument(index)
+    }
+
+    /// True if the command may have the option PXAT.
+    pub(crate) fn has_exact_deadline(self) -> bool {
+        self.request.arguments(2).any(|it| is_word(it, "PXAT"))
+    }
+
+    pub(crate) fn integer(self, index: usize) -> CommandResult<i64> {
+        integer(self.argument(index)).ok_or(NOT_AN_INTEGER)
+    }
+}
+
+/// The way in which a command has succeeded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Replied,
+    /// It has also published a message, so it must not run again.
+    Published,
+    /// It has also added to the node's metadata, which the site's home must get.
+    AdoptedMetadata,
+    /// WAIT leaves its reply to the connection, which can tell whether the client is still there.
+    AwaitsReplicas(ReplicaWait),
+    /// EXEC has replied, but has skipped the commands behind a failure.
+    Stopped,
+    /// The disk has failed during an EXEC. No further reply may be sent.
+    Unconfirmed,
+}
+
+impl From<()> for Outcome {
+    fn from((): ()) -> Self {
+        Self::Replied
+    }
+}
+
+/// A WAIT whose reply is outstanding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ReplicaWait {
+    pub(crate) wanted: usize,
+    pub(crate) limit: Duration,
+}

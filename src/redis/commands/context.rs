@@ -1,0 +1,316 @@
+//! A running command's client, its reply, and its access to the store.
+
+use std::collections::VecDeque;
+
+use super::call::Call;
+use super::signature::Signature;
+use crate::core::batch::BATCH_MAX;
+use crate::core::id::Key;
+use crate::core::request::{ClientRefusal, ClientWrite, KeyOutcome};
+use crate::core::snapshot::Snapshot;
+use crate::core::store::PartEntry;
+use crate::core::wire::forward::{KvsOperation, KvsResponse};
+use crate::core::write::Value;
+use crate::redis::keyspace::stored;
+use crate::redis::pubsub::channels::Subscriber;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::output::Output;
+use crate::redis::state::PortState;
+use crate::redis::state::client::ClientState;
+use crate::redis::state::pace::Pace;
+use crate::redis::state::site::SiteState;
+use crate::redis::state::watches::Watches;
+use crate::service::{Caller, ServiceError, SharedClient, conversion};
+
+/// The result of reading one key.
+#[derive(Debug, Default)]
+pub(crate) struct KeyState {
+    pub(crate) value: Option<Value>,
+    pub(crate) ttl_ms: Option<u64>,
+    /// The condition for a write that requires this state.
+    pub(crate) token: u64,
+}
+
+/// The facts that a running script's commands share.
+#[derive(Debug, Default)]
+pub(crate) struct ScriptState {
+    /// The latest keys that it has found absent.
+    absent: VecDeque<Key>,
+}
+
+impl ScriptState {
+    const ABSENT_MAX: usize = 64;
+
+    pub(crate) fn has_found_absent(&self, key: &Key) -> bool {
+        self.absent.contains(key)
+    }
+
+    fn add_absent(&mut self, key: &Key) {
+        self.absent.push_front(key.clone());
+        self.absent.truncate(Self::ABSENT_MAX);
+    }
+}
+
+/// The part of a connection that its commands use.
+#[derive(Debug)]
+pub(crate) struct Context<'a> {
+    pub(crate) port: &'a PortState,
+    pub(crate) store: &'a SharedClient,
+    pub(crate) signatures: &'a [Signature],
+    pub(crate) client: ClientState,
+    pub(crate) out: Output,
+    pub(crate) pace: Pace<'a>,
+    pub(crate) caller: Caller,
+
+    /// True if the running command's reads count as hits and misses.
+    pub(crate) counts_lookups: bool,
+
+    pub(crate) watches: Watches<'a>,
+
+    /// `None` outside a script.
+    pub(crate) script: Option<ScriptState>,
+    /// `None` without a subscription.
+    pub(crate) subscriber: Option<Subscriber<'a>>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn site(&self) -> CommandResult<&'a SiteState> {
+        let site = self.port.site.as_ref();
+        site.ok_or(CommandError::unsupported("the command needs --redis-site"))
+    }
+
+    /// True for a subscriber in RESP 2, which could not tell a reply from a message.
+    pub(crate) fn only_listens(&self) -> bool {
+        self.subscriber.is_some() && !self.out.is_resp3
+    }
+
+    /// True if concurrent writes of `keys` could reach different owners, which a site must prevent:
+    /// two increments would get the same number.
+    pub(crate) fn has_remote_owners_in_site(&self, keys: &[Key]) -> bool {
+        self.port.site.is_some() && {
+            let topology = self.store.handle().topology();
+            let is_own = |key| topology.owns(topology.map.shard_of(key));
+            topology.map.is_sharded() && !keys.iter().all(is_own)
+        }
+    }
+
+    /// Stops the time until the command or its transaction ends. A time to live that it reads then
+    /// stands for the same deadline when it is written.
+    pub(crate) async fn pin_time(&mut self) -> CommandResult {
+        if self.caller.pin.is_none() {
+            self.caller.pin = Some(Box::pin(self.store.pin_time()).await?);
+        }
+        Ok(())
+    }
+
+    /// Pins the time if `call` has a deadline in Unix milliseconds, which is then stored exactly.
+    pub(crate) async fn with_exact_time<'c>(&mut self, call: Call<'c>) -> CommandResult<Call<'c>> {
+        if call.has_exact_deadline() {
+            self.pin_time().await?;
+        }
+        Ok(Call {
+            as_of: self.caller.as_of(),
+            ..call
+        })
+    }
+
+    fn record_lookup(&mut self, key: Option<&Key>, is_hit: bool) {
+        if let (Some(script), Some(key), false) = (&mut self.script, key, is_hit) {
+            script.add_absent(key);
+        }
+        match (self.counts_lookups, is_hit) {
+            (true, true) => self.port.statistics.hits.increment(),
+            (true, false) => self.port.statistics.misses.increment(),
+            (false, _) => {}
+        }
+    }
+
+    /// Reads a key. After a write, the caller must not pass on [`CommandError::NoRoom`], or the
+    /// command would run again.
+    pub(crate) async fn read(&mut self, key: &Key) -> CommandResult<KeyState> {
+        let operation = KvsOperation::Get { key: key.clone() };
+        self.read_by(&operation).await
+    }
+
+    /// Like [`Context::read`], by a GET or a query.
+    pub(crate) async fn read_by(&mut self, operation: &KvsOperation) -> CommandResult<KeyState> {
+        let response = match self.store.kvs(operation, &mut self.caller).await {
+            // Only a collection can be too large.
+            Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => {
+                return Err(CommandError::WrongType);
+            }
+            result => result?,
+        };
+        self.hold(response.value.as_ref().map_or(0, |it| it.value.size()))
+            .await?;
+        self.record_lookup(operation.key(), response.value.is_some());
+        Ok(KeyState {
+            ttl_ms: response.value.as_ref().and_then(|it| it.ttl_ms),
+            value: response.value.map(|it| it.value),
+            token: response.metadata.read_token,
+        })
+    }
+
+    /// Reads up to [`BATCH_MAX`] keys at once. Returns `None` if their values are too large for
+    /// that.
+    pub(crate) async fn snapshot(&mut self, keys: &[Key]) -> CommandResult<Option<Snapshot>> {
+        let result = Box::pin(self.store.snapshot(keys, &self.caller)).await;
+        self.take_snapshot(result, keys).await
+    }
+
+    /// Accounts for a snapshot of `keys`. Returns `None` if it was refused for its size.
+    pub(crate) async fn take_snapshot(
+        &mut self,
+        result: Result<Snapshot, ServiceError>,
+        keys: &[Key],
+    ) -> CommandResult<Option<Snapshot>> {
+        let snapshot = match result {
+            Err(ServiceError::Refused(ClientRefusal::ValuesTooLarge(_))) => return Ok(None),
+            result => result?,
+        };
+        self.hold(snapshot.entries.iter().map(PartEntry::value_bytes).sum())
+            .await?;
+        for key in keys {
+            self.record_lookup(Some(key), snapshot.get(key).is_some());
+        }
+        Ok(Some(snapshot))
+    }
+
+    /// Passes the value of each key to `visit`, in order. A very large collection has none.
+    pub(crate) async fn read_each(
+        &mut self,
+        keys: &[Key],
+        mut visit: impl AsyncFnMut(&mut Self, Option<&Value>) -> CommandResult,
+    ) -> CommandResult {
+        for keys in keys.chunks(BATCH_MAX) {
+            let snapshot = if keys.len() > 1 {
+                self.snapshot(keys).await?
+            } else {
+                None
+            };
+            for key in keys {
+                let value = match &snapshot {
+                    Some(snapshot) => snapshot.get(key).and_then(|it| it.value.clone()),
+                    None => match self.read(key).await {
+                        Err(CommandError::WrongType) => None,
+                        state => state?.value,
+                    },
+                };
+                visit(self, value.as_ref()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes GET's reply for a key with this value.
+    pub(crate) async fn reply_with(&mut self, value: Option<&Value>) -> CommandResult {
+        match value {
+            Some(value) if value.is_compressed() => {
+                Box::pin(self.expand_into_reply(value.clone())).await
+            }
+            _ => self
+                .out
+                .bulk_or_null(value.map(stored::string).transpose()?),
+        }
+    }
+
+    async fn expand_into_reply(&mut self, mut value: Value) -> CommandResult {
+        let length = value.expanded_size();
+        self.out.reserve(length)?;
+        self.pace.spend(length).await;
+        if length <= conversion::INLINE_BYTES_MAX {
+            return self.out.expanded(&value);
+        }
+        conversion::convert(vec![&mut value], Value::expanded).await;
+        self.out.bulk(stored::string(&value)?)
+    }
+
+    /// Accounts for the memory of values that were read, and for the work of decoding them.
+    pub(crate) async fn hold(&mut self, bytes: usize) -> CommandResult {
+        self.out.pin(bytes)?;
+        self.pace.spend(bytes).await;
+        Ok(())
+    }
+
+    /// Makes a write. Its outcome may be [`KeyOutcome::Absent`], but no other failure.
+    pub(crate) async fn try_write(&mut self, write: ClientWrite) -> CommandResult<KvsResponse> {
+        let operation = KvsOperation::Write(write);
+        let response = self.store.kvs(&operation, &mut self.caller).await?;
+        match response.outcome {
+            KeyOutcome::Conflict => Err(CommandError::Changed),
+            KeyOutcome::Rejected(error) => Err(error.into()),
+            _ => Ok(response),
+        }
+    }
+
+    /// Makes a write. If that needs its key, and the key has gone since it was read, the command
+    /// starts again.
+    pub(crate) async fn write(&mut self, write: ClientWrite) -> CommandResult<KeyOutcome> {
+        match self.try_write(write).await?.outcome {
+            KeyOutcome::Absent => Err(CommandError::Changed),
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Makes PUTs or deletions of distinct keys, and adds them to `progress`.
+    pub(crate) async fn write_all(
+        &mut self,
+        writes: impl Iterator<Item = ClientWrite>,
+        progress: &mut WriteProgress,
+    ) -> CommandResult {
+        let mut writes = writes.peekable();
+        while writes.peek().is_some() {
+            // A peer takes no larger call than a client's body, which these writes may exceed.
+            let mut room = self.port.limits.body_max_bytes;
+            let mut batch = Vec::new();
+            while batch.len() < BATCH_MAX
+                && let Some(write) = writes.next_if(|it| batch.is_empty() || it.weight() <= room)
+            {
+                room = room.saturating_sub(write.weight());
+                batch.push(write);
+            }
+            let result = Box::pin(
+                self.store
+                    .write_all(batch, &mut self.caller, |it| progress.record(it)),
+            )
+            .await;
+            result.map_err(|error| progress.explain(error.into()))?;
+        }
+        Ok(())
+    }
+}
+
+/// The writes that a command for many keys or parts has made.
+#[derive(Debug, Default)]
+pub(crate) struct WriteProgress {
+    written: usize,
+    /// The sum of their [counts](KeyOutcome::count).
+    pub(crate) count: u64,
+}
+
+impl WriteProgress {
+    pub(crate) fn record(&mut self, outcome: KeyOutcome) {
+        self.written += usize::from(outcome.is_write());
+        self.count += u64::from(outcome.count());
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        self.written > 0
+    }
+
+    /// Returns the command's error, after one of its steps has failed with `error`.
+    pub(crate) fn explain(&self, error: CommandError) -> CommandError {
+        if self.has_written() {
+            error.after_some_writes()
+        } else {
+            error
+        }
+    }
+}
+
+/// Returns a forced delete, which also ends the earlier writes that this replica has not received.
+pub(crate) fn deletion(key: &Key) -> ClientWrite {
+    let mut write = ClientWrite::delete(key.clone());
+    write.options.force = true;
+    write
+}

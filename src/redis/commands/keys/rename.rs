@@ -1,0 +1,212 @@
+//! RENAME, which copies its key and then deletes it.
+
+use std::sync::Arc;
+
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::request::{
+    Answer, AnswerHead, AnswerPart, Change, ClientWrite, CopyStep, KeyOutcome, KeyQuery,
+    PARTS_PER_STEP, RedisType,
+};
+use crate::core::write::Value;
+use crate::core::write::boxes::box_field;
+use crate::core::write::patch::{PARTS_MAX, Patch};
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::{Context, deletion};
+use crate::redis::commands::ops::lifetime::Lifetime;
+use crate::redis::commands::ops::{answers, edits};
+use crate::redis::commands::strings::set;
+use crate::redis::keyspace::stored;
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+
+/// Each query sorts the members that a PUT has written, which is quick for so many.
+const UNINDEXED_MEMBERS_MAX: usize = 128;
+/// The PUT of a copy has several parts, because the removal of an only one would be a DELETE.
+const FIRST_PARTS: usize = 8;
+
+pub(crate) async fn rename(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let source = call.key();
+    let target = &call.keys[1];
+    context.pin_time().await?;
+    let answer = answers::one(context, source, KeyQuery::Memory).await?;
+    let head = answer.ok_or(CommandError::invalid("no such key"))?.head;
+    if target != source {
+        if needs_patches(head, context.port.limits.body_max_bytes)
+            && context.store.has_strings().await?
+        {
+            copy_parts(context, source, target, head).await?;
+        } else {
+            copy_value(context, source, target).await?;
+        }
+        let deleted = context.write(deletion(source)).await;
+        deleted.map_err(CommandError::after_some_writes)?;
+    }
+    context.out.ok();
+    Ok(())
+}
+
+/// True if one PUT would exceed a step or `limit`, or leave a large sorted set without its index.
+fn needs_patches(head: AnswerHead, limit: usize) -> bool {
+    let parts_max = match head.kind {
+        RedisType::SortedSet => UNINDEXED_MEMBERS_MAX,
+        _ => PARTS_MAX,
+    };
+    head.len > parts_max || head.len > 0 && head.number > Some(limit / 2)
+}
+
+/// Copies by one PUT, so that a refusal leaves the target as it was.
+async fn copy_value(context: &mut Context<'_>, source: &Key, target: &Key) -> CommandResult {
+    let limit = context.port.limits.body_max_bytes;
+    let state = context.read(source).await?;
+    let mut value = state.value.ok_or(CommandError::Changed)?;
+    let ttl_ms = Lifetime::left(state.ttl_ms).ttl_ms();
+    if box_field(&value).is_some() {
+        let has_strings = context.store.has_strings().await?;
+        value = set::encode(
+            &stored::string(&value)?,
+            ttl_ms.is_some(),
+            has_strings,
+            limit,
+        )
+        .await?;
+    } else if ttl_ms.is_none() {
+        value = value.with_box(false);
+    }
+    if value.size() > limit {
+        return Err(CommandError::too_large(limit));
+    }
+    let write = ClientWrite {
+        ttl_ms,
+        ..ClientWrite::put(target.clone(), value)
+    };
+    context.write(write).await.map(drop)
+}
+
+/// Copies by [`CopyStep`]s. A refusal of the first leaves the target as it was.
+async fn copy_parts(
+    context: &mut Context<'_>,
+    source: &Key,
+    target: &Key,
+    head: AnswerHead,
+) -> CommandResult {
+    let page = page_after(context, source, head.kind, None).await?;
+    let parts: Vec<_> = page.parts().flatten().take(FIRST_PARTS).collect();
+    let first = pieces(&parts, context.port.limits.body_max_bytes)
+        .next()
+        .unwrap_or_default();
+    let last = first.last().ok_or(CommandError::Changed)?;
+    let step = CopyStep::Begin {
+        value: value_of(head.kind, first).ok_or(DAMAGED)?,
+        total_bytes: head.number.unwrap_or(0) as u64,
+    };
+    let mut write = ClientWrite::new(target.clone(), Change::Copy(step.into()));
+    write.ttl_ms = Lifetime::left(head.ttl_ms).ttl_ms();
+    let written = context.try_write(write).await?.write_id();
+    let copy = BegunCopy {
+        source,
+        target,
+        kind: head.kind,
+        version: written.ok_or(DAMAGED)?.timestamp,
+    };
+    let result = copy.finish(context, last.label.into()).await;
+    if result.is_err() {
+        // The source is still whole, and a fragment must not pass for its copy.
+        let _ = context.write(deletion(target)).await;
+    }
+    result.map_err(CommandError::after_some_writes)
+}
+
+#[derive(Debug, Clone, Copy)]
+struct BegunCopy<'a> {
+    source: &'a Key,
+    target: &'a Key,
+    kind: RedisType,
+    version: Timestamp,
+}
+
+impl BegunCopy<'_> {
+    /// Adds the parts beyond `label`. Ends early if a later write replaces the target.
+    async fn finish(self, context: &mut Context<'_>, label: Arc<str>) -> CommandResult {
+        let mut after = Some(label);
+        while after.is_some() {
+            let page = page_after(context, self.source, self.kind, after).await?;
+            let parts: Vec<_> = page.parts().flatten().collect();
+            for piece in pieces(&parts, context.port.limits.body_max_bytes) {
+                let step = CopyStep::Continue {
+                    version: self.version,
+                    patch: patch_of(self.kind, piece).ok_or(DAMAGED)?.into(),
+                };
+                let write = ClientWrite::new(self.target.clone(), Change::Copy(step.into()));
+                if context.try_write(write).await?.outcome == KeyOutcome::Absent {
+                    return Ok(());
+                }
+            }
+            after = answers::next_page(&page);
+        }
+        Ok(())
+    }
+}
+
+async fn page_after(
+    context: &mut Context<'_>,
+    key: &Key,
+    kind: RedisType,
+    after: Option<Arc<str>>,
+) -> CommandResult<Answer> {
+    let query = KeyQuery::Page {
+        limit: if after.is_some() {
+            PARTS_PER_STEP
+        } else {
+            FIRST_PARTS
+        },
+        after,
+        has_contents: true,
+    };
+    let page = answers::one(context, key, query).await?;
+    page.filter(|it| it.head.kind == kind)
+        .ok_or(CommandError::Changed)
+}
+
+fn pieces<'a>(
+    parts: &'a [AnswerPart<'a>],
+    limit: usize,
+) -> impl Iterator<Item = &'a [AnswerPart<'a>]> {
+    let size = |index: usize| parts[index].label.len() + parts[index].content.len();
+    edits::pieces(parts.len(), size, limit / 2).map(|it| &parts[it])
+}
+
+fn value_of(kind: RedisType, parts: &[AnswerPart]) -> Option<Value> {
+    let text = |part: &AnswerPart| {
+        let label = serde_json::to_string(part.label).ok()?;
+        Some(match kind {
+            RedisType::Set => label,
+            _ => format!("{label}:{}", str::from_utf8(part.content).ok()?),
+        })
+    };
+    let texts = parts
+        .iter()
+        .map(text)
+        .collect::<Option<Vec<_>>>()?
+        .join(",");
+    Value::new(&match kind {
+        RedisType::Set => format!("[{texts}]"),
+        _ => format!("{{{texts}}}"),
+    })
+}
+
+fn patch_of(kind: RedisType, parts: &[AnswerPart]) -> Option<Patch> {
+    if kind == RedisType::Set {
+        return Some(Patch::Members(
+            parts.iter().map(|it| (it.label.into(), true)).collect(),
+        ));
+    }
+    let field = |part: &AnswerPart| {
+        let value = Value::new(str::from_utf8(part.content).ok()?)?;
+        Some((Arc::from(part.label), Some(value)))
+    };
+    parts
+        .iter()
+        .map(field)
+        .collect::<Option<_>>()
+        .map(Patch::Fields)
+}

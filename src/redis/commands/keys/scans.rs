@@ -1,0 +1,332 @@
+//! The commands that go through a database page by page, and the scans of one key.
+//!
+//! A listing needs the grants for the literal start of its pattern. It is never filtered by grants.
+
+use crate::core::batch::BATCH_MAX;
+use crate::core::id::Key;
+use crate::core::request::{Answer, KeyQuery, RedisType};
+use crate::core::store::{DatabaseSizes, KeyOrder, ListQuery, PartEntry};
+use crate::core::write::boxes::integer;
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::{Context, WriteProgress, deletion};
+use crate::redis::commands::ops::answers;
+use crate::redis::keyspace::cursors::{self, Position};
+use crate::redis::keyspace::glob::Pattern;
+use crate::redis::keyspace::names::{Database, key_name};
+use crate::redis::keyspace::stored;
+use crate::redis::resp::doubles;
+use crate::redis::resp::error::{
+    CommandError, CommandResult, INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX,
+};
+use crate::redis::resp::output::Aggregate;
+use crate::redis::resp::request::is_word;
+use crate::redis::state::usage::Usage;
+use crate::service::ServiceError;
+
+const COUNT_DEFAULT: usize = 10;
+
+#[derive(Debug)]
+struct ScanOptions<'a> {
+    pattern: Pattern,
+    count: usize,
+    type_name: Option<&'a [u8]>,
+}
+
+impl<'a> ScanOptions<'a> {
+    /// Parses the arguments after the cursor. Only a scan of keys takes a type.
+    fn parse(call: Call<'a>) -> CommandResult<Self> {
+        let mut pattern = &b"*"[..];
+        let mut count = COUNT_DEFAULT;
+        let mut type_name = None;
+        let mut arguments = call.request.arguments(2 + call.keys.len());
+        while let Some(option) = arguments.next() {
+            let argument = arguments.next().ok_or(SYNTAX)?;
+            if is_word(option, "MATCH") {
+                pattern = argument;
+            } else if is_word(option, "COUNT") {
+                let number = usize::try_from(integer(argument).ok_or(NOT_AN_INTEGER)?);
+                count = number
+                    .ok()
+                    .filter(|it| *it > 0)
+                    .ok_or(SYNTAX)?
+                    .min(BATCH_MAX);
+            } else if is_word(option, "TYPE") && call.keys.is_empty() {
+                type_name = Some(argument);
+            } else {
+                return Err(SYNTAX);
+            }
+        }
+        Ok(Self {
+            pattern: Pattern::new(pattern)?,
+            count,
+            type_name,
+        })
+    }
+}
+
+fn parse_cursor(argument: &[u8]) -> CommandResult<u64> {
+    str::from_utf8(argument)
+        .ok()
+        .and_then(|it| it.parse().ok())
+        .ok_or(INVALID_CURSOR)
+}
+
+/// Returns the query for the first page of the keys with `prefix`, if the token grants them.
+fn first_page(context: &Context, prefix: String, usage: Usage) -> CommandResult<ListQuery> {
+    context.client.check_grants(usage, &prefix)?;
+    Ok(ListQuery {
+        prefix,
+        after: String::new(),
+        limit: BATCH_MAX,
+        values: false,
+    })
+}
+
+/// Moves `query` to the page that follows `after`. Returns false if there is none.
+fn turn_page(query: &mut ListQuery, after: Option<Key>) -> bool {
+    after
+        .map(|key| key.as_str().clone_into(&mut query.after))
+        .is_some()
+}
+
+/// Writes the names that match, and returns their number.
+async fn write_names(
+    context: &mut Context<'_>,
+    entries: &[PartEntry],
+    pattern: &Pattern,
+) -> CommandResult<usize> {
+    let weight =
+        |it: &PartEntry| size_of::<PartEntry>() + it.key.as_bytes().len() + it.value_bytes();
+    context.hold(entries.iter().map(weight).sum()).await?;
+    let mut count = 0;
+    for entry in entries {
+        let name = key_name(&entry.key);
+        let comparison = pattern.compare(&name)?;
+        if comparison.is_match {
+            count += 1;
+            context.out.bulk(&name)?;
+        }
+        context.pace.spend(comparison.steps).await;
+    }
+    Ok(count)
+}
+
+pub(crate) async fn scan(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let mut cursor = parse_cursor(call.argument(1))?;
+    let options = ScanOptions::parse(call)?;
+    let prefix = context
+        .client
+        .database
+        .prefix(&options.pattern.literal_start());
+    let mut query = first_page(context, prefix, Usage::Read)?;
+    query.limit = options.count;
+    let position = context.port.cursors().position(cursor);
+    let position = position
+        .filter(|it| it.label.is_none())
+        .map(|it| it.key)
+        .filter(|key| key.as_str().starts_with(&query.prefix));
+    if cursor != 0 && !turn_page(&mut query, position) {
+        cursor = cursors::restarted(cursor).ok_or(CommandError::EndlessScan)?;
+    }
+    let mut page = context
+        .store
+        .list(&query, KeyOrder::Ascending, &context.caller)
+        .await?;
+    if let Some(name) = options.type_name {
+        retain_type(context, &mut page.entries, name).await?;
+    }
+    let next = context
+        .port
+        .cursors()
+        .advance(cursor, page.after.map(Position::from));
+    context.out.begin(Aggregate::Array, 2);
+    context.out.bulk(next.to_string())?;
+    let start = context.out.mark();
+    let count = write_names(context, &page.entries, &options.pattern).await?;
+    context.out.enclose(start, Aggregate::Array, count);
+    Ok(())
+}
+
+/// Keeps the entries whose keys have the type `name`.
+async fn retain_type(
+    context: &mut Context<'_>,
+    entries: &mut Vec<PartEntry>,
+    name: &[u8],
+) -> CommandResult {
+    context.counts_lookups = false;
+    let keys: Vec<_> = entries.iter().map(|it| it.key.clone()).collect();
+    let mut outlines = answers::each(context, &keys, &KeyQuery::Outline)
+        .await?
+        .into_iter();
+    entries.retain(|_| {
+        outlines
+            .next()
+            .flatten()
+            .is_some_and(|it| is_word(name, it.head.kind.name()))
+    });
+    Ok(())
+}
+
+/// HSCAN, SSCAN and ZSCAN.
+///
+/// A node that does not know the cursor returns all parts at once, so a scan ends even if it
+/// alternates between nodes. So does a node at level 3, where each page would read the whole key.
+pub(crate) async fn scan_parts(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    kind: RedisType,
+) -> CommandResult {
+    let key = call.key();
+    let mut cursor = parse_cursor(call.argument(2))?;
+    let options = ScanOptions::parse(call);
+    let position = context.port.cursors().position(cursor);
+    let after = position.filter(|it| it.key == *key).and_then(|it| it.label);
+    let is_lost = cursor != 0 && after.is_none();
+    if is_lost {
+        cursor = cursors::restarted(cursor).ok_or(CommandError::EndlessScan)?;
+    }
+    let limit = if is_lost || !context.store.has_strings().await? {
+        usize::MAX
+    } else {
+        options.as_ref().map_or(0, |it| it.count)
+    };
+    let query = KeyQuery::Page {
+        after,
+        limit,
+        has_contents: true,
+    };
+    let page = answers::one(context, key, query).await?;
+    answers::check_type(page.as_ref(), kind)?;
+    let pattern = match page {
+        Some(_) => options?.pattern,
+        None => Pattern::any(),
+    };
+    let next = page
+        .as_ref()
+        .and_then(answers::next_page)
+        .map(|it| Position {
+            key: key.clone(),
+            label: Some(it),
+        });
+    context.out.begin(Aggregate::Array, 2);
+    context
+        .out
+        .bulk(context.port.cursors().advance(cursor, next).to_string())?;
+    let start = context.out.mark();
+    let mut count = 0;
+    for part in page.iter().flat_map(Answer::parts).flatten() {
+        let name = stored::name(kind, part.label);
+        let comparison = pattern.compare(&name)?;
+        if comparison.is_match {
+            count += if kind == RedisType::Set { 1 } else { 2 };
+            context.out.bulk(name)?;
+            match kind {
+                RedisType::Hash => context.out.bulk(stored::content(part))?,
+                RedisType::SortedSet => context.out.bulk(doubles::print(stored::score(part)?))?,
+                RedisType::Set | RedisType::String => {}
+            }
+        }
+        context
+            .pace
+            .spend(part.content.len() + comparison.steps)
+            .await;
+    }
+    context.out.enclose(start, Aggregate::Array, count);
+    Ok(())
+}
+
+pub(crate) async fn keys(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let pattern = Pattern::new(call.argument(1))?;
+    let prefix = context.client.database.prefix(&pattern.literal_start());
+    let mut query = first_page(context, prefix, Usage::Read)?;
+    let start = context.out.mark();
+    let mut count = 0;
+    loop {
+        let page = context
+            .store
+            .list(&query, KeyOrder::Ascending, &context.caller)
+            .await?;
+        count += write_names(context, &page.entries, &pattern).await?;
+        if !turn_page(&mut query, page.after) {
+            context.out.enclose(start, Aggregate::Array, count);
+            return Ok(());
+        }
+    }
+}
+
+pub(crate) async fn dbsize(context: &mut Context<'_>, _: Call<'_>) -> CommandResult {
+    let database = context.client.database;
+    let query = first_page(context, database.prefix(b""), Usage::Read)?;
+    let count = match context.store.databases(&context.caller).await {
+        Err(ServiceError::OutdatedOwners(_)) => count_by_listing(context, query).await?,
+        sizes => sizes?.0[database.number()].keys,
+    };
+    context.out.integer(count);
+    Ok(())
+}
+
+/// Counts the keys at owners of release 0.4.0 or earlier, which keep no counts.
+async fn count_by_listing(context: &Context<'_>, mut query: ListQuery) -> CommandResult<u64> {
+    let mut count = 0;
+    loop {
+        let part = context.store.count(&query, &context.caller).await?;
+        count += part.count;
+        if !turn_page(&mut query, part.after) {
+            return Ok(count);
+        }
+    }
+}
+
+pub(crate) async fn flushdb(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    flush(context, call, vec![context.client.database]).await
+}
+
+pub(crate) async fn flushall(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    flush(context, call, Database::all().collect()).await
+}
+
+async fn flush(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    databases: Vec<Database>,
+) -> CommandResult {
+    let mut modes = call.request.arguments(1);
+    if modes.len() > 1 || !modes.all(|it| is_word(it, "SYNC") || is_word(it, "ASYNC")) {
+        return Err(SYNTAX);
+    }
+    let queries = databases
+        .iter()
+        .map(|it| first_page(context, it.prefix(b""), Usage::Update));
+    let queries = queries.collect::<CommandResult<Vec<_>>>()?;
+    let mut sizes = DatabaseSizes::default();
+    if context.store.has_strings().await? {
+        sizes = context.store.databases(&context.caller).await?;
+    }
+    let mut progress = WriteProgress::default();
+    for (database, mut query) in databases.into_iter().zip(queries) {
+        let order = order_of_deletion(database, &sizes);
+        loop {
+            let page = context.store.list(&query, order, &context.caller).await;
+            let page = page.map_err(|error| progress.explain(error.into()))?;
+            let deletions = page.entries.iter().map(|entry| deletion(&entry.key));
+            context.write_all(deletions, &mut progress).await?;
+            if !turn_page(&mut query, page.after) {
+                break;
+            }
+        }
+    }
+    context.out.ok();
+    Ok(())
+}
+
+/// Deleting slot by slot spares every replica most cache misses. That pays for a visit of all keys
+/// if the database has a large share of them.
+fn order_of_deletion(database: Database, sizes: &DatabaseSizes) -> KeyOrder {
+    const KEYS_MIN: u64 = 5_000;
+    let all: u64 = sizes.0.iter().map(|it| it.keys).sum();
+    if sizes.0[database.number()].keys >= KEYS_MIN.max(all / 16) {
+        KeyOrder::BySlot
+    } else {
+        KeyOrder::Ascending
+    }
+}

@@ -1,0 +1,9 @@
+//! The typed operations that commands are made of: queries, edits and assignments.
+
+pub(crate) mod answers;
+pub(super) mod assignment;
+pub(super) mod edits;
+pub(super) mod level_3;
+pub(super) mod lifetime;
+pub(super) mod parts;
+pub(crate) mod queries;

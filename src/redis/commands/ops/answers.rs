@@ -1,0 +1,126 @@
+//! Gets the answers to queries: from the keys' owners, or at level 3 from whole values.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::level_3;
+use crate::core::batch::BATCH_MAX;
+use crate::core::id::Key;
+use crate::core::request::{Answer, AnswerHead, Extent, KeyQuery, RedisType};
+use crate::core::store::Selection;
+use crate::core::wire::forward::KvsOperation;
+use crate::core::write::Value;
+use crate::redis::commands::context::Context;
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+
+/// Returns `None` if the key is absent.
+pub(crate) async fn one(
+    context: &mut Context<'_>,
+    key: &Key,
+    query: KeyQuery,
+) -> CommandResult<Option<Answer>> {
+    let limit = context.port.limits.body_max_bytes;
+    if query.weight() > limit {
+        return Err(CommandError::too_large(limit));
+    }
+    let buffer = if context.store.has_strings().await? {
+        context
+            .read_by(&KvsOperation::Query(key.clone(), query.into()))
+            .await?
+            .value
+    } else {
+        Box::pin(level_3::query(context, key, query)).await?
+    };
+    first_in(buffer.as_ref())
+}
+
+fn first_in(buffer: Option<&Value>) -> CommandResult<Option<Answer>> {
+    buffer
+        .map(|it| Answer::split(it).next().ok_or(DAMAGED))
+        .transpose()
+}
+
+pub(crate) async fn outline(
+    context: &mut Context<'_>,
+    key: &Key,
+) -> CommandResult<Option<AnswerHead>> {
+    Ok(one(context, key, KeyQuery::Outline)
+        .await?
+        .map(|it| it.head))
+}
+
+/// Fails unless the key is absent or has the type `kind`.
+pub(crate) fn check_type(answer: Option<&Answer>, kind: RedisType) -> CommandResult {
+    answer
+        .is_none_or(|it| it.head.kind == kind)
+        .then_some(())
+        .ok_or(CommandError::WrongType)
+}
+
+/// Answers one query for each of up to [`BATCH_MAX`] keys, which may repeat, from one snapshot.
+/// Returns `None` if the answers are too large for that.
+pub(crate) async fn together(
+    context: &mut Context<'_>,
+    keys: &[Key],
+    queries: Vec<KeyQuery>,
+) -> CommandResult<Option<Vec<Option<Answer>>>> {
+    if !context.store.has_strings().await? {
+        let buffers = level_3::query_together(context, keys, queries).await?;
+        return buffers
+            .map(|all| all.iter().map(|it| first_in(it.as_ref())).collect())
+            .transpose();
+    }
+    let mut by_key: BTreeMap<Key, Vec<KeyQuery>> = BTreeMap::new();
+    for (key, query) in keys.iter().zip(queries) {
+        by_key.entry(key.clone()).or_default().push(query);
+    }
+    let selection = Selection::Queries(by_key.into_iter().collect());
+    let result = Box::pin(context.store.answers(&selection, &context.caller)).await;
+    let Some(snapshot) = context.take_snapshot(result, keys).await? else {
+        return Ok(None);
+    };
+    let entries = snapshot.entries.iter();
+    let mut answers: BTreeMap<_, _> = entries
+        .filter_map(|it| Some((&it.key, Answer::split(it.value.as_ref()?))))
+        .collect();
+    let next = |key| {
+        answers
+            .get_mut(key)
+            .map(|it| it.next().ok_or(DAMAGED))
+            .transpose()
+    };
+    keys.iter()
+        .map(next)
+        .collect::<CommandResult<_>>()
+        .map(Some)
+}
+
+/// Answers the same query for each key. Small answers stem from one snapshot.
+pub(crate) async fn each(
+    context: &mut Context<'_>,
+    keys: &[Key],
+    query: &KeyQuery,
+) -> CommandResult<Vec<Option<Answer>>> {
+    let mut all = Vec::with_capacity(keys.len());
+    let mut bytes = 0;
+    for keys in keys.chunks(BATCH_MAX) {
+        let shared = together(context, keys, vec![query.clone(); keys.len()]).await?;
+        let mut shared = shared.into_iter().flatten();
+        for key in keys {
+            let answer = match shared.next() {
+                Some(answer) => answer,
+                None => one(context, key, query.clone()).await?,
+            };
+            bytes += size_of::<Answer>() + answer.as_ref().map_or(0, Answer::size);
+            context.out.pin(bytes)?;
+            all.push(answer);
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the label after which the next page begins, unless `page` is the last.
+pub(crate) fn next_page(page: &Answer) -> Option<Arc<str>> {
+    let parts = (page.head.extent != Extent::Complete).then(|| page.parts())?;
+    Some(parts.last()??.label.into())
+}

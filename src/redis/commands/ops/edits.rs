@@ -1,0 +1,285 @@
+//! The commands that change a hash, a set or a sorted set. Each is one edit, for which the key's
+//! owner chooses the write (ADR 47). A command beyond the limits of a patch is made in pieces.
+
+use std::ops::Range;
+
+use super::level_3;
+use crate::core::id::Key;
+use crate::core::request::{ClientWrite, Edit, KeyOutcome, RedisType, ScoreOptions};
+use crate::core::write::Write;
+use crate::core::write::cell::FIXED_BYTES;
+use crate::core::write::patch::PARTS_MAX;
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::{Context, WriteProgress};
+use crate::redis::commands::reasons;
+use crate::redis::keyspace::stored;
+use crate::redis::resp::doubles;
+use crate::redis::resp::error::{CommandError, CommandResult, SYNTAX};
+use crate::redis::resp::input::FREE_WEIGHT;
+use crate::redis::resp::request::is_word;
+
+/// No name or value grows by more than this factor when it is stored.
+const EXPANSION_MAX: usize = 8;
+
+/// So many small parts fit into a push. A peer fetches any larger write by a call.
+const PIECE_PARTS: usize = 500;
+
+/// A command that names the parts which it changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EditCommand {
+    Hset,
+    Hmset,
+    Sadd,
+    Zadd,
+    Remove(RedisType),
+}
+
+/// The arguments of an [`EditCommand`], divided into parts.
+#[derive(Debug, Clone, Copy)]
+struct NamedParts<'a> {
+    command: EditCommand,
+    call: Call<'a>,
+    options: ScoreOptions,
+    /// The index of the first part's first argument.
+    first: usize,
+    /// The number of arguments for each part.
+    width: usize,
+    /// The most bytes of one edit.
+    limit: usize,
+}
+
+impl<'a> NamedParts<'a> {
+    fn of(command: EditCommand, call: Call<'a>, limit: usize) -> CommandResult<Self> {
+        let mut parts = Self {
+            command,
+            call,
+            options: ScoreOptions::default(),
+            first: 2,
+            width: 2,
+            limit,
+        };
+        match command {
+            EditCommand::Hset | EditCommand::Hmset if call.request.count().is_multiple_of(2) => {}
+            EditCommand::Hset | EditCommand::Hmset => return Err(CommandError::arity(call.name)),
+            EditCommand::Zadd => (parts.options, parts.first) = score_options(call)?,
+            EditCommand::Sadd | EditCommand::Remove(_) => parts.width = 1,
+        }
+        Ok(parts)
+    }
+
+    fn len(self) -> usize {
+        (self.call.request.count() - self.first) / self.width
+    }
+
+    fn argument(self, part: usize, offset: usize) -> &'a [u8] {
+        self.call.argument(self.first + part * self.width + offset)
+    }
+
+    /// Returns the edit of all parts, unless that exceeds the limits of a patch.
+    fn whole(self) -> CommandResult<Option<Edit>> {
+        if self.len() > PARTS_MAX || self.call.request.size() > self.limit {
+            return Ok(None);
+        }
+        Ok(Some(self.edit(0..self.len())?).filter(|it| fits(it, self.limit)))
+    }
+
+    fn pieces(self) -> impl Iterator<Item = Range<usize>> {
+        let size = move |part| {
+            (0..self.width)
+                .map(|it| self.argument(part, it).len())
+                .sum()
+        };
+        pieces(self.len(), size, self.limit / EXPANSION_MAX)
+    }
+
+    fn edit(self, parts: Range<usize>) -> CommandResult<Edit> {
+        let label = |kind, part| stored::label(kind, self.argument(part, 0));
+        Ok(match self.command {
+            EditCommand::Hset | EditCommand::Hmset => {
+                let field = |it| {
+                    Ok((
+                        label(RedisType::Hash, it),
+                        stored::encode_field(self.argument(it, 1), self.limit)?,
+                    ))
+                };
+                Edit::SetFields(parts.map(field).collect::<CommandResult<_>>()?)
+            }
+            EditCommand::Sadd => {
+                Edit::AddMembers(parts.map(|it| label(RedisType::Set, it)).collect())
+            }
+            EditCommand::Zadd => {
+                let member = |it| {
+                    Some((
+                        stored::label(RedisType::SortedSet, self.argument(it, 1)),
+                        doubles::parse(self.argument(it, 0))?,
+                    ))
+                };
+                let scores: Option<_> = parts.map(member).collect();
+                Edit::SetScores(
+                    scores.ok_or(CommandError::invalid("value is not a valid float"))?,
+                    self.options,
+                )
+            }
+            EditCommand::Remove(kind) => {
+                Edit::Remove(kind, parts.map(|it| label(kind, it)).collect())
+            }
+        })
+    }
+
+    /// Checks all pieces before it writes one, so that a bad argument changes nothing.
+    async fn write_in_pieces(self, context: &mut Context<'_>) -> CommandResult<u64> {
+        for piece in self.pieces() {
+            let edit = self.edit(piece)?;
+            if !fits(&edit, self.limit) {
+                return Err(CommandError::too_large(self.limit));
+            }
+            context.pace.spend(edit.bytes()).await;
+        }
+        context.pin_time().await?;
+        let mut progress = WriteProgress::default();
+        for piece in self.pieces() {
+            // If the key is evicted meanwhile, the later pieces must not pass for all of it.
+            let must_exist =
+                progress.has_written() && context.port.evictable.contains(self.call.key());
+            let count = piece.len() as u64;
+            let outcome = write(context, self.call.key(), self.edit(piece)?, must_exist).await;
+            match outcome.map_err(|it| progress.explain(it))? {
+                // The evicted key has none of these parts, so they count as new.
+                KeyOutcome::Absent if self.always_writes() => progress.count += count,
+                outcome => progress.record(outcome),
+            }
+        }
+        Ok(progress.count)
+    }
+
+    fn always_writes(self) -> bool {
+        !matches!(self.command, EditCommand::Remove(_))
+            && self.options.must_exist.is_none()
+            && self.options.must_rise.is_none()
+    }
+}
+
+impl EditCommand {
+    /// Returns the command's write at level 4, unless it needs several or has a bad argument.
+    pub(crate) fn to_write(self, call: Call, limit: usize) -> Option<ClientWrite> {
+        let edit = NamedParts::of(self, call, limit).ok()?.whole().ok()??;
+        Some(ClientWrite::edit(call.key().clone(), edit))
+    }
+
+    pub(crate) async fn run(self, context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+        let parts = NamedParts::of(self, call, context.port.limits.body_max_bytes)?;
+        let count = if let Some(edit) = parts.whole()? {
+            // The cells take memory on their way to the store.
+            let room = context.port.bodies.reservation();
+            let weight = (parts.len() * Write::CELL_WEIGHT).saturating_sub(FREE_WEIGHT);
+            room.resize(weight.min(room.limit() / 2))
+                .map_err(|_| CommandError::NoRoom)?;
+            write(context, call.key(), edit, false)
+                .await?
+                .count()
+                .into()
+        } else {
+            Box::pin(parts.write_in_pieces(context)).await?
+        };
+        match self {
+            Self::Hmset => context.out.ok(),
+            _ => context.out.integer(count),
+        }
+        Ok(())
+    }
+}
+
+/// Makes an edit that a read has decided. If that read has found a part, and the key has gone
+/// since, as by an eviction, the command starts again.
+pub(crate) async fn write_after_read(
+    context: &mut Context<'_>,
+    key: &Key,
+    edit: Edit,
+    was_found: bool,
+) -> CommandResult {
+    let limit = context.port.limits.body_max_bytes;
+    if !fits(&edit, limit) {
+        return Err(CommandError::too_large(limit));
+    }
+    match write(context, key, edit, was_found).await? {
+        KeyOutcome::Absent => Err(CommandError::Changed),
+        _ => Ok(()),
+    }
+}
+
+fn fits(edit: &Edit, limit: usize) -> bool {
+    edit.bytes() <= limit + edit.part_count() * FIXED_BYTES
+}
+
+pub(crate) async fn write(
+    context: &mut Context<'_>,
+    key: &Key,
+    edit: Edit,
+    must_exist: bool,
+) -> CommandResult<KeyOutcome> {
+    if !context.store.has_strings().await? {
+        return Box::pin(level_3::edit(context, key, edit)).await;
+    }
+    let mut write = ClientWrite::edit(key.clone(), edit);
+    write.options.if_exists = must_exist;
+    Ok(context.try_write(write).await?.outcome)
+}
+
+/// Divides `count` parts into pieces that fit into a step. Each has at most `bytes_max` bytes, or
+/// else one part.
+pub(crate) fn pieces(
+    count: usize,
+    size: impl Fn(usize) -> usize,
+    bytes_max: usize,
+) -> impl Iterator<Item = Range<usize>> {
+    let mut end = 0;
+    std::iter::from_fn(move || {
+        let start = end;
+        let mut bytes = 0;
+        let fitting = (start..count).take(PIECE_PARTS).take_while(|it| {
+            bytes += size(*it);
+            bytes <= bytes_max
+        });
+        end += fitting.count().max(1);
+        (start < count).then_some(start..end)
+    })
+}
+
+/// Returns the options of ZADD, and the index of its first score.
+fn score_options(call: Call) -> CommandResult<(ScoreOptions, usize)> {
+    const NAMES: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
+    let mut given = [false; NAMES.len()];
+    let mut first = 2;
+    let arguments = call.request.arguments(first);
+    for index in arguments.map_while(|it| NAMES.iter().position(|name| is_word(it, name))) {
+        given[index] = true;
+        first += 1;
+    }
+    let [nx, xx, gt, lt, counts_changes, increments] = given;
+    let rest = call.request.count() - first;
+    if rest == 0 || !rest.is_multiple_of(2) {
+        Err(SYNTAX)
+    } else if nx && xx {
+        Err(CommandError::invalid(
+            "XX and NX options at the same time are not compatible",
+        ))
+    } else if nx && (gt || lt) || gt && lt {
+        Err(CommandError::invalid(
+            "GT, LT, and/or NX options at the same time are not compatible",
+        ))
+    } else if increments && rest > 2 {
+        Err(CommandError::invalid(
+            "INCR option supports a single increment-element pair",
+        ))
+    } else if increments {
+        let reason = reasons::PART_COUNTS;
+        Err(CommandError::unsupported(format!("with INCR, {reason}")))
+    } else {
+        let options = ScoreOptions {
+            must_exist: (nx || xx).then_some(xx),
+            must_rise: (gt || lt).then_some(gt),
+            counts_changes,
+        };
+        Ok((options, first))
+    }
+}

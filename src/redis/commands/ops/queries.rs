@@ -1,0 +1,293 @@
+//! The commands that make one query, and reply from its answer alone. In a pipeline, they can share
+//! a snapshot.
+
+use bytes::Bytes;
+
+use super::answers;
+use crate::core::id::Key;
+use crate::core::request::{Answer, AnswerHead, AnswerPart, Extent, KeyQuery, RedisType};
+use crate::core::write::Value;
+use crate::core::write::patch::WHOLE_BYTES_MAX;
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::Context;
+use crate::redis::keyspace::stored;
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+use crate::redis::resp::output::{Aggregate, Output};
+
+/// A parsed command.
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) request: KeyQuery,
+    pub(crate) reply: ReplyForm,
+}
+
+/// The reply that an answer becomes. A form with a type takes no key of another.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ReplyForm {
+    Fact(KeyFact),
+    String,
+    /// The only part, which may be missing.
+    Part(RedisType, Shown),
+    /// So many parts, which may be missing.
+    Named(RedisType, Shown, usize),
+    /// The parts of the answer.
+    Parts(RedisType, Shown, Aggregate),
+}
+
+/// A reply that needs only the head of an answer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum KeyFact {
+    Exists,
+    Type,
+    /// In units of so many milliseconds, like the next one.
+    TimeLeft(u64),
+    Deadline(u64),
+    Memory,
+    Length(RedisType),
+    RangeLength,
+    Rank {
+        is_reversed: bool,
+    },
+}
+
+/// The facts about each part that a reply has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shown {
+    Presence,
+    Name,
+    /// The value of a field, or a score.
+    Content,
+    ContentLength,
+    Both,
+}
+
+impl Shown {
+    pub(crate) fn has_contents(self) -> bool {
+        !matches!(self, Self::Presence | Self::Name)
+    }
+}
+
+impl Query {
+    pub(crate) const GET: Self = Self {
+        request: KeyQuery::String,
+        reply: ReplyForm::String,
+    };
+
+    pub(crate) fn about(fact: KeyFact) -> Self {
+        Self {
+            request: KeyQuery::Outline,
+            reply: ReplyForm::Fact(fact),
+        }
+    }
+
+    /// HGET, SISMEMBER and the like.
+    pub(crate) fn for_part(call: Call, kind: RedisType, shown: Shown) -> Self {
+        Self {
+            reply: ReplyForm::Part(kind, shown),
+            ..Self::for_parts(call, kind, shown)
+        }
+    }
+
+    /// HMGET, SMISMEMBER and ZMSCORE.
+    pub(crate) fn for_parts(call: Call, kind: RedisType, shown: Shown) -> Self {
+        let names = call.request.arguments(2);
+        Self {
+            reply: ReplyForm::Named(kind, shown, names.len()),
+            request: KeyQuery::Named {
+                labels: names.map(|it| stored::label(kind, it)).collect(),
+                has_contents: shown.has_contents(),
+            },
+        }
+    }
+
+    /// HGETALL, HKEYS, HVALS and SMEMBERS.
+    pub(crate) fn for_all(kind: RedisType, shown: Shown) -> Self {
+        let aggregate = match (kind, shown) {
+            (RedisType::Set, _) => Aggregate::Set,
+            (_, Shown::Both) => Aggregate::Map,
+            _ => Aggregate::Array,
+        };
+        Self {
+            request: KeyQuery::Page {
+                after: None,
+                limit: usize::MAX,
+                has_contents: shown.has_contents(),
+            },
+            reply: ReplyForm::Parts(kind, shown, aggregate),
+        }
+    }
+
+    pub(crate) async fn ask(self, context: &mut Context<'_>, key: &Key) -> CommandResult {
+        let is_paged = matches!(self.request, KeyQuery::Page { .. });
+        let answer = answers::one(context, key, self.request).await?;
+        match (answer, self.reply) {
+            (Some(first), ReplyForm::Parts(kind, shown, aggregate))
+                if is_paged && first.head.extent == Extent::Cut =>
+            {
+                let start = context.out.mark();
+                let count = Box::pin(write_pages(context, key, first, kind, shown)).await?;
+                context.out.enclose(start, aggregate, count);
+                Ok(())
+            }
+            (answer, reply) => reply.write(context, answer.as_ref()).await,
+        }
+    }
+}
+
+impl ReplyForm {
+    /// Writes the reply. `answer` is `None` if the key is absent.
+    pub(crate) async fn write(
+        self,
+        context: &mut Context<'_>,
+        answer: Option<&Answer>,
+    ) -> CommandResult {
+        if let Some(kind) = self.kind() {
+            answers::check_type(answer, kind)?;
+        }
+        check_whole(answer)?;
+        let mut parts = answer.into_iter().flat_map(Answer::parts);
+        match self {
+            Self::Fact(fact) => fact.write(&mut context.out, answer.map(|it| it.head)),
+            Self::String => {
+                let value = |it: AnswerPart| {
+                    Value::validated_within(&Bytes::new(), it.content).ok_or(DAMAGED)
+                };
+                let value = parts.next().flatten().map(value).transpose()?;
+                context.reply_with(value.as_ref()).await?;
+            }
+            Self::Part(kind, shown) => {
+                write_part(&mut context.out, parts.next().flatten(), kind, shown)?;
+            }
+            Self::Named(kind, shown, count) => {
+                context.out.begin(Aggregate::Array, count);
+                let all = parts.chain(std::iter::repeat(None)).take(count);
+                write_parts(context, all, kind, shown).await?;
+            }
+            Self::Parts(kind, shown, aggregate) => {
+                let start = context.out.mark();
+                let count = write_parts(context, parts, kind, shown).await?;
+                context.out.enclose(start, aggregate, count);
+            }
+        }
+        Ok(())
+    }
+
+    fn kind(self) -> Option<RedisType> {
+        match self {
+            Self::String => Some(RedisType::String),
+            Self::Part(kind, _)
+            | Self::Named(kind, ..)
+            | Self::Parts(kind, ..)
+            | Self::Fact(KeyFact::Length(kind)) => Some(kind),
+            Self::Fact(KeyFact::RangeLength | KeyFact::Rank { .. }) => Some(RedisType::SortedSet),
+            Self::Fact(_) => None,
+        }
+    }
+}
+
+impl KeyFact {
+    fn write(self, out: &mut Output, head: Option<AnswerHead>) {
+        let len = head.map_or(0, |it| it.len);
+        match (self, head.and_then(|it| it.number)) {
+            (Self::Exists, _) => out.flag(head.is_some()),
+            (Self::Type, _) => out.status(head.map_or("none", |it| it.kind.name())),
+            (Self::TimeLeft(_) | Self::Deadline(_), _) if head.is_none() => out.integer(-2),
+            (Self::TimeLeft(unit), _) => write_time(out, head.and_then(|it| it.ttl_ms), unit),
+            (Self::Deadline(unit), _) => write_time(out, head.and_then(|it| it.deadline_ms), unit),
+            (Self::Length(_), _) => out.integer(len),
+            (Self::RangeLength, number) => out.integer(number.unwrap_or(0)),
+            (Self::Rank { is_reversed: true }, Some(rank)) => {
+                out.integer(len.saturating_sub(rank + 1));
+            }
+            (Self::Rank { .. } | Self::Memory, Some(number)) => out.integer(number),
+            (Self::Rank { .. } | Self::Memory, None) => out.null(),
+        }
+    }
+}
+
+fn write_time(out: &mut Output, ms: Option<u64>, unit_ms: u64) {
+    match ms {
+        Some(ms) => out.integer((ms + unit_ms / 2) / unit_ms),
+        None => out.integer(-1),
+    }
+}
+
+/// Fails if `answer` lacks parts for its size.
+pub(crate) fn check_whole(answer: Option<&Answer>) -> CommandResult {
+    if answer.is_some_and(|it| it.head.extent == Extent::Cut) {
+        return Err(CommandError::unsupported(format!(
+            "the parts of one key exceed {WHOLE_BYTES_MAX} bytes; ask for less at a time, as a scan does"
+        )));
+    }
+    Ok(())
+}
+
+/// Writes all parts of a collection that exceeds one answer, and returns their number.
+async fn write_pages(
+    context: &mut Context<'_>,
+    key: &Key,
+    mut page: Answer,
+    kind: RedisType,
+    shown: Shown,
+) -> CommandResult<usize> {
+    let mut count = 0;
+    loop {
+        answers::check_type(Some(&page), kind)?;
+        count += write_parts(context, page.parts(), kind, shown).await?;
+        let after @ Some(_) = answers::next_page(&page) else {
+            return Ok(count);
+        };
+        drop(page);
+        let query = KeyQuery::Page {
+            after,
+            limit: usize::MAX,
+            has_contents: shown.has_contents(),
+        };
+        page = answers::one(context, key, query)
+            .await?
+            .ok_or(CommandError::Changed)?;
+    }
+}
+
+async fn write_parts(
+    context: &mut Context<'_>,
+    parts: impl Iterator<Item = Option<AnswerPart<'_>>>,
+    kind: RedisType,
+    shown: Shown,
+) -> CommandResult<usize> {
+    let mut count = 0;
+    for part in parts {
+        count += 1;
+        write_part(&mut context.out, part, kind, shown)?;
+        context
+            .pace
+            .spend(part.map_or(0, |it| it.label.len() + it.content.len()))
+            .await;
+    }
+    Ok(count)
+}
+
+fn write_part(
+    out: &mut Output,
+    part: Option<AnswerPart>,
+    kind: RedisType,
+    shown: Shown,
+) -> CommandResult {
+    let has_scores = kind == RedisType::SortedSet;
+    match (shown, part) {
+        (Shown::Presence, _) => out.flag(part.is_some()),
+        (Shown::ContentLength, _) => out.integer(part.map_or(0, |it| stored::content(it).len())),
+        (_, None) => out.null(),
+        (Shown::Name, Some(part)) => out.bulk(stored::name(kind, part.label))?,
+        (Shown::Content, Some(part)) if has_scores => out.score(stored::score(part)?)?,
+        (Shown::Content, Some(part)) => out.bulk(stored::content(part))?,
+        (Shown::Both, _) => {
+            if has_scores && out.is_resp3 {
+                out.begin(Aggregate::Array, 2);
+            }
+            write_part(out, part, kind, Shown::Name)?;
+            write_part(out, part, kind, Shown::Content)?;
+        }
+    }
+    Ok(())
+}

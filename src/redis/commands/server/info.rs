@@ -1,0 +1,170 @@
+//! INFO, which monitors poll and which some clients send as they connect.
+//!
+//! The keys are those of the whole cluster, and all other figures those of this node. A figure that
+//! the node does not know is left out.
+
+use std::fmt::{Display, Write};
+use std::time::Duration;
+
+use prometheus::IntCounterVec;
+use prometheus::core::Collector;
+use tokio::time::timeout;
+
+use super::{REDIS_VERSION, eviction_policy};
+use crate::metrics::resident_memory;
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::Context;
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::CommandResult;
+use crate::redis::resp::request::is_word;
+
+/// INFO does without the keys after this time, so that a silent shard keeps no client from
+/// connecting.
+const KEYSPACE_TIME_MS: u64 = 1_000;
+
+type Section = fn(&Context, &mut InfoText);
+
+const SECTIONS: [(&str, Section); 7] = [
+    ("Server", server),
+    ("Clients", clients),
+    ("Memory", memory),
+    ("Persistence", persistence),
+    ("Stats", stats),
+    ("Replication", replication),
+    ("Cluster", |_, text| text.field("cluster_enabled", 0)),
+];
+
+#[derive(Debug, Default)]
+struct InfoText(String);
+
+impl InfoText {
+    fn section(&mut self, title: &str) {
+        let gap = if self.0.is_empty() { "" } else { "\r\n" };
+        self.0.extend([gap, "# ", title, "\r\n"]);
+    }
+
+    fn field(&mut self, name: impl Display, value: impl Display) {
+        // Writing to a string cannot fail.
+        let _ = write!(self.0, "{name}:{value}\r\n");
+    }
+
+    fn size(&mut self, name: &str, bytes: u64) {
+        self.field(name, bytes);
+        let mut units = [(30, 'G'), (20, 'M'), (10, 'K')].into_iter();
+        let human = match units.find(|(shift, _)| bytes >> shift > 0) {
+            Some((shift, unit)) => {
+                let hundredths = (u128::from(bytes) * 100) >> shift;
+                format!("{}.{:02}{unit}", hundredths / 100, hundredths % 100)
+            }
+            None => format!("{bytes}B"),
+        };
+        self.field(format_args!("{name}_human"), human);
+    }
+}
+
+pub(crate) async fn info(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let is_named = |name| call.request.arguments(1).any(|it| is_word(it, name));
+    let wants_all =
+        call.request.count() == 1 || ["all", "default", "everything"].into_iter().any(is_named);
+    let mut text = InfoText::default();
+    for (title, section) in SECTIONS {
+        if wants_all || is_named(title) {
+            text.section(title);
+            section(context, &mut text);
+        }
+    }
+    if wants_all || is_named("Keyspace") {
+        keyspace(context, &mut text).await;
+    }
+    context.out.verbatim(&text.0)
+}
+
+fn server(context: &Context, text: &mut InfoText) {
+    let uptime_s = context.port.uptime.now() / 1_000;
+    let port = &context.store.handle().metrics().redis_port;
+    text.field("redis_version", REDIS_VERSION);
+    text.field("redis_mode", mode(context));
+    text.field("server_name", "causet");
+    text.field("causet_version", env!("CARGO_PKG_VERSION"));
+    text.field("process_id", std::process::id());
+    text.field("tcp_port", port.with_label_values::<&str>(&[]).get());
+    text.field("uptime_in_seconds", uptime_s);
+    text.field("uptime_in_days", uptime_s / 86_400);
+}
+
+/// StackExchange.Redis requires one mode of a sentinel, and the other of its master. It lists the
+/// masters on both connections, but gives only that to the master a name.
+fn mode(context: &Context) -> &'static str {
+    if context.client.has_listed_masters && context.client.name.is_empty() {
+        "sentinel"
+    } else {
+        "standalone"
+    }
+}
+
+fn clients(context: &Context, text: &mut InfoText) {
+    let port = context.port;
+    text.field("connected_clients", port.statistics.connected.get());
+    text.field("maxclients", port.limits.connections_max);
+    text.field("blocked_clients", port.statistics.blocked.get());
+}
+
+fn memory(context: &Context, text: &mut InfoText) {
+    let metrics = context.store.handle().metrics();
+    text.size("used_memory", metrics.store_bytes.get().unsigned_abs());
+    if let Some(bytes) = resident_memory() {
+        text.size("used_memory_rss", bytes);
+    }
+    text.size("maxmemory", context.port.limits.store_max_bytes);
+    text.field("maxmemory_policy", eviction_policy(context));
+}
+
+fn persistence(context: &Context, text: &mut InfoText) {
+    text.field("loading", 0);
+    text.field("rdb_bgsave_in_progress", 0);
+    text.field("aof_enabled", u8::from(context.port.has_directory));
+    text.field("aof_rewrite_in_progress", 0);
+}
+
+fn stats(context: &Context, text: &mut InfoText) {
+    let counts = &context.port.statistics;
+    let metrics = context.store.handle().metrics();
+    text.field("total_connections_received", counts.accepted.get());
+    text.field("total_commands_processed", total(&metrics.redis_commands));
+    text.field("evicted_keys", metrics.evictions.get());
+    text.field("keyspace_hits", counts.hits.get());
+    text.field("keyspace_misses", counts.misses.get());
+    text.field("total_error_replies", total(&metrics.redis_errors));
+}
+
+fn total(counters: &IntCounterVec) -> f64 {
+    let families = counters.collect();
+    let series = families
+        .iter()
+        .flat_map(|family| family.get_metric().iter());
+    series.map(|it| it.get_counter().get_value()).sum()
+}
+
+/// No node is a replica in Redis' sense, to which a client could send only its reads.
+fn replication(_: &Context, text: &mut InfoText) {
+    text.field("role", "master");
+    text.field("connected_slaves", 0);
+}
+
+async fn keyspace(context: &Context<'_>, text: &mut InfoText) {
+    let distance = context.store.handle().topology().longest_distance();
+    let limit = Duration::from_millis(distance.extend(KEYSPACE_TIME_MS));
+    let Ok(Ok(sizes)) = timeout(limit, context.store.databases(&context.caller)).await else {
+        return;
+    };
+    text.section("Keyspace");
+    for (database, size) in Database::all().zip(*sizes.0) {
+        if size.keys > 0 && context.client.may_count(database) {
+            // Parsers require `avg_ttl`, whose zero means that there is no estimate.
+            text.field(
+                format_args!("db{}", database.number()),
+                format_args!("keys={},expires={},avg_ttl=0", size.keys, size.expiring),
+            );
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! SENTINEL and ROLE, with which a client finds its site's home (ADR 48).
+//!
+//! Every node is a sentinel, and names the home as the master of any service. Every node also takes
+//! the role of a master, because it relays its commands, so an outdated answer is harmless.
+//!
+//! No node is listed as a replica: Predis and Ruby would require its ROLE to be `slave`.
+
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::Context;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::output::{Aggregate, Output};
+use crate::redis::state::site::USUAL_SERVICE;
+
+pub(crate) fn sentinel(context: &mut Context, call: Call) -> CommandResult {
+    let site = context.site()?;
+    let nodes = site.endpoints();
+    let out = &mut context.out;
+    let subcommand = call.argument(1).to_ascii_lowercase();
+    match (&subcommand[..], call.request.count()) {
+        (b"get-master-addr-by-name", 3) => {
+            site.add_service(call.argument(2));
+            let (host, port) = &nodes.home;
+            out.begin(Aggregate::Array, 2);
+            out.bulk(host)?;
+            out.bulk(port.to_string())?;
+        }
+        (b"master", 3) => describe_master(out, call.argument(2), &nodes.home, nodes.others.len())?,
+        (b"masters", 2) => {
+            context.client.has_listed_masters = true;
+            let name = site.name().to_string();
+            // redis-py finds only the services in this list.
+            let mut services = vec![name.as_str(), USUAL_SERVICE];
+            services.dedup();
+            out.begin(Aggregate::Array, services.len());
+            for service in services {
+                describe_master(out, service.as_bytes(), &nodes.home, nodes.others.len())?;
+            }
+        }
+        (b"sentinels", 3) => {
+            // Nodes behind one balancer may all announce its address.
+            let mut others = nodes.others;
+            others.retain(|it| *it != nodes.own);
+            others.sort_unstable();
+            others.dedup();
+            out.begin(Aggregate::Array, others.len());
+            for other in &others {
+                // Older releases of go-redis connect to a sentinel's name.
+                describe(out, joined(other).as_bytes(), other, "sentinel", &[])?;
+            }
+        }
+        (b"replicas" | b"slaves", 3) => out.begin(Aggregate::Array, 0),
+        (
+            b"get-master-addr-by-name"
+            | b"master"
+            | b"masters"
+            | b"sentinels"
+            | b"replicas"
+            | b"slaves",
+            _,
+        ) => {
+            let name = format!("sentinel|{}", subcommand.escape_ascii());
+            return Err(CommandError::arity(&name));
+        }
+        _ => {
+            return Err(CommandError::unsupported(
+                "the nodes choose their home themselves, and answer only GET-MASTER-ADDR-BY-NAME, \
+                 MASTER, MASTERS, SENTINELS, REPLICAS and SLAVES",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Replies with the role, the offset of the replication, and the replicas.
+pub(crate) fn role(context: &mut Context, _: Call) -> CommandResult {
+    context.out.begin(Aggregate::Array, 3);
+    context.out.bulk("master")?;
+    context.out.integer(0);
+    context.out.begin(Aggregate::Array, 0);
+    Ok(())
+}
+
+fn describe_master(
+    out: &mut Output,
+    service: &[u8],
+    home: &(String, u16),
+    other_sentinels: usize,
+) -> CommandResult {
+    let details = [
+        ("role-reported", "master"),
+        ("num-slaves", "0"),
+        ("num-other-sentinels", &other_sentinels.to_string()),
+        ("quorum", "1"),
+    ];
+    describe(out, service, home, "master", &details)
+}
+
+fn describe(
+    out: &mut Output,
+    name: &[u8],
+    endpoint: &(String, u16),
+    flags: &str,
+    details: &[(&str, &str)],
+) -> CommandResult {
+    let (host, port) = endpoint;
+    // Predis finds these fields by their positions.
+    let fields = [
+        ("ip", host.as_str()),
+        ("port", &port.to_string()),
+        ("runid", &joined(endpoint)),
+        ("flags", flags),
+    ];
+    out.begin(Aggregate::Map, 1 + fields.len() + details.len());
+    out.bulk("name")?;
+    out.bulk(name)?;
+    for (field, value) in fields.iter().chain(details) {
+        out.bulk(field)?;
+        out.bulk(value)?;
+    }
+    Ok(())
+}
+
+fn joined((host, port): &(String, u16)) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}

@@ -1,0 +1,56 @@
+//! The forms in which consecutive commands of a pipeline can travel together.
+
+use super::call::Call;
+use super::context::deletion;
+use super::keys::expiry;
+use super::ops::edits::EditCommand;
+use super::ops::lifetime::TimeUnit;
+use super::ops::queries::Query;
+use super::strings::set;
+use crate::core::request::{ClientWrite, KeyOutcome};
+use crate::redis::resp::error::CommandResult;
+use crate::redis::resp::output::Output;
+
+/// A command's part in a run.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Sharing {
+    /// It replies with the value of its key.
+    Value,
+    Query(fn(Call) -> CommandResult<Query>),
+    Write(SingleWrite),
+    /// It publishes a message.
+    Message,
+}
+
+/// A command that is one write at level 4, unless it has a condition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SingleWrite {
+    Set,
+    SetFor(TimeUnit),
+    Expire(TimeUnit),
+    Delete,
+    Edit(EditCommand),
+}
+
+impl SingleWrite {
+    /// Returns `None` for a command with a condition or a bad argument.
+    pub(crate) async fn to_write(self, call: Call<'_>, limit: usize) -> Option<ClientWrite> {
+        match self {
+            Self::Set if call.has_exact_deadline() => None,
+            Self::Set => set::to_write(call, None, limit).await,
+            Self::SetFor(unit) => set::to_write(call, Some(unit), limit).await,
+            Self::Expire(unit) => expiry::to_write(call, unit),
+            Self::Delete => Some(deletion(call.key())),
+            Self::Edit(command) => command.to_write(call, limit),
+        }
+    }
+
+    pub(crate) fn reply(self, outcome: KeyOutcome, out: &mut Output) -> CommandResult {
+        match (self, outcome) {
+            (_, KeyOutcome::Rejected(error)) => return Err(error.into()),
+            (Self::Set | Self::SetFor(_) | Self::Edit(EditCommand::Hmset), _) => out.ok(),
+            _ => out.integer(outcome.count()),
+        }
+        Ok(())
+    }
+}

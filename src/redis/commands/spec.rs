@@ -1,0 +1,223 @@
+//! The facts that a row of the table states about its command.
+
+use futures::future::LocalBoxFuture;
+
+use super::call::{Call, Outcome};
+use super::context::Context;
+use super::ops::edits::EditCommand;
+use super::ops::queries::Query;
+use super::sharing::{Sharing, SingleWrite};
+use super::signature::{KeyPlaces, Signature};
+use crate::core::wire::relay::ScriptUse;
+use crate::redis::resp::error::CommandResult;
+use crate::redis::resp::request::Request;
+use crate::redis::state::usage::Usage;
+
+/// The way in which a command is executed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Handler {
+    Awaited(
+        for<'a> fn(&'a mut Context<'_>, Call<'a>) -> LocalBoxFuture<'a, CommandResult<Outcome>>,
+    ),
+    Immediate(fn(&mut Context, Call) -> CommandResult),
+    /// One query to the key's owner.
+    Ask(fn(Call) -> CommandResult<Query>),
+    /// One edit of a collection.
+    Edit(EditCommand),
+    Evaluate(ScriptUse),
+    Session(Control),
+    /// The command gets `UNSUPPORTED` with this reason.
+    Refused(&'static str),
+}
+
+/// A command on which the client's session acts itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Control {
+    Multi,
+    Exec,
+    Discard,
+    Unwatch,
+    Reset,
+    Quit,
+}
+
+/// A set of the facts that only a few commands have.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Flags(u16);
+
+impl Flags {
+    /// Its read counts as a hit or a miss, although it also writes.
+    pub(crate) const LOOKUP: Self = Self(1);
+    /// After its error, phpredis 5 takes each reply for that of the next command.
+    pub(crate) const SCAN: Self = Self(1 << 1);
+    /// It changes the connection, and the client relies on that without reading the reply.
+    pub(crate) const SETTING: Self = Self(1 << 2);
+    /// Its argument is the database of the following commands.
+    pub(crate) const SELECTS: Self = Self(1 << 3);
+    /// The next transaction depends on it.
+    pub(crate) const WATCHES: Self = Self(1 << 4);
+    /// Scripts may call it, although it uses no keys.
+    pub(crate) const IN_SCRIPTS: Self = Self(1 << 5);
+    /// A subscriber may send it in RESP 2.
+    pub(crate) const WHILE_SUBSCRIBED: Self = Self(1 << 6);
+    /// `TRYAGAIN` is one of its ordinary results.
+    pub(crate) const TIMES_OUT: Self = Self(1 << 7);
+    /// Its client expects no further replies.
+    pub(crate) const SILENCES: Self = Self(1 << 8);
+    /// Libraries and monitors explore a server with it, and do without the answer. That includes
+    /// the channels on which Sentinel and StackExchange.Redis announce a new master.
+    pub(crate) const PROBE: Self = Self(1 << 9);
+    /// Operators, monitors and replicas send it, so its refusal does not prevent a move from Redis.
+    pub(crate) const OPERATIONAL: Self = Self(1 << 10);
+    /// Applications rely on this form of an operational command.
+    pub(crate) const ESSENTIAL: Self = Self(1 << 11);
+    /// This subcommand is served, unlike those without the flag.
+    pub(crate) const SERVED: Self = Self(1 << 12);
+    /// The table lacks its name.
+    pub(crate) const UNKNOWN: Self = Self(1 << 13);
+
+    pub(crate) fn has(self, flag: Self) -> bool {
+        self.0 & flag.0 != 0
+    }
+
+    const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+/// Flags for the requests whose arguments begin with one of the listed phrases.
+type Forms = &'static [(Flags, &'static [&'static str])];
+
+#[derive(Debug)]
+pub(crate) struct CommandSpec {
+    pub(crate) signature: Signature,
+    pub(crate) handler: Handler,
+    /// `None` if the command runs alone in a pipeline.
+    pub(crate) sharing: Option<Sharing>,
+    /// The reason for which a node without a site refuses the command, if it does.
+    pub(crate) needs_site: Option<&'static str>,
+    /// `None` if no option changes the usage.
+    usage_with_options: Option<fn(&Request) -> Usage>,
+    flags: Flags,
+    forms: Forms,
+}
+
+/// Returns the row of a command that the port serves.
+pub(super) const fn command(
+    name: &'static str,
+    arity: i8,
+    keys: KeyPlaces,
+    usage: Usage,
+    handler: Handler,
+) -> CommandSpec {
+    CommandSpec {
+        signature: Signature {
+            name,
+            arity,
+            keys,
+            usage,
+        },
+        handler,
+        sharing: match handler {
+            Handler::Ask(parse) => Some(Sharing::Query(parse)),
+            Handler::Edit(edit) => Some(Sharing::Write(SingleWrite::Edit(edit))),
+            _ => None,
+        },
+        needs_site: None,
+        usage_with_options: None,
+        flags: Flags(0),
+        forms: &[],
+    }
+}
+
+/// Returns the row of a command that the port refuses, whatever its arguments are.
+pub(super) const fn refused(name: &'static str, reason: &'static str) -> CommandSpec {
+    command(
+        name,
+        -1,
+        KeyPlaces::Keyless,
+        Usage::Nothing,
+        Handler::Refused(reason),
+    )
+}
+
+/// The optional columns of a row.
+impl CommandSpec {
+    pub(super) const fn only_in_site(mut self, reason: &'static str) -> Self {
+        self.needs_site = Some(reason);
+        self
+    }
+
+    pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
+        self.sharing = Some(sharing);
+        self
+    }
+
+    pub(super) const fn with_options(mut self, usage: fn(&Request) -> Usage) -> Self {
+        self.usage_with_options = Some(usage);
+        self
+    }
+
+    pub(super) const fn with(mut self, flag: Flags) -> Self {
+        self.flags = self.flags.union(flag);
+        self
+    }
+
+    pub(super) const fn with_forms(mut self, forms: Forms) -> Self {
+        self.forms = forms;
+        self
+    }
+}
+
+/// Queries.
+impl CommandSpec {
+    /// Returns the reason why a node refuses the command, unless it serves it.
+    pub(crate) fn refusal(&self, has_site: bool) -> Option<&'static str> {
+        match self.handler {
+            Handler::Refused(reason) => Some(reason),
+            _ => self.needs_site.filter(|_| !has_site),
+        }
+    }
+
+    pub(crate) fn control(&self) -> Option<Control> {
+        match self.handler {
+            Handler::Session(control) => Some(control),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn usage_in(&self, request: &Request) -> Usage {
+        self.usage_with_options
+            .map_or(self.signature.usage, |usage| usage(request))
+    }
+
+    /// True if all forms of the command have `flag`.
+    pub(crate) fn has(&self, flag: Flags) -> bool {
+        self.flags.has(flag)
+    }
+
+    pub(crate) fn flags_in(&self, request: &Request) -> Flags {
+        let forms = self.forms.iter();
+        forms
+            .filter(|(_, phrases)| phrases.iter().any(|it| request.continues_with(it)))
+            .fold(self.flags, |all, (flags, _)| all.union(*flags))
+    }
+
+    /// Yields nothing for a command that is served or refused as a whole.
+    pub(super) fn served_subcommands(&self) -> impl Iterator<Item = &'static str> {
+        let served = self.forms.iter().filter(|it| it.0.has(Flags::SERVED));
+        served.flat_map(|(_, names)| *names).copied()
+    }
+
+    /// True if the command's reads count as hits and misses.
+    pub(crate) fn counts_lookups(&self, usage: Usage) -> bool {
+        matches!(usage, Usage::Read | Usage::Combine | Usage::LocalUpdate)
+            || self.has(Flags::LOOKUP)
+    }
+
+    pub(crate) fn is_for_scripts(&self) -> bool {
+        let usage = self.signature.usage;
+        self.has(Flags::IN_SCRIPTS)
+            || !(usage.stays_at_node() || usage.needs_script_grant() || self.has(Flags::WATCHES))
+    }
+}

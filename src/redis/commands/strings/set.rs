@@ -1,0 +1,188 @@
+//! SET and its variants. Each is one save, for which the key's owner chooses the write (ADR 46).
+
+use std::collections::BTreeMap;
+
+use crate::core::metadata::read_token;
+use crate::core::request::{ClientWrite, Expire, KeyOutcome};
+use crate::core::write::Value;
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::{Context, WriteProgress, deletion};
+use crate::redis::commands::ops::assignment::Assignment;
+use crate::redis::commands::ops::level_3;
+use crate::redis::commands::ops::lifetime::{Lifetime, TimeUnit};
+use crate::redis::keyspace::stored;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::request::{Request, is_word};
+use crate::redis::state::usage::Usage;
+
+impl Assignment<'_> {
+    /// Returns false if NX or XX has prevented the write.
+    async fn run(self, context: &mut Context<'_>) -> CommandResult<bool> {
+        // A script that creates a counter means SET NX, whose value erases no other site's counts.
+        if context
+            .script
+            .as_ref()
+            .is_some_and(|it| it.has_found_absent(self.key))
+            && self.must_exist.is_none()
+            && !self.replies_with_old
+        {
+            let creation = Self {
+                must_exist: Some(false),
+                ..self
+            };
+            if creation.initial_value().is_some() && Box::pin(creation.run(context)).await? {
+                return Ok(true);
+            }
+        }
+        if !context.store.has_strings().await? {
+            return Box::pin(self.run_at_level_3(context)).await;
+        }
+        let mut write = self.to_write(context.port.limits.body_max_bytes).await?;
+        if self.replies_with_old {
+            return Box::pin(self.exchange(context, write)).await;
+        }
+        if self.must_exist == Some(false) {
+            write.if_unchanged = Some(read_token(self.key, None));
+        }
+        match context.try_write(write).await {
+            Err(CommandError::Changed) => Ok(false),
+            result => Ok(result?.outcome != KeyOutcome::Absent),
+        }
+    }
+
+    async fn to_write(self, limit: usize) -> CommandResult<ClientWrite> {
+        let must_exist = self.must_exist == Some(true);
+        let expire = match self.lifetime {
+            Some(Lifetime::Over) if must_exist => return Ok(ClientWrite::delete(self.key.clone())),
+            Some(Lifetime::Over) => return Ok(deletion(self.key)),
+            Some(Lifetime::Millis(ms)) => Some(Expire::After(ms)),
+            Some(Lifetime::Unlimited) => Some(Expire::Never),
+            None => None,
+        };
+        if let Some(write) = self.initial_value() {
+            return Ok(write);
+        }
+        let value = stored::encode_string(self.bytes, expire != Some(Expire::Never), limit).await?;
+        let mut write = ClientWrite::save(self.key.clone(), value, expire);
+        write.options.if_exists = must_exist;
+        Ok(write)
+    }
+
+    /// Replies with the key's value, and makes `write` if the key still has that value.
+    async fn exchange(
+        self,
+        context: &mut Context<'_>,
+        mut write: ClientWrite,
+    ) -> CommandResult<bool> {
+        let state = context.read(self.key).await?;
+        context.reply_with(state.value.as_ref()).await?;
+        if !self.is_allowed(&state) {
+            return Ok(false);
+        }
+        write.if_unchanged = Some(state.token);
+        drop(state);
+        context.write(write).await.map(|_| true)
+    }
+}
+
+/// Returns the value that a PUT of this string stores, at level 4 if the cluster `has_strings`.
+pub(crate) async fn encode(
+    bytes: &[u8],
+    has_deadline: bool,
+    has_strings: bool,
+    limit: usize,
+) -> CommandResult<Value> {
+    if has_strings {
+        stored::encode_string(bytes, has_deadline, limit).await
+    } else {
+        level_3::encode_string(bytes, has_deadline, limit)
+    }
+}
+
+pub(crate) async fn set(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let assignment = Assignment::of_set(context.with_exact_time(call).await?)?;
+    match assignment.run(context).await? {
+        _ if assignment.replies_with_old => {}
+        true => context.out.ok(),
+        false => context.out.null(),
+    }
+    Ok(())
+}
+
+/// Returns the usage of SET with its options.
+pub(crate) fn usage(request: &Request) -> Usage {
+    let has = |option| request.arguments(3).any(|it| is_word(it, option));
+    match request.count() {
+        ..=3 => Usage::Write,
+        _ if has("GET") => Usage::LocalUpdate,
+        _ if has("NX") => Usage::LocalReplace,
+        _ => Usage::Replace,
+    }
+}
+
+pub(crate) async fn setex(
+    context: &mut Context<'_>,
+    call: Call<'_>,
+    unit: TimeUnit,
+) -> CommandResult {
+    Assignment::of_setex(call, unit)?.run(context).await?;
+    context.out.ok();
+    Ok(())
+}
+
+/// Returns the write at level 4 of a SET whose reply is `OK`, or of a SETEX in this `unit`.
+pub(crate) async fn to_write(
+    call: Call<'_>,
+    unit: Option<TimeUnit>,
+    limit: usize,
+) -> Option<ClientWrite> {
+    let assignment = unit.map_or_else(
+        || Assignment::of_set(call),
+        |it| Assignment::of_setex(call, it),
+    );
+    let plain = assignment
+        .ok()
+        .filter(|it| it.must_exist.is_none() && !it.replies_with_old)?;
+    plain.to_write(limit).await.ok()
+}
+
+pub(crate) async fn setnx(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let mut assignment = Assignment::plain(call.key(), call.argument(2));
+    assignment.must_exist = Some(false);
+    let is_written = assignment.run(context).await?;
+    context.out.flag(is_written);
+    Ok(())
+}
+
+pub(crate) async fn getset(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    let mut assignment = Assignment::plain(call.key(), call.argument(2));
+    assignment.replies_with_old = true;
+    assignment.run(context).await.map(drop)
+}
+
+pub(crate) async fn mset(context: &mut Context<'_>, call: Call<'_>) -> CommandResult {
+    if call.request.count().is_multiple_of(2) {
+        return Err(CommandError::arity(call.name));
+    }
+    let limit = context.port.limits.body_max_bytes;
+    let has_strings = context.store.has_strings().await?;
+    let mut size = 0;
+    let mut values = BTreeMap::new();
+    for (key, bytes) in call.keys.iter().zip(call.request.arguments(2).step_by(2)) {
+        context.pace.spend(bytes.len()).await;
+        let value = encode(bytes, false, has_strings, limit).await?;
+        size += value.size();
+        if size > context.port.request_limits().bytes {
+            return Err(CommandError::too_large(context.port.request_limits().bytes));
+        }
+        values.insert(key, value);
+    }
+    let writes = values
+        .into_iter()
+        .map(|(key, value)| ClientWrite::put(key.clone(), value));
+    context
+        .write_all(writes, &mut WriteProgress::default())
+        .await?;
+    context.out.ok();
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! Tells whether a site would serve a command that a Redis server has counted.
+
+use super::spec::Flags;
+use super::{reasons, table};
+use crate::redis::resp::request::Request;
+use crate::redis::state::usage::Usage;
+
+/// The treatment of a command in a site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CommandSupport {
+    Served,
+    /// Served, with the grant `script` on a secured node.
+    Script,
+    /// Served only within a script, or for a global key.
+    ScriptOrGlobal,
+    /// Refused, but applications do without it.
+    Operational,
+    /// Refused for this reason.
+    Refused(&'static str),
+}
+
+impl CommandSupport {
+    /// `name` is in capitals, such as `GET` or `CLIENT LIST`.
+    pub(crate) fn of(name: &str) -> Self {
+        let request = Request::of(name.split(' ').map(Vec::from).collect());
+        let spec = table::find(request.argument(0)).spec;
+        let flags = spec.flags_in(&request);
+        let lacks_subcommand = request.count() > 1
+            && spec.served_subcommands().next().is_some()
+            && !flags.has(Flags::SERVED);
+        let refusal = spec
+            .refusal(true)
+            .or(lacks_subcommand.then_some(reasons::NOT_SERVED));
+        match (refusal, spec.signature.usage) {
+            (None, Usage::GlobalUpdate) => Self::ScriptOrGlobal,
+            (None, usage) if usage.needs_script_grant() => Self::Script,
+            (None, _) => Self::Served,
+            _ if flags.has(Flags::OPERATIONAL) && !flags.has(Flags::ESSENTIAL) => Self::Operational,
+            (Some(reason), _) => Self::Refused(reason),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CommandSupport::{Operational, Refused, Script, ScriptOrGlobal, Served};
+    use super::*;
+
+    #[test]
+    fn a_command_is_judged_with_its_subcommand() {
+        for (name, expected) in [
+            ("SETNX", Served),
+            ("CLIENT", Served),
+            ("CLIENT SETNAME", Served),
+            ("CLIENT LIST", Operational),
+            ("CLIENT TRACKING", Refused(reasons::NOT_SERVED)),
+            ("CONFIG RESETSTAT", Operational),
+            ("SCRIPT LOAD", Script),
+            ("HINCRBY", ScriptOrGlobal),
+            ("JSON.SET", Refused(reasons::NOT_SERVED)),
+        ] {
+            assert_eq!(CommandSupport::of(name), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,508 @@
+//! One row for each command of Redis 7.0, served or not, and for a few of later releases.
+//!
+//! No other module tells commands apart by their names. COMMAND, the refusals, the import's dry run
+//! and the manual's list all come from these rows. A command that uses keys without naming them
+//! checks its grants itself.
+
+mod index;
+
+pub(crate) use self::index::{Row, find, rows};
+use super::keys::{self, expiry, rename, scans, watch};
+use super::ops::edits::EditCommand;
+use super::ops::lifetime::TimeUnit::{Millis, Seconds, UnixMillis, UnixSeconds};
+use super::ops::queries::Shown::{Both, Content, ContentLength, Name, Presence};
+use super::ops::queries::{KeyFact, Query};
+use super::server::{self, info, sentinel};
+use super::sets::{self, Combination};
+use super::sharing::{Sharing, SingleWrite};
+use super::signature::KeyPlaces::{AfterUsage, Counted, Each, First, Keyless, Pairs};
+use super::sorted_sets::{self, RangeBy};
+use super::spec::Handler::{self, Ask, Edit, Evaluate, Immediate, Session};
+use super::spec::{CommandSpec, Control, Flags, command, refused};
+use super::strings::{self, set};
+use super::{client, hashes, publishing, reasons, scripts};
+use crate::core::request::RedisType::{Hash, Set, SortedSet};
+use crate::core::wire::relay::ScriptUse;
+use crate::redis::pubsub::channels::Topic;
+use crate::redis::state::usage::Usage::{
+    Combine, Count, GlobalUpdate, History, LocalReplace, LocalUpdate, Login, Nothing, Read,
+    ReadScript, Replace, Script, ScriptCache, Subscription, Update, Write,
+};
+
+macro_rules! awaited {
+    ($function:path $(, $argument:expr)*) => {
+        Handler::Awaited(|context, call| {
+            Box::pin(async move { $function(context, call $(, $argument)*).await.map(Into::into) })
+        })
+    };
+}
+
+macro_rules! fact {
+    ($fact:expr) => {
+        Ask(|_| Ok(Query::about($fact)))
+    };
+}
+
+/// The sections of the table, with their titles in the manual.
+static GROUPS: &[(&str, &[CommandSpec])] = &[
+    ("Strings", STRINGS),
+    ("Keys", KEYS),
+    ("Hashes", HASHES),
+    ("Sets", SETS),
+    ("Sorted sets", SORTED_SETS),
+    ("Lists", LISTS),
+    ("Streams", STREAMS),
+    ("Bitmaps", BITMAPS),
+    ("HyperLogLog and GEO", OTHER_TYPES),
+    ("Transactions", TRANSACTIONS),
+    ("Scripts", SCRIPTS),
+    ("Publishing", PUBLISHING),
+    ("Connection", CONNECTION),
+    ("Server", SERVER),
+];
+
+/// Stands for any other name. Metrics and the log use only the table's names, because a client may
+/// send any text as a name, even its token.
+static UNKNOWN: CommandSpec = refused("unknown", reasons::NOT_SERVED).with(Flags::UNKNOWN);
+
+#[rustfmt::skip]
+const STRINGS: &[CommandSpec] = &[
+    command("GET", 2, First, Read, awaited!(strings::get)).sharing(Sharing::Value),
+    command("SET", -3, First, Write, awaited!(set::set))
+        .with_options(set::usage)
+        .sharing(Sharing::Write(SingleWrite::Set)),
+    command("SETEX", 4, First, Replace, awaited!(set::setex, Seconds))
+        .sharing(Sharing::Write(SingleWrite::SetFor(Seconds))),
+    command("PSETEX", 4, First, Replace, awaited!(set::setex, Millis))
+        .sharing(Sharing::Write(SingleWrite::SetFor(Millis))),
+    command("MGET", -2, Each, Read, awaited!(strings::mget)),
+    command("MSET", -3, Pairs, Write, awaited!(set::mset)),
+    command("GETEX", -2, First, Update, awaited!(strings::getex)).with(Flags::LOOKUP),
+    command("STRLEN", 2, First, Read, awaited!(strings::strlen)),
+    command("GETRANGE", 4, First, Read, awaited!(strings::getrange)),
+    command("SUBSTR", 4, First, Read, awaited!(strings::getrange)),
+    command("INCR", 2, First, Count, awaited!(strings::incr, 1)),
+    command("DECR", 2, First, Count, awaited!(strings::incr, -1)),
+    command("INCRBY", 3, First, Count, awaited!(strings::incrby, 1)),
+    command("DECRBY", 3, First, Count, awaited!(strings::incrby, -1)),
+    command("SETNX", 3, First, LocalReplace, awaited!(set::setnx)),
+    command("GETSET", 3, First, LocalUpdate, awaited!(set::getset)),
+    command("GETDEL", 2, First, LocalUpdate, awaited!(strings::getdel)),
+    refused("APPEND", reasons::STRING_EDITS),
+    refused("INCRBYFLOAT", reasons::FRACTIONS),
+    refused("LCS", reasons::NOT_SERVED),
+    refused("MSETNX", reasons::RACES),
+    refused("SETRANGE", reasons::STRING_EDITS),
+];
+
+#[rustfmt::skip]
+const KEYS: &[CommandSpec] = &[
+    command("DEL", -2, Each, Write, awaited!(keys::del))
+        .sharing(Sharing::Write(SingleWrite::Delete)),
+    command("UNLINK", -2, Each, Write, awaited!(keys::del))
+        .sharing(Sharing::Write(SingleWrite::Delete)),
+    command("EXISTS", -2, Each, Read, awaited!(keys::exists))
+        .sharing(Sharing::Query(|_| Ok(Query::about(KeyFact::Exists)))),
+    command("TOUCH", -2, Each, Read, awaited!(keys::exists)),
+    command("TYPE", 2, First, Read, fact!(KeyFact::Type)),
+    command("MEMORY", -2, AfterUsage, Read, Ask(keys::memory))
+        .with(Flags::PROBE)
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::SERVED, &["USAGE"])]),
+    command("RENAME", 3, Each, Update, awaited!(rename::rename)),
+    command("EXPIRE", -3, First, Write, awaited!(expiry::expire, Seconds))
+        .with_options(expiry::usage)
+        .sharing(Sharing::Write(SingleWrite::Expire(Seconds))),
+    command("PEXPIRE", -3, First, Write, awaited!(expiry::expire, Millis))
+        .with_options(expiry::usage)
+        .sharing(Sharing::Write(SingleWrite::Expire(Millis))),
+    command("EXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixSeconds))
+        .with_options(expiry::usage),
+    command("PEXPIREAT", -3, First, Write, awaited!(expiry::expire, UnixMillis))
+        .with_options(expiry::usage),
+    command("PERSIST", 2, First, Update, awaited!(expiry::persist)),
+    command("TTL", 2, First, Read, fact!(KeyFact::TimeLeft(1_000))),
+    command("PTTL", 2, First, Read, fact!(KeyFact::TimeLeft(1))),
+    command("EXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1_000))),
+    command("PEXPIRETIME", 2, First, Read, fact!(KeyFact::Deadline(1))),
+    command("SCAN", -2, Keyless, Read, awaited!(scans::scan)).with(Flags::SCAN),
+    command("KEYS", 2, Keyless, Read, awaited!(scans::keys)),
+    command("DBSIZE", 1, Keyless, Read, awaited!(scans::dbsize)),
+    command("FLUSHDB", -1, Keyless, Update, awaited!(scans::flushdb)),
+    command("FLUSHALL", -1, Keyless, Update, awaited!(scans::flushall)),
+    refused("COPY", reasons::NOT_SERVED),
+    refused("DUMP", reasons::ADMINISTRATION),
+    refused("MIGRATE", reasons::ADMINISTRATION),
+    refused("MOVE", reasons::NOT_SERVED),
+    refused("OBJECT", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("RANDOMKEY", reasons::NOT_SERVED),
+    refused("RENAMENX", reasons::RACES),
+    refused("RESTORE", reasons::ADMINISTRATION),
+    refused("SORT", reasons::NOT_SERVED),
+    refused("SORT_RO", reasons::NOT_SERVED),
+];
+
+#[rustfmt::skip]
+const HASHES: &[CommandSpec] = &[
+    command("HSET", -4, First, Update, Edit(EditCommand::Hset)),
+    command("HMSET", -4, First, Replace, Edit(EditCommand::Hmset)),
+    command("HDEL", -3, First, Update, Edit(EditCommand::Remove(Hash))),
+    command("HGET", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Content)))),
+    command("HMGET", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Hash, Content)))),
+    command("HEXISTS", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, Presence)))),
+    command("HSTRLEN", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Hash, ContentLength)))),
+    command("HGETALL", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Both)))),
+    command("HKEYS", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Name)))),
+    command("HVALS", 2, First, Read, Ask(|_| Ok(Query::for_all(Hash, Content)))),
+    command("HLEN", 2, First, Read, fact!(KeyFact::Length(Hash))),
+    command("HSCAN", -3, First, Read, awaited!(scans::scan_parts, Hash)).with(Flags::SCAN),
+    command("HSETNX", 4, First, LocalUpdate, awaited!(hashes::hsetnx))
+        .only_in_site(reasons::DECISIONS),
+    command("HINCRBY", 4, First, GlobalUpdate, awaited!(hashes::hincrby))
+        .only_in_site(reasons::PART_COUNTS),
+    refused("HEXPIRE", reasons::NOT_SERVED),
+    refused("HGETDEL", reasons::NOT_SERVED),
+    refused("HGETEX", reasons::NOT_SERVED),
+    refused("HINCRBYFLOAT", reasons::FRACTIONS),
+    refused("HPEXPIRE", reasons::NOT_SERVED),
+    refused("HRANDFIELD", reasons::NOT_SERVED),
+    refused("HSETEX", reasons::NOT_SERVED),
+    refused("HTTL", reasons::NOT_SERVED),
+];
+
+#[rustfmt::skip]
+const SETS: &[CommandSpec] = &[
+    command("SADD", -3, First, Update, Edit(EditCommand::Sadd)),
+    command("SREM", -3, First, Update, Edit(EditCommand::Remove(Set))),
+    command("SMEMBERS", 2, First, Read, Ask(|_| Ok(Query::for_all(Set, Name)))),
+    command("SISMEMBER", 3, First, Read, Ask(|call| Ok(Query::for_part(call, Set, Presence)))),
+    command("SMISMEMBER", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, Set, Presence)))),
+    command("SCARD", 2, First, Read, fact!(KeyFact::Length(Set))),
+    command("SRANDMEMBER", -2, First, Read, Ask(sets::srandmember)),
+    command("SUNION", -2, Each, Combine, awaited!(sets::combine, Combination::Union)),
+    command("SINTER", -2, Each, Combine, awaited!(sets::combine, Combination::Intersection)),
+    command("SDIFF", -2, Each, Combine, awaited!(sets::combine, Combination::Difference)),
+    command("SSCAN", -3, First, Read, awaited!(scans::scan_parts, Set)).with(Flags::SCAN),
+    command("SUNIONSTORE", -3, Each, Update, awaited!(sets::store, Combination::Union))
+        .only_in_site(reasons::DECISIONS),
+    command("SINTERSTORE", -3, Each, Update, awaited!(sets::store, Combination::Intersection))
+        .only_in_site(reasons::DECISIONS),
+    command("SDIFFSTORE", -3, Each, Update, awaited!(sets::store, Combination::Difference))
+        .only_in_site(reasons::DECISIONS),
+    refused("SINTERCARD", reasons::NOT_SERVED),
+    refused("SMOVE", reasons::RACES),
+    refused("SPOP", reasons::RACES),
+];
+
+#[rustfmt::skip]
+const SORTED_SETS: &[CommandSpec] = &[
+    command("ZADD", -4, First, Update, Edit(EditCommand::Zadd)),
+    command("ZREM", -3, First, Update, Edit(EditCommand::Remove(SortedSet))),
+    command("ZREMRANGEBYSCORE", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Score)),
+    command("ZREMRANGEBYRANK", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Rank)),
+    command("ZREMRANGEBYLEX", 4, First, Update, awaited!(sorted_sets::remove_range, RangeBy::Name)),
+    command("ZSCORE", 3, First, Read, Ask(|call| Ok(Query::for_part(call, SortedSet, Content)))),
+    command("ZMSCORE", -3, First, Read, Ask(|call| Ok(Query::for_parts(call, SortedSet, Content)))),
+    command("ZCARD", 2, First, Read, fact!(KeyFact::Length(SortedSet))),
+    command("ZCOUNT", 4, First, Read, Ask(|call| sorted_sets::count(call, RangeBy::Score))),
+    command("ZLEXCOUNT", 4, First, Read, Ask(|call| sorted_sets::count(call, RangeBy::Name))),
+    command("ZRANK", 3, First, Read, Ask(|call| Ok(sorted_sets::rank(call, false)))),
+    command("ZREVRANK", 3, First, Read, Ask(|call| Ok(sorted_sets::rank(call, true)))),
+    command("ZRANGE", -4, First, Read, Ask(|call| sorted_sets::range(call, None, false))),
+    command("ZREVRANGE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Rank), true))),
+    command("ZRANGEBYSCORE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Score), false))),
+    command("ZREVRANGEBYSCORE", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Score), true))),
+    command("ZRANGEBYLEX", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Name), false))),
+    command("ZREVRANGEBYLEX", -4, First, Read, Ask(|call| sorted_sets::range(call, Some(RangeBy::Name), true))),
+    command("ZSCAN", -3, First, Read, awaited!(scans::scan_parts, SortedSet)).with(Flags::SCAN),
+    command("ZINCRBY", 4, First, GlobalUpdate, awaited!(sorted_sets::zincrby))
+        .only_in_site(reasons::PART_COUNTS),
+    refused("BZMPOP", reasons::NOT_SERVED),
+    refused("BZPOPMAX", reasons::RACES),
+    refused("BZPOPMIN", reasons::RACES),
+    refused("ZDIFF", reasons::NOT_SERVED),
+    refused("ZDIFFSTORE", reasons::NOT_SERVED),
+    refused("ZINTER", reasons::NOT_SERVED),
+    refused("ZINTERCARD", reasons::NOT_SERVED),
+    refused("ZINTERSTORE", reasons::COMBINATIONS),
+    refused("ZMPOP", reasons::RACES),
+    refused("ZPOPMAX", reasons::RACES),
+    refused("ZPOPMIN", reasons::RACES),
+    refused("ZRANDMEMBER", reasons::NOT_SERVED),
+    refused("ZRANGESTORE", reasons::COMBINATIONS),
+    refused("ZUNION", reasons::NOT_SERVED),
+    refused("ZUNIONSTORE", reasons::COMBINATIONS),
+];
+
+#[rustfmt::skip]
+const LISTS: &[CommandSpec] = &[
+    refused("BLMOVE", reasons::QUEUES),
+    refused("BLMPOP", reasons::QUEUES),
+    refused("BLPOP", reasons::QUEUES),
+    refused("BRPOP", reasons::QUEUES),
+    refused("BRPOPLPUSH", reasons::QUEUES),
+    refused("LINDEX", reasons::QUEUES),
+    refused("LINSERT", reasons::QUEUES),
+    refused("LLEN", reasons::QUEUES),
+    refused("LMOVE", reasons::QUEUES),
+    refused("LMPOP", reasons::QUEUES),
+    refused("LPOP", reasons::QUEUES),
+    refused("LPOS", reasons::QUEUES),
+    refused("LPUSH", reasons::QUEUES),
+    refused("LPUSHX", reasons::QUEUES),
+    refused("LRANGE", reasons::QUEUES),
+    refused("LREM", reasons::QUEUES),
+    refused("LSET", reasons::QUEUES),
+    refused("LTRIM", reasons::QUEUES),
+    refused("RPOP", reasons::QUEUES),
+    refused("RPOPLPUSH", reasons::QUEUES),
+    refused("RPUSH", reasons::QUEUES),
+    refused("RPUSHX", reasons::QUEUES),
+];
+
+#[rustfmt::skip]
+const STREAMS: &[CommandSpec] = &[
+    refused("XACK", reasons::QUEUES),
+    refused("XADD", reasons::QUEUES),
+    refused("XAUTOCLAIM", reasons::QUEUES),
+    refused("XCLAIM", reasons::QUEUES),
+    refused("XDEL", reasons::QUEUES),
+    refused("XGROUP", reasons::QUEUES),
+    refused("XINFO", reasons::QUEUES),
+    refused("XLEN", reasons::QUEUES),
+    refused("XPENDING", reasons::QUEUES),
+    refused("XRANGE", reasons::QUEUES),
+    refused("XREAD", reasons::QUEUES),
+    refused("XREADGROUP", reasons::QUEUES),
+    refused("XREVRANGE", reasons::QUEUES),
+    refused("XSETID", reasons::NOT_SERVED),
+    refused("XTRIM", reasons::QUEUES),
+];
+
+#[rustfmt::skip]
+const BITMAPS: &[CommandSpec] = &[
+    refused("BITCOUNT", reasons::NOT_SERVED),
+    refused("BITFIELD", reasons::STRING_EDITS),
+    refused("BITFIELD_RO", reasons::NOT_SERVED),
+    refused("BITOP", reasons::STRING_EDITS),
+    refused("BITPOS", reasons::NOT_SERVED),
+    refused("GETBIT", reasons::NOT_SERVED),
+    refused("SETBIT", reasons::STRING_EDITS),
+];
+
+#[rustfmt::skip]
+const OTHER_TYPES: &[CommandSpec] = &[
+    refused("GEOADD", reasons::NOT_SERVED),
+    refused("GEODIST", reasons::NOT_SERVED),
+    refused("GEOHASH", reasons::NOT_SERVED),
+    refused("GEOPOS", reasons::NOT_SERVED),
+    refused("GEORADIUS", reasons::NOT_SERVED),
+    refused("GEORADIUSBYMEMBER", reasons::NOT_SERVED),
+    refused("GEORADIUSBYMEMBER_RO", reasons::NOT_SERVED),
+    refused("GEORADIUS_RO", reasons::NOT_SERVED),
+    refused("GEOSEARCH", reasons::NOT_SERVED),
+    refused("GEOSEARCHSTORE", reasons::NOT_SERVED),
+    refused("PFADD", reasons::STRING_EDITS),
+    refused("PFCOUNT", reasons::NOT_SERVED),
+    refused("PFDEBUG", reasons::NOT_SERVED),
+    refused("PFMERGE", reasons::STRING_EDITS),
+    refused("PFSELFTEST", reasons::NOT_SERVED),
+];
+
+#[rustfmt::skip]
+const TRANSACTIONS: &[CommandSpec] = &[
+    command("MULTI", 1, Keyless, Nothing, Session(Control::Multi)),
+    command("EXEC", 1, Keyless, Nothing, Session(Control::Exec)),
+    command("DISCARD", 1, Keyless, Nothing, Session(Control::Discard)).with(Flags::SETTING),
+    command("UNWATCH", 1, Keyless, Nothing, Session(Control::Unwatch)),
+    command("WATCH", -2, Each, Read, awaited!(watch::watch))
+        .only_in_site(reasons::DECISIONS)
+        .with(Flags::WATCHES),
+];
+
+#[rustfmt::skip]
+const SCRIPTS: &[CommandSpec] = &[
+    command("EVALSHA", -3, Counted, Script, Evaluate(ScriptUse::Called))
+        .only_in_site(reasons::SCRIPTS),
+    command("EVAL", -3, Counted, Script, Evaluate(ScriptUse::Evaluated))
+        .only_in_site(reasons::SCRIPTS),
+    command("EVALSHA_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Called))
+        .only_in_site(reasons::SCRIPTS),
+    command("EVAL_RO", -3, Counted, ReadScript, Evaluate(ScriptUse::Evaluated))
+        .only_in_site(reasons::SCRIPTS),
+    command("SCRIPT", -2, Keyless, ScriptCache, awaited!(scripts::script))
+        .only_in_site(reasons::SCRIPTS)
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::SERVED, &["LOAD", "EXISTS", "FLUSH"])]),
+    refused("FCALL", reasons::FUNCTIONS),
+    refused("FCALL_RO", reasons::FUNCTIONS),
+    refused("FUNCTION", reasons::FUNCTIONS)
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::PROBE, &["LIST"])]),
+];
+
+#[rustfmt::skip]
+const PUBLISHING: &[CommandSpec] = &[
+    command("PUBLISH", 3, Keyless, Write, awaited!(publishing::publish))
+        .only_in_site(reasons::CHANNELS)
+        .sharing(Sharing::Message)
+        .with_forms(&[(Flags::PROBE, &["__Booksleeve_MasterChanged"])]),
+    command("SUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Channel))
+        .only_in_site(reasons::CHANNELS)
+        .with_forms(&[(Flags::PROBE, &["+sentinel", "+switch-master", "__Booksleeve_MasterChanged"])]),
+    command("PSUBSCRIBE", -2, Keyless, Subscription, awaited!(publishing::subscribe, Topic::Pattern))
+        .only_in_site(reasons::CHANNELS),
+    command("UNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Channel)))
+        .only_in_site(reasons::CHANNELS)
+        .with(Flags::PROBE),
+    command("PUNSUBSCRIBE", -1, Keyless, Subscription, Immediate(|context, call| publishing::unsubscribe(context, call, Topic::Pattern)))
+        .only_in_site(reasons::CHANNELS)
+        .with(Flags::PROBE),
+    refused("PUBSUB", reasons::OTHER_CHANNELS).with(Flags::OPERATIONAL),
+    refused("SPUBLISH", reasons::OTHER_CHANNELS),
+    refused("SSUBSCRIBE", reasons::OTHER_CHANNELS),
+    refused("SUNSUBSCRIBE", reasons::NOT_SERVED),
+];
+
+#[rustfmt::skip]
+const CONNECTION: &[CommandSpec] = &[
+    command("HELLO", -1, Keyless, Login, Immediate(client::hello)).with(Flags::SETTING),
+    command("AUTH", -2, Keyless, Login, Immediate(client::auth)).with(Flags::SETTING),
+    command("QUIT", -1, Keyless, Login, Session(Control::Quit))
+        .with(Flags::SETTING)
+        .with(Flags::WHILE_SUBSCRIBED),
+    command("SELECT", 2, Keyless, Nothing, Immediate(client::select))
+        .with(Flags::SETTING)
+        .with(Flags::SELECTS)
+        .with(Flags::IN_SCRIPTS),
+    command("PING", -1, Keyless, Nothing, awaited!(client::ping))
+        .with(Flags::IN_SCRIPTS)
+        .with(Flags::WHILE_SUBSCRIBED),
+    command("ECHO", 2, Keyless, Nothing, Immediate(client::echo)).with(Flags::IN_SCRIPTS),
+    command("CLIENT", -2, Keyless, Nothing, Immediate(client::client))
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[
+            (Flags::SERVED, &["ID", "GETNAME", "SETNAME", "SETINFO"]),
+            (Flags::PROBE, &["CAPA", "INFO", "LIST", "NO-EVICT", "NO-TOUCH"]),
+            (Flags::ESSENTIAL, &["TRACKING", "CACHING", "REPLY"]),
+            (Flags::SILENCES, &["REPLY OFF", "REPLY SKIP"]),
+        ]),
+    command("RESET", 1, Keyless, Login, Session(Control::Reset))
+        .with(Flags::SETTING)
+        .with(Flags::WHILE_SUBSCRIBED),
+    command("WAIT", 3, Keyless, Nothing, awaited!(client::wait)),
+    command("CAUSET.TOKEN", 1, Keyless, History, Immediate(client::token)),
+    command("CAUSET.AWAIT", 3, Keyless, Nothing, awaited!(client::await_token))
+        .with(Flags::TIMES_OUT),
+    refused("WAITAOF", reasons::DISKS),
+];
+
+#[rustfmt::skip]
+const SERVER: &[CommandSpec] = &[
+    command("TIME", 1, Keyless, Nothing, Immediate(server::time)).with(Flags::IN_SCRIPTS),
+    command("INFO", -1, Keyless, Nothing, awaited!(info::info)).with(Flags::IN_SCRIPTS),
+    command("COMMAND", -1, Keyless, Nothing, awaited!(server::command)).with(Flags::PROBE),
+    command("CONFIG", -2, Keyless, Nothing, awaited!(server::config))
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::SERVED, &["GET"])]),
+    command("CLUSTER", -2, Keyless, Nothing, Immediate(server::cluster)),
+    command("READONLY", 1, Keyless, Nothing, Immediate(server::cluster)),
+    command("READWRITE", 1, Keyless, Nothing, Immediate(server::cluster)),
+    command("ASKING", 1, Keyless, Nothing, Immediate(server::cluster)),
+    command("SENTINEL", -2, Keyless, Nothing, Immediate(sentinel::sentinel))
+        .only_in_site(reasons::SENTINELS)
+        .with_forms(&[
+            (Flags::SERVED, &["GET-MASTER-ADDR-BY-NAME", "MASTER", "MASTERS", "SENTINELS", "REPLICAS", "SLAVES"]),
+            (Flags::PROBE, &["MASTERS"]),
+        ]),
+    command("ROLE", 1, Keyless, Nothing, Immediate(sentinel::role))
+        .only_in_site(reasons::SENTINELS)
+        .with(Flags::PROBE),
+    refused("ACL", reasons::ADMINISTRATION)
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::PROBE, &["WHOAMI"])]),
+    refused("BGREWRITEAOF", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("BGSAVE", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("COMMANDLOG", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("DEBUG", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("FAILOVER", reasons::REPLICATION).with(Flags::OPERATIONAL),
+    refused("LASTSAVE", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("LATENCY", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("LOLWUT", reasons::NOT_SERVED).with(Flags::OPERATIONAL),
+    refused("MODULE", reasons::ADMINISTRATION)
+        .with(Flags::OPERATIONAL)
+        .with_forms(&[(Flags::PROBE, &["LIST"])]),
+    refused("MONITOR", reasons::OTHER_CHANNELS).with(Flags::OPERATIONAL),
+    refused("PSYNC", reasons::REPLICATION).with(Flags::OPERATIONAL),
+    refused("REPLCONF", reasons::REPLICATION).with(Flags::OPERATIONAL),
+    refused("REPLICAOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
+    refused("RESTORE-ASKING", reasons::NOT_SERVED),
+    refused("SAVE", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("SHUTDOWN", reasons::ADMINISTRATION).with(Flags::OPERATIONAL),
+    refused("SLAVEOF", reasons::REPLICATION).with(Flags::OPERATIONAL),
+    refused("SLOWLOG", reasons::ADMINISTRATION).with(Flags::PROBE).with(Flags::OPERATIONAL),
+    refused("SWAPDB", reasons::ADMINISTRATION),
+    refused("SYNC", reasons::REPLICATION).with(Flags::OPERATIONAL),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/redis.md");
+    const HEADER: &str =
+        "| group | at every node | only in a site | refused |\n|---|---|---|---|\n";
+
+    fn manual_line(title: &str, specs: &[CommandSpec]) -> String {
+        let mut columns: [Vec<String>; 3] = Default::default();
+        for spec in specs {
+            let column = match (spec.refusal(false), spec.refusal(true)) {
+                (_, Some(_)) => 2,
+                (None, _) if !spec.signature.usage.is_decision() => 0,
+                _ => 1,
+            };
+            let name = spec.signature.name.replace('_', "\\_");
+            let subcommands: Vec<_> = spec.served_subcommands().collect();
+            columns[column].push(match subcommands[..] {
+                [] => name,
+                _ => format!("{name} ({})", subcommands.join(", ")),
+            });
+        }
+        format!(
+            "| {title} | {} |",
+            columns.map(|it| it.join(", ")).join(" | ")
+        )
+    }
+
+    #[test]
+    fn the_manual_lists_the_commands_of_the_table() {
+        let page = std::fs::read_to_string(MANUAL).unwrap();
+        let (before, rest) = page.split_once(HEADER).unwrap();
+        let (listed, after) = rest.split_once("\n\n").unwrap();
+        let lines: Vec<_> = GROUPS
+            .iter()
+            .map(|(title, specs)| manual_line(title, specs))
+            .collect();
+        let expected = lines.join("\n");
+        if std::env::var_os("CAUSET_WRITE_MANUAL").is_some() {
+            return std::fs::write(MANUAL, format!("{before}{HEADER}{expected}\n\n{after}"))
+                .unwrap();
+        }
+        assert_eq!(
+            listed, expected,
+            "set CAUSET_WRITE_MANUAL=1 to update the list"
+        );
+    }
+
+    #[test]
+    fn each_name_finds_its_own_row_in_any_case_and_no_other_text_does() {
+        for row in rows() {
+            let name = row.spec.signature.name;
+            assert_eq!(find(name.as_bytes()).number, row.number, "{name}");
+            assert_eq!(find(name.to_lowercase().as_bytes()).number, row.number);
+        }
+        for name in ["", "GE", "GET\0", "EVAL\x7fRO", &"GET".repeat(100)] {
+            assert!(find(name.as_bytes()).spec.has(Flags::UNKNOWN), "{name}");
+        }
+    }
+}

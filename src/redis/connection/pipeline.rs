@@ -1,0 +1,33 @@
+//! Decides the fate of the commands that a client has sent behind a failed one (ADR 44).
+//!
+//! RESP does not mark pipelines. One ends here when every received byte belongs to an answered
+//! request.
+
+/// The state of a connection's present pipeline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Pipeline {
+    /// The next command is the first.
+    #[default]
+    New,
+    Running,
+    /// The first command got `TRYAGAIN`. go-redis then sends the whole pipeline again, so its
+    /// writes are refused too.
+    Repeatable,
+    /// The client reads no reply before it has sent everything, and the budget is used up. All
+    /// further commands are refused.
+    Overflowed,
+}
+
+impl Pipeline {
+    /// Records that a command has been answered.
+    pub(crate) fn advance(&mut self) {
+        if *self == Self::New {
+            *self = Self::Running;
+        }
+    }
+
+    /// True if a wrong guess about the pipeline's end would run commands that must not run.
+    pub(crate) fn has_failed(self) -> bool {
+        matches!(self, Self::Repeatable | Self::Overflowed)
+    }
+}

@@ -1,0 +1,306 @@
+//! Answers a connection's requests in order.
+//!
+//! The session acts on the commands for the connection itself, and queues those of a transaction.
+//! It passes all others, and EXEC, to [`dispatch`].
+
+use std::net::SocketAddr;
+
+use super::pipeline::Pipeline;
+use crate::redis::commands::call::Outcome;
+use crate::redis::commands::context::Context;
+use crate::redis::commands::publishing;
+use crate::redis::commands::spec::{CommandSpec, Control, Flags};
+use crate::redis::exec::command::Command;
+use crate::redis::exec::origin::Origin;
+use crate::redis::exec::queue::{CommandQueue, LOOKAHEAD};
+use crate::redis::exec::transaction::Transaction;
+use crate::redis::exec::{Executor, report};
+use crate::redis::keyspace::names::Database;
+use crate::redis::pubsub::mailbox::SubscriberMailbox;
+use crate::redis::resp::error::{CommandError, CommandResult, OVERFLOW};
+use crate::redis::resp::parser::{ParseError, RequestLimits};
+use crate::redis::site::dispatch::dispatch;
+use crate::redis::state::client::ClientState;
+
+/// A client without a token takes no memory from the budget.
+const LOGIN_LIMITS: RequestLimits = RequestLimits {
+    bytes: 4 << 10,
+    arguments: 10,
+};
+
+#[derive(Debug)]
+pub(super) struct Session<'a> {
+    pub(super) context: Context<'a>,
+    /// True once the connection must end, after its replies are sent.
+    pub(super) is_closing: bool,
+    pub(super) pipeline: Pipeline,
+    pub(super) queue: CommandQueue<'a>,
+    executor: &'a Executor,
+    transaction: Option<Transaction<'a>>,
+    /// True if the pipeline has skipped a change of the connection's settings. The client may rely
+    /// on that change, so the connection ends with the pipeline.
+    has_stale_settings: bool,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(executor: &'a Executor, address: SocketAddr) -> Self {
+        Self {
+            context: executor.new_context(ClientState::new(&executor.port, address)),
+            is_closing: false,
+            pipeline: Pipeline::New,
+            queue: CommandQueue::new(&executor.port),
+            executor,
+            transaction: None,
+            has_stale_settings: false,
+        }
+    }
+
+    pub(super) fn needs_login(&self) -> bool {
+        self.context.client.needs_login(self.context.port)
+    }
+
+    pub(super) fn holds_budget(&self) -> bool {
+        self.transaction
+            .as_ref()
+            .is_some_and(Transaction::holds_budget)
+            || self.context.watches.holds_budget()
+    }
+
+    /// True between pipelines and transactions, when a client can move to a new connection.
+    pub(super) fn is_idle(&self) -> bool {
+        self.pipeline == Pipeline::New
+            && self.transaction.is_none()
+            && self.context.watches.is_empty()
+    }
+
+    /// True between MULTI and its end.
+    pub(super) fn is_queueing(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// Returns `None` unless the connection gets messages.
+    pub(super) fn mailbox(&self) -> Option<&SubscriberMailbox> {
+        let subscriber = self.context.subscriber.as_ref()?;
+        (!self.is_closing).then_some(&subscriber.mailbox)
+    }
+
+    pub(super) fn is_within_message(&self) -> bool {
+        self.mailbox()
+            .is_some_and(SubscriberMailbox::is_within_message)
+    }
+
+    /// Refills an empty output with messages, and returns their bytes. Returns `None` if the
+    /// subscriber has lost a message or its grant.
+    pub(super) fn take_messages(&mut self) -> Option<usize> {
+        publishing::review_grants(&mut self.context).ok()?;
+        let mailbox = &self.context.subscriber.as_ref()?.mailbox;
+        let out = &mut self.context.out;
+        let has_room = out.unsent().is_empty() && !out.owes_refusals();
+        (!mailbox.is_closed()).then(|| {
+            if has_room {
+                mailbox.take_portion(out)
+            } else {
+                0
+            }
+        })
+    }
+
+    pub(super) fn end_pipeline(&mut self) {
+        self.pipeline = Pipeline::New;
+        self.is_closing |= self.has_stale_settings;
+    }
+
+    /// True if the session can answer a complete request.
+    pub(super) fn has_request(&mut self) -> bool {
+        if self.is_closing || self.is_within_message() {
+            return false;
+        }
+        if self.needs_login() {
+            // The next request may be the AUTH that raises the limits.
+            return self.queue.fill(LOGIN_LIMITS, 1);
+        }
+        self.queue
+            .fill(self.context.port.request_limits(), LOOKAHEAD)
+    }
+}
+
+/// Answering.
+impl Session<'_> {
+    /// Answers at least one of the [ready requests](Self::has_request).
+    pub(super) async fn answer(&mut self, origin: Origin<'_>) -> Outcome {
+        let mut outcome = Outcome::Replied;
+        match self.queue.parse(self.database(), &mut self.context).await {
+            Ok(()) => match self.answer_parsed(origin).await {
+                Ok(answered) => outcome = answered,
+                Err(error) => self.fail_next(error),
+            },
+            Err(error) => self.refuse_unparsed(error),
+        }
+        self.pipeline.advance();
+        outcome
+    }
+
+    /// Returns the database of the next command.
+    fn database(&self) -> Database {
+        self.transaction
+            .as_ref()
+            .map_or(self.context.client.database, |it| it.database)
+    }
+
+    /// After an error, the first command is still in the queue.
+    async fn answer_parsed(&mut self, origin: Origin<'_>) -> CommandResult<Outcome> {
+        let context = &mut self.context;
+        let queue = &mut self.queue;
+        if self.pipeline.has_failed() {
+            queue.separate(1);
+            if queue.first().usage.writes() && !queue.has_doubts() {
+                queue.first().check(context).await?;
+                return Err(CommandError::BehindFailure);
+            }
+        }
+        let command = queue.first();
+        match (command.spec().control(), &mut self.transaction) {
+            (None, None) => {
+                return Ok(dispatch(self.executor, context, queue, None, origin)
+                    .await?
+                    .outcome);
+            }
+            (Some(Control::Exec), Some(transaction)) => {
+                command.check(context).await?;
+                let answered =
+                    dispatch(self.executor, context, queue, Some(transaction), origin).await?;
+                self.end_transaction();
+                return Ok(answered.outcome);
+            }
+            (None | Some(Control::Unwatch), Some(transaction))
+                if !command.spec().has(Flags::WATCHES) =>
+            {
+                transaction.take_from(queue, context).await?;
+                context.out.status("QUEUED");
+            }
+            (control, _) => {
+                command.check(context).await?;
+                let command = queue.pop();
+                match self.control(control) {
+                    Ok(()) => self.executor.count(&command),
+                    // Unlike any other error, these leave a transaction valid.
+                    Err(text) => report::reply(
+                        &mut self.context,
+                        Some(&command),
+                        CommandError::invalid(text),
+                    ),
+                }
+            }
+        }
+        Ok(Outcome::Replied)
+    }
+
+    /// Acts on a command that is neither run nor queued, or says why it is out of place.
+    fn control(&mut self, control: Option<Control>) -> Result<(), &'static str> {
+        let mut reply = "OK";
+        match (control, self.is_queueing()) {
+            (None, _) => return Err("WATCH inside MULTI is not allowed"),
+            (Some(Control::Multi), true) => return Err("MULTI calls can not be nested"),
+            (Some(Control::Exec), _) => return Err("EXEC without MULTI"),
+            (Some(Control::Discard), false) => return Err("DISCARD without MULTI"),
+            (Some(Control::Multi), false) => {
+                self.transaction = Some(Transaction::new(&self.context))
+            }
+            (Some(Control::Discard | Control::Unwatch), _) => self.end_transaction(),
+            (Some(Control::Quit), _) => self.is_closing = true,
+            (Some(Control::Reset), _) => {
+                self.end_transaction();
+                self.context.client.reset();
+                self.context.subscriber = None;
+                self.context.out.is_resp3 = false;
+                reply = "RESET";
+            }
+        }
+        self.context.out.status(reply);
+        Ok(())
+    }
+
+    fn end_transaction(&mut self) {
+        self.transaction = None;
+        self.context.watches.clear();
+    }
+}
+
+/// Failures.
+impl Session<'_> {
+    /// Fails the next request, which belongs to an overflowed pipeline.
+    pub(super) async fn skip(&mut self) {
+        if self.queue.has_doubts() {
+            return self.fail_next(CommandError::Unanswered);
+        }
+        let parsed = self.queue.parse(self.database(), &mut self.context).await;
+        self.is_closing |= parsed.is_err_and(ParseError::ends_stream);
+        let spec = parsed.ok().map(|()| self.queue.pop().spec());
+        if spec.and_then(CommandSpec::control) == Some(Control::Multi) {
+            self.transaction = Some(Transaction::new(&self.context));
+        }
+        self.has_stale_settings |= spec.is_some_and(|it| it.has(Flags::SETTING));
+        self.spoil_transaction(spec);
+        report::record(&self.context, None, &OVERFLOW);
+        self.context.out.owe_refusal();
+    }
+
+    /// Replies with `error`, and closes the connection if its client would lose track of the
+    /// replies. A lone command gets no reply if clients cope better with a closed connection.
+    fn fail_next(&mut self, error: CommandError) {
+        let command = self.queue.pop();
+        let is_alone = self.pipeline == Pipeline::New && self.queue.is_drained();
+        let is_lone_scan = is_alone && !self.is_queueing() && command.has(Flags::SCAN);
+        if is_lone_scan && error.is_transient() || is_alone && error.is_shutdown() {
+            self.is_closing = true;
+            return report::record(&self.context, Some(&command), &error);
+        }
+        if matches!(error, CommandError::Unsupported(_)) {
+            self.is_closing |= is_lone_scan || command.has(Flags::SILENCES);
+        }
+        self.refuse(Some(&command), error);
+    }
+
+    fn refuse(&mut self, command: Option<&Command>, error: CommandError) {
+        let is_timeout = command.is_some_and(|it| it.has(Flags::TIMES_OUT));
+        if self.pipeline == Pipeline::New && error.is_transient() && !is_timeout {
+            self.pipeline = Pipeline::Repeatable;
+        }
+        if self.is_queueing() {
+            report::warn(&self.context, command, &error);
+        }
+        self.spoil_transaction(command.map(Command::spec));
+        report::reply(&mut self.context, command, error);
+    }
+
+    /// Makes sure that no transaction commits without the `refused` command.
+    fn spoil_transaction(&mut self, refused: Option<&CommandSpec>) {
+        match &mut self.transaction {
+            Some(_) if refused.and_then(CommandSpec::control) == Some(Control::Exec) => {
+                self.end_transaction()
+            }
+            Some(transaction) => transaction.abort(),
+            None => {
+                self.context.watches.is_refused |= refused.is_some_and(|it| it.has(Flags::WATCHES))
+            }
+        }
+    }
+
+    fn refuse_unparsed(&mut self, error: ParseError) {
+        self.is_closing |= error.ends_stream();
+        match error {
+            ParseError::TooLarge(_) if self.needs_login() => {
+                self.refuse(None, CommandError::NoAuth)
+            }
+            ParseError::Http => {
+                let sender = self.context.client.address.ip();
+                if self.context.port.denial_log.allows(Some(sender)) {
+                    log::warn!(
+                        "closed a connection from {sender}, which sent HTTP to the Redis port"
+                    );
+                }
+            }
+            _ => self.refuse(None, error.into()),
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! A request with its row in the table, its stored keys and its route. A node derives them once.
+
+use super::route::Route;
+use crate::core::id::{Key, Scope};
+use crate::redis::commands::call::Call;
+use crate::redis::commands::context::Context;
+use crate::redis::commands::reasons;
+use crate::redis::commands::spec::{CommandSpec, Flags, Handler};
+use crate::redis::commands::table::{self, Row};
+use crate::redis::keyspace::names::{self, Database};
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::input::FREE_WEIGHT;
+use crate::redis::resp::request::Request;
+use crate::redis::state::usage::Usage;
+
+#[derive(Debug)]
+pub(crate) struct Command {
+    pub(crate) request: Request,
+    pub(super) row: Row,
+    /// With the request's options.
+    pub(crate) usage: Usage,
+    /// The stored keys, in the order of the arguments.
+    pub(super) keys: Vec<Key>,
+    /// `None` if the client's own node answers the command.
+    pub(crate) route: Option<Route>,
+    /// The reason why no client could run it. Only one that has logged in learns that.
+    defect: Option<Box<CommandError>>,
+}
+
+impl Command {
+    pub(super) async fn parse(
+        request: Request,
+        database: Database,
+        context: &mut Context<'_>,
+    ) -> Self {
+        let row = table::find(request.argument(0));
+        let usage = row.spec.usage_in(&request);
+        let (keys, defect) = match stored_keys(row.spec, &request, database, context).await {
+            Ok(keys) => (keys, None),
+            Err(defect) => (Vec::new(), Some(Box::new(defect))),
+        };
+        let site = context
+            .port
+            .site
+            .as_ref()
+            .filter(|_| defect.is_none() && !usage.stays_at_node());
+        let route = site.map(|it| Route::new(it.scope_of(&keys), usage));
+        Self {
+            request,
+            row,
+            usage,
+            keys,
+            route,
+            defect,
+        }
+    }
+
+    pub(crate) fn spec(&self) -> &'static CommandSpec {
+        self.row.spec
+    }
+
+    /// True if the command has `flag` with these arguments.
+    pub(crate) fn has(&self, flag: Flags) -> bool {
+        self.spec().flags_in(&self.request).has(flag)
+    }
+
+    /// Checks that this client may send the command here.
+    pub(crate) async fn check(&self, context: &mut Context<'_>) -> CommandResult {
+        self.check_login(context)?;
+        if let Some(defect) = &self.defect {
+            return Err(*defect.clone());
+        }
+        if context.only_listens()
+            && self.usage != Usage::Subscription
+            && !self.spec().has(Flags::WHILE_SUBSCRIBED)
+        {
+            return Err(CommandError::invalid(format!(
+                "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+                self.spec().signature.name.to_ascii_lowercase()
+            )));
+        }
+        self.check_grants(context).await?;
+        self.check_decision(context)
+    }
+
+    /// Checks a queued command against its client's present token.
+    pub(super) async fn check_again(&self, context: &mut Context<'_>) -> CommandResult {
+        self.check_login(context)?;
+        self.check_grants(context).await
+    }
+
+    fn check_login(&self, context: &mut Context) -> CommandResult {
+        match self.usage {
+            Usage::Login => Ok(()),
+            _ => context.client.check_token(context.port),
+        }
+    }
+
+    async fn check_grants(&self, context: &mut Context<'_>) -> CommandResult {
+        if !context.client.is_restricted() {
+            return Ok(());
+        }
+        let is_script = self.usage.needs_script_grant();
+        if is_script {
+            context.client.check_script_grant()?;
+        }
+        for key in &self.keys {
+            context.pace.spend(0).await;
+            let check = |usage| context.client.check_grants(usage, key.as_str());
+            if is_script {
+                // A script holds the turn at its keys, even if it never uses them.
+                check(Usage::Write).or_else(|_| check(Usage::Read))?;
+            } else {
+                check(self.usage)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a decision that several nodes could make at once.
+    fn check_decision(&self, context: &Context) -> CommandResult {
+        let port = context.port;
+        if self.usage.is_decision()
+            && port.site.is_none()
+            && let Some(key) = self.keys.iter().find(|it| !port.local.contains(it))
+        {
+            let prefix = names::database_prefix(key);
+            return Err(CommandError::unsupported(format!(
+                "each replica would decide by its own copy, so two could grant one lock; start the nodes \
+                 with --redis-site NAME, or for a cache or a counter, allow that with --redis-local {prefix}"
+            )));
+        }
+        if self.usage == Usage::GlobalUpdate
+            && context.script.is_none()
+            && self.scope() != Some(Scope::Global)
+        {
+            return Err(CommandError::unsupported(reasons::PART_COUNTS));
+        }
+        Ok(())
+    }
+
+    /// Returns the scope of the command's home, if it needs one.
+    pub(crate) fn scope(&self) -> Option<Scope> {
+        self.route.map(|it| it.scope)
+    }
+
+    /// True if no other command may use any of its keys meanwhile.
+    pub(super) fn is_exclusive(&self, context: &Context) -> bool {
+        // From level 4 on, the key's owner makes a small edit in one step.
+        let is_one_edit = matches!(self.spec().handler, Handler::Edit(_))
+            && context.store.is_known_to_have_strings()
+            && self.request.weight() <= FREE_WEIGHT;
+        // Another owner may stand in for a home at any moment, and would repeat a number.
+        let draws_number = self.usage == Usage::Count && context.port.site.is_some();
+        draws_number
+            || !is_one_edit && self.usage.is_exclusive(self.keys.len())
+            || self.usage.writes() && context.has_remote_owners_in_site(&self.keys)
+    }
+
+    pub(super) fn call(&self, context: &Context) -> Call<'_> {
+        Call {
+            name: self.spec().signature.name,
+            request: &self.request,
+            keys: &self.keys,
+            as_of: context.caller.as_of(),
+            may_wait: false,
+        }
+    }
+}
+
+async fn stored_keys(
+    spec: &CommandSpec,
+    request: &Request,
+    database: Database,
+    context: &mut Context<'_>,
+) -> CommandResult<Vec<Key>> {
+    let port = context.port;
+    if let Some(reason) = spec.refusal(port.site.is_some()) {
+        return Err(CommandError::unsupported(reason));
+    }
+    spec.signature.check_arity(request)?;
+    context.pace.spend(request.size()).await;
+    let key_names = spec.signature.key_names(request);
+    let mut keys = Vec::with_capacity(key_names.len());
+    for name in key_names {
+        context.pace.spend(name.len()).await;
+        keys.push(database.key(name, port.limits.key_max_chars)?);
+    }
+    Ok(keys)
+}

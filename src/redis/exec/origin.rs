@@ -1,0 +1,56 @@
+//! The few points in which the commands of a client and those of a peer differ.
+
+use std::task;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::core::id::Scope;
+use crate::redis::resp::error::CommandError;
+use crate::redis::resp::output::Output;
+
+/// Replies are sent once they have this size, even if further requests are ready.
+pub(crate) const SEND_BYTES: usize = 64 << 10;
+
+/// Replies are also sent after this time. Clients repeat a pipeline that is silent for too long.
+const SEND_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The sender of a command.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    /// This node's own client. The function sends as many replies as its socket takes at once.
+    Client(&'a dyn Fn(&mut Output, &mut task::Context<'_>)),
+    /// A peer that takes this node for the home of the scope.
+    Peer(Scope),
+}
+
+impl Origin<'_> {
+    pub(crate) fn relayed_in(self) -> Option<Scope> {
+        match self {
+            Self::Client(_) => None,
+            Self::Peer(scope) => Some(scope),
+        }
+    }
+
+    /// True if a command goes back to its sender with `error`, and gets no reply.
+    pub(crate) fn takes_back(self, error: &CommandError, is_decision: bool) -> bool {
+        // Only time can help a decision, because no other node may run it.
+        let has_remedy =
+            error.is_transient() || !is_decision && !matches!(error, CommandError::NotGranted(_));
+        self.relayed_in().is_some() && error.is_refusal() && has_remedy
+    }
+}
+
+/// Tells when the replies of long work must leave.
+#[derive(Debug, Default)]
+pub(crate) struct SendTimer(Option<Instant>);
+
+impl SendTimer {
+    /// True once [`SEND_INTERVAL`] has passed since the first call. The next call begins a new
+    /// interval.
+    pub(crate) fn is_due(&mut self) -> bool {
+        let now = Instant::now();
+        self.0.get_or_insert(now + SEND_INTERVAL);
+        self.0.take_if(|it| *it <= now).is_some()
+    }
+}

@@ -1,0 +1,134 @@
+//! The commands of a connection or of a relayed message that have no reply yet.
+//!
+//! A command's keys depend on the selected database. The queue therefore parses no further than the
+//! next command for the connection itself, which could change that.
+
+use std::collections::VecDeque;
+
+use super::command::Command;
+use crate::redis::commands::context::Context;
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::input::Input;
+use crate::redis::resp::parser::{ParseError, RequestLimits};
+use crate::redis::state::PortState;
+
+/// An idle connection keeps room for so many commands.
+const KEPT_COMMANDS: usize = 4;
+
+/// The most requests that are parsed ahead, unless they go to another node.
+pub(crate) const LOOKAHEAD: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct CommandQueue<'a> {
+    /// The requests behind `commands`. Its reservation covers those too.
+    pub(crate) input: Input<'a>,
+    /// Always contiguous.
+    commands: VecDeque<Command>,
+    /// The number of next commands that must go one by one.
+    separated: usize,
+    /// The number of next commands that a home may have run without an answer.
+    in_doubt: usize,
+}
+
+impl<'a> CommandQueue<'a> {
+    pub(crate) fn new(port: &'a PortState) -> Self {
+        Self {
+            input: Input::new(&port.bodies, &port.overdraft),
+            commands: VecDeque::new(),
+            separated: 0,
+            in_doubt: 0,
+        }
+    }
+
+    /// Returns false if no complete request is left. Otherwise up to `count` are ready.
+    pub(crate) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
+        let has_request = !self.commands.is_empty() || self.input.fill(limits, count);
+        if !has_request {
+            self.commands.shrink_to(KEPT_COMMANDS);
+        }
+        has_request
+    }
+
+    /// Makes a [first command](Self::first) of the ready requests, or removes the error that stands
+    /// in its place. [`Self::fill`] must have returned true.
+    pub(crate) async fn parse(
+        &mut self,
+        database: Database,
+        context: &mut Context<'_>,
+    ) -> Result<(), ParseError> {
+        if self.commands.is_empty()
+            && let Some(error) = self.input.take_error()
+        {
+            return Err(error);
+        }
+        self.extend(database, context).await;
+        Ok(())
+    }
+
+    /// Parses as many commands as may go to a home in one message.
+    pub(crate) async fn look_further(&mut self, context: &mut Context<'_>) {
+        let weight = self.commands.iter().map(|it| it.request.weight()).sum();
+        self.input
+            .look_further(context.port.request_limits(), weight);
+        self.extend(context.client.database, context).await;
+    }
+
+    async fn extend(&mut self, database: Database, context: &mut Context<'_>) {
+        while self
+            .commands
+            .back()
+            .is_none_or(|it| !it.usage.stays_at_node())
+            && let Some(request) = self.input.take_request()
+        {
+            self.commands
+                .push_back(Command::parse(request, database, context).await);
+        }
+        self.commands.make_contiguous();
+    }
+
+    pub(crate) fn first(&self) -> &Command {
+        &self.commands[0]
+    }
+
+    /// Returns the next commands, as far as they may share a run or a message.
+    pub(crate) fn together(&self) -> &[Command] {
+        let (all, _) = self.commands.as_slices();
+        if self.separated > 0 { &all[..1] } else { all }
+    }
+
+    pub(crate) fn pop(&mut self) -> Command {
+        self.separated = self.separated.saturating_sub(1);
+        self.in_doubt = self.in_doubt.saturating_sub(1);
+        self.commands
+            .pop_front()
+            .expect("only a parsed command is answered")
+    }
+
+    /// Removes so many answered commands.
+    pub(crate) fn advance(&mut self, count: usize) {
+        for _ in 0..count {
+            self.pop();
+        }
+    }
+
+    /// Makes so many next commands go one by one.
+    pub(crate) fn separate(&mut self, count: usize) {
+        self.separated = self.separated.max(count);
+    }
+
+    /// Records that a home may have run so many next commands.
+    pub(crate) fn doubt(&mut self, count: usize) {
+        self.in_doubt = count;
+        self.separate(count);
+    }
+
+    /// True if a home may have run the next command.
+    pub(crate) fn has_doubts(&self) -> bool {
+        self.in_doubt > 0
+    }
+
+    /// True if every received byte belongs to an answered command.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.commands.is_empty() && self.input.is_drained()
+    }
+}

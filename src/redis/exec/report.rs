@@ -1,0 +1,80 @@
+//! Tells the client and the operator of a failed command. `command` is `None` if it was not parsed.
+
+use super::command::Command;
+use crate::metrics::as_gauge;
+use crate::redis::commands::context::Context;
+use crate::redis::commands::spec::Flags;
+use crate::redis::resp::error::{CommandError, shown};
+use crate::time::{SystemClock, WallClock};
+
+/// Replies with `error`.
+pub(crate) fn reply(context: &mut Context, command: Option<&Command>, mut error: CommandError) {
+    record(context, command, &error);
+    if let Some(command) = command {
+        error = with_name(command, error);
+    }
+    context.out.error(&error);
+}
+
+/// Makes an `UNSUPPORTED` name its command.
+pub(super) fn with_name(command: &Command, error: CommandError) -> CommandError {
+    match error {
+        CommandError::Unsupported(reason) => {
+            CommandError::unsupported(format!("{}: {reason}", shown(command.request.argument(0))))
+        }
+        other => other,
+    }
+}
+
+/// Counts `error`, and tells the operator if it may harm the application.
+pub(crate) fn record(context: &Context, command: Option<&Command>, error: &CommandError) {
+    let metrics = context.store.handle().metrics();
+    metrics
+        .redis_errors
+        .with_label_values(&[error.code()])
+        .inc();
+    if !command.is_some_and(|it| it.has(Flags::PROBE)) {
+        warn(context, command, error);
+    }
+    let sender = context.client.address.ip();
+    if is_denial(error) && context.port.denial_log.allows(Some(sender)) {
+        let label = label_of(command);
+        log::warn!(
+            "refused a Redis command ({label}) from {sender}: {}",
+            error.code()
+        );
+    }
+}
+
+/// Shows a refusal that needs attention in the status and the log, even that of a probe: within a
+/// transaction or a script, it also ends the other commands.
+pub(crate) fn warn(context: &Context, command: Option<&Command>, error: &CommandError) {
+    if !error.needs_attention() {
+        return;
+    }
+    let label = label_of(command);
+    let latest = context
+        .store
+        .handle()
+        .metrics()
+        .redis_refused
+        .with_label_values(&[label]);
+    let now_s = as_gauge(SystemClock.now_ms() / 1_000);
+    if now_s / 60 != latest.get() / 60 && !is_denial(error) {
+        let sender = context.client.address.ip();
+        log::warn!("refused a Redis command ({label}) from {sender}: {error}");
+    }
+    latest.set(now_s);
+}
+
+/// The log has only the code of these errors, because a key may be a session's secret.
+fn is_denial(error: &CommandError) -> bool {
+    matches!(
+        error,
+        CommandError::NoAuth | CommandError::WrongPassword | CommandError::NotGranted(_)
+    )
+}
+
+fn label_of(command: Option<&Command>) -> &'static str {
+    command.map_or("oversized", |it| it.spec().signature.name)
+}

@@ -1,0 +1,183 @@
+//! Lets consecutive commands of a pipeline share their way to the keys' owners (ADR 47).
+//!
+//! Reads share one snapshot, and so one round trip to each shard. Writes share one only while they
+//! go to the same other shard: each must depend on the one before, whose write ID that owner
+//! assigns. Published messages share one round trip to the site's other nodes, and one write to
+//! each subscriber.
+
+use super::command::Command;
+use super::{Executor, report};
+use crate::core::id::{Key, ShardId};
+use crate::redis::commands::context::Context;
+use crate::redis::commands::ops::answers;
+use crate::redis::commands::ops::queries::Query;
+use crate::redis::commands::publishing;
+use crate::redis::commands::sharing::Sharing;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::input::FREE_WEIGHT;
+
+/// Fewer commands cost less one by one.
+const READS_MIN: usize = 3;
+const LENGTH_MIN: usize = 2;
+const LENGTH_MAX: usize = 64;
+
+/// Consecutive commands of one kind, with one home.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Run<'a> {
+    pub(super) commands: &'a [Command],
+    kind: RunKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RunKind {
+    Reads,
+    Writes(ShardId),
+    Messages,
+}
+
+impl RunKind {
+    /// Returns `None` if the command runs alone.
+    fn of(command: &Command, context: &Context) -> Option<Self> {
+        let sharing = command
+            .spec()
+            .sharing
+            .filter(|_| command.request.weight() <= FREE_WEIGHT)?;
+        match (sharing, &command.keys[..]) {
+            (Sharing::Value | Sharing::Query(_), [_]) => Some(Self::Reads),
+            (Sharing::Write(_), [key]) if context.store.is_known_to_have_strings() => {
+                let topology = context.store.handle().topology();
+                let shard = topology
+                    .map
+                    .is_sharded()
+                    .then(|| topology.map.shard_of(key))?;
+                (!topology.owns(shard)).then_some(Self::Writes(shard))
+            }
+            (Sharing::Message, _) => Some(Self::Messages),
+            _ => None,
+        }
+    }
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn at_start_of(commands: &'a [Command], context: &Context) -> Option<Self> {
+        let first = commands.first().filter(|_| commands.len() >= LENGTH_MIN)?;
+        let kind = RunKind::of(first, context)?;
+        let is_alike =
+            |it: &&Command| it.scope() == first.scope() && RunKind::of(it, context) == Some(kind);
+        let length = commands
+            .iter()
+            .take(LENGTH_MAX)
+            .take_while(is_alike)
+            .count();
+        let least = if kind == RunKind::Reads {
+            READS_MIN
+        } else {
+            LENGTH_MIN
+        };
+        (length >= least).then_some(Self {
+            commands: &commands[..length],
+            kind,
+        })
+    }
+
+    pub(super) fn keys(self) -> impl Iterator<Item = &'a Key> {
+        self.commands.iter().flat_map(|it| &it.keys)
+    }
+
+    /// See [`Context::has_remote_owners_in_site`].
+    pub(super) fn is_exclusive(self, context: &Context) -> bool {
+        matches!(self.kind, RunKind::Writes(_)) && context.port.site.is_some()
+    }
+
+    /// Answers the first commands, and returns their number, which may be zero. The others have had
+    /// no effect, and neither has any after an error.
+    pub(super) async fn execute(
+        self,
+        executor: &Executor,
+        context: &mut Context<'_>,
+    ) -> CommandResult<usize> {
+        let start = context.out.mark();
+        let result = match self.kind {
+            RunKind::Reads => self.read(context).await,
+            RunKind::Writes(_) => Ok(self.write(context).await),
+            RunKind::Messages => {
+                let calls: Vec<_> = self.commands.iter().map(|it| it.call(context)).collect();
+                publishing::publish_some(context, &calls).await
+            }
+        };
+        let count = result.inspect_err(|_| context.out.rewind(start))?;
+        for command in &self.commands[..count] {
+            executor.count(command);
+        }
+        Ok(count)
+    }
+
+    async fn read(self, context: &mut Context<'_>) -> CommandResult<usize> {
+        context.counts_lookups = true;
+        let keys: Vec<_> = self.keys().cloned().collect();
+        // Unlike an answer, a value needs no copy.
+        if self
+            .commands
+            .iter()
+            .all(|it| matches!(it.spec().sharing, Some(Sharing::Value)))
+        {
+            let Some(snapshot) = context.snapshot(&keys).await? else {
+                return Ok(0);
+            };
+            for key in &keys {
+                let value = snapshot.get(key).and_then(|it| it.value.as_ref());
+                context.reply_with(value).await?;
+            }
+            return Ok(keys.len());
+        }
+        let parse = |command: &Command| {
+            let query = match command.spec().sharing {
+                Some(Sharing::Query(parse)) => parse(command.call(context))?,
+                _ => Query::GET,
+            };
+            Ok((query.request, query.reply))
+        };
+        let (requests, replies): (Vec<_>, Vec<_>) = self
+            .commands
+            .iter()
+            .map(parse)
+            .collect::<CommandResult<_>>()?;
+        let Some(answers) = answers::together(context, &keys, requests).await? else {
+            return Ok(0);
+        };
+        for (reply, answer) in replies.into_iter().zip(answers) {
+            reply.write(context, answer.as_ref()).await?;
+        }
+        Ok(keys.len())
+    }
+
+    async fn write(self, context: &mut Context<'_>) -> usize {
+        let forms = self
+            .commands
+            .iter()
+            .map_while(|it| match it.spec().sharing {
+                Some(Sharing::Write(form)) => Some((it, form)),
+                _ => None,
+            });
+        let limit = context.port.limits.body_max_bytes;
+        let mut writes = Vec::with_capacity(self.commands.len());
+        for (command, form) in forms.clone() {
+            match form.to_write(command.call(context), limit).await {
+                Some(write) => writes.push(write),
+                None => break,
+            }
+        }
+        let results = context
+            .store
+            .write_in_order(writes, &mut context.caller)
+            .await;
+        let count = results.len();
+        for ((command, form), result) in forms.zip(results) {
+            let result = result.map_err(CommandError::from);
+            if let Err(error) = result.and_then(|it| form.reply(it, &mut context.out)) {
+                report::reply(context, Some(command), error);
+            }
+        }
+        count
+    }
+}

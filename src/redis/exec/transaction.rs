@@ -1,0 +1,238 @@
+//! The commands between MULTI and EXEC.
+//!
+//! They run in order, in one turn at all their keys, and at one pinned time. They are not atomic:
+//! after a failure that Redis would not have had, the earlier commands stay applied, and the later
+//! ones are skipped.
+
+use futures::future::lazy;
+
+use super::command::Command;
+use super::origin::{Origin, SendTimer};
+use super::queue::CommandQueue;
+use super::route::Route;
+use super::{Executor, report};
+use crate::budget::Reservation;
+use crate::core::id::Key;
+use crate::core::write::boxes::integer;
+use crate::redis::commands::call::Outcome;
+use crate::redis::commands::context::Context;
+use crate::redis::commands::keys::watch;
+use crate::redis::commands::spec::Flags;
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::input::FREE_WEIGHT;
+use crate::redis::resp::output::Aggregate;
+use crate::redis::state::PortState;
+use crate::redis::state::usage::Usage;
+use crate::redis::state::watches::Watches;
+
+/// The memory of a queued command beyond its own weight, including a short reply.
+const COMMAND_WEIGHT: usize = 128;
+
+#[derive(Debug)]
+pub(crate) struct Transaction<'a> {
+    commands: Vec<Command>,
+    /// True once a command was refused. EXEC then runs nothing.
+    is_aborted: bool,
+    /// The database of the next command, which a queued SELECT changes.
+    pub(crate) database: Database,
+    route: Route,
+    size: TransactionSize,
+    room: Reservation<'a>,
+}
+
+#[derive(Debug, Default)]
+struct TransactionSize {
+    weight: usize,
+    keys: usize,
+    /// The stored keys repeat bytes of the requests. They take room, but count towards no limit.
+    key_bytes: usize,
+}
+
+/// Queueing.
+impl<'a> Transaction<'a> {
+    pub(crate) fn new(context: &Context<'a>) -> Self {
+        Self {
+            commands: Vec::new(),
+            is_aborted: false,
+            database: context.client.database,
+            route: Route::LEAST,
+            size: TransactionSize::default(),
+            room: context.port.bodies.reservation(),
+        }
+    }
+
+    /// Checks the first command of `queue`, and takes it. After an error, it is still there.
+    pub(crate) async fn take_from(
+        &mut self,
+        queue: &mut CommandQueue<'_>,
+        context: &mut Context<'_>,
+    ) -> CommandResult {
+        let command = queue.first();
+        command.check(context).await?;
+        if command.spec().has(Flags::SELECTS) {
+            let selected = integer(command.request.argument(1)).and_then(Database::new);
+            self.database = selected.unwrap_or(self.database);
+        }
+        if self.is_aborted {
+            queue.advance(1);
+            return Ok(());
+        }
+        if context.port.site.is_some()
+            && matches!(command.usage, Usage::Login | Usage::Subscription)
+        {
+            return Err(CommandError::unsupported(
+                "a transaction runs at the site's home; log in or subscribe before MULTI",
+            ));
+        }
+        self.reserve(command, context.port)?;
+        let mut command = queue.pop();
+        if self.holds_budget() {
+            command.request.shrink();
+        }
+        self.route = self.route.join(command.route.unwrap_or(Route::LEAST));
+        self.commands.push(command);
+        Ok(())
+    }
+
+    fn reserve(&mut self, command: &Command, port: &PortState) -> CommandResult {
+        let size = &mut self.size;
+        size.weight += command.request.weight() + COMMAND_WEIGHT;
+        size.keys += command.keys.len();
+        size.key_bytes += command
+            .keys
+            .iter()
+            .map(|it| it.as_bytes().len())
+            .sum::<usize>();
+        if size.weight <= FREE_WEIGHT {
+            return Ok(());
+        }
+        let limit = FREE_WEIGHT.max(port.limits.bodies_max_bytes / 2);
+        let items_max = port.request_limits().arguments;
+        if size.weight > limit || size.keys.max(self.commands.len() + 1) > items_max {
+            return Err(CommandError::unsupported(format!(
+                "the transaction exceeds {items_max} commands or keys, or {limit} bytes of memory; use a pipeline without MULTI"
+            )));
+        }
+        let bytes = (size.weight + size.key_bytes - FREE_WEIGHT).min(self.room.limit());
+        self.room.resize(bytes).map_err(|_| CommandError::NoRoom)
+    }
+
+    pub(crate) fn abort(&mut self) {
+        self.is_aborted = true;
+        self.commands = Vec::new();
+        self.size = TransactionSize::default();
+        self.room.shrink(0);
+    }
+
+    /// True if the commands take memory from other clients.
+    pub(crate) fn holds_budget(&self) -> bool {
+        self.size.weight > FREE_WEIGHT
+    }
+}
+
+/// EXEC.
+impl Transaction<'_> {
+    pub(crate) fn commands(&self) -> &[Command] {
+        &self.commands
+    }
+
+    /// Returns `None` without a site, or if EXEC will run nothing.
+    pub(crate) fn route(&self, context: &Context) -> Option<Route> {
+        let watches = &context.watches;
+        let site = context
+            .port
+            .site
+            .as_ref()
+            .filter(|_| !self.is_aborted && !watches.is_refused)?;
+        Some(self.route.join(Route {
+            scope: site.scope_of(watches.keys()),
+            is_decision: !watches.is_empty(),
+            writes: false,
+        }))
+    }
+
+    /// Returns the keys for the turn, or the reason why EXEC will run nothing.
+    pub(super) fn keys<'k>(
+        &'k self,
+        watches: &'k Watches,
+    ) -> CommandResult<impl Iterator<Item = &'k Key>> {
+        if watches.is_refused {
+            return Err(CommandError::Unwatched);
+        }
+        if self.is_aborted {
+            return Err(CommandError::Aborted);
+        }
+        Ok(self
+            .commands
+            .iter()
+            .flat_map(|it| &it.keys)
+            .chain(watches.keys()))
+    }
+
+    /// Runs the commands, unless a watched key has changed. A client gets the results of a long
+    /// transaction as they arise, but is never awaited, because others may wait for the turn.
+    pub(super) async fn execute(
+        &self,
+        executor: &Executor,
+        context: &mut Context<'_>,
+        origin: Origin<'_>,
+    ) -> CommandResult<Outcome> {
+        let watched = context.watches.to_vec();
+        if self.commands.len() + watched.len() > 1 {
+            context.pin_time().await?;
+        }
+        if !watch::are_unchanged(context, &watched).await? {
+            context.out.null_array();
+            return Ok(Outcome::Replied);
+        }
+        let start = context.out.mark();
+        context.out.begin(Aggregate::Array, self.commands.len());
+        let mut outcome = Outcome::Replied;
+        let mut timer = SendTimer::default();
+        for command in &self.commands {
+            match step(executor, context, command, outcome == Outcome::Stopped).await {
+                Ok(Outcome::Published) => outcome = Outcome::Published,
+                Ok(_) => {}
+                Err(error) => {
+                    let is_repeatable =
+                        outcome == Outcome::Replied && context.caller.written.is_empty();
+                    if is_repeatable && origin.takes_back(&error, context.caller.decides.is_some())
+                    {
+                        context.out.rewind(start);
+                        return Err(error);
+                    }
+                    if !error.is_ordinary() {
+                        outcome = Outcome::Stopped;
+                    }
+                    report::warn(context, Some(command), &error);
+                    report::reply(context, Some(command), error);
+                }
+            }
+            if let Origin::Client(send) = origin
+                && timer.is_due()
+            {
+                if context.store.confirm(&mut context.caller).await.is_err() {
+                    return Ok(Outcome::Unconfirmed);
+                }
+                lazy(|task| send(&mut context.out, task)).await;
+            }
+        }
+        Ok(outcome)
+    }
+}
+
+async fn step(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    command: &Command,
+    has_stopped: bool,
+) -> CommandResult<Outcome> {
+    context.pace.spend(command.request.size()).await;
+    command.check_again(context).await?;
+    // The client relies on its connection's database, even after a failure.
+    if has_stopped && !command.spec().has(Flags::SELECTS) {
+        return Err(CommandError::Skipped);
+    }
+    executor.call(context, command, false).await
+}

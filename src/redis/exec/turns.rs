@@ -1,0 +1,216 @@
+//! Makes a node's commands take turns for each key, in the order of their arrival.
+//!
+//! A command of several steps has its keys to itself. Commands of one step share a turn, because
+//! the key's owner executes each as a whole.
+//!
+//! A command joins the queues of all its keys at once. All queues therefore have the same order,
+//! and no commands can wait for each other in a cycle.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::core::id::Key;
+
+/// The table keeps no more unused places than this.
+const KEPT_PLACES: usize = 4_096;
+
+/// Stands for a key. Two keys with the same hash merely share their turns.
+pub(crate) type KeyHash = u64;
+
+type Queues = HashMap<KeyHash, KeyQueue, BuildHasherDefault<Prehashed>>;
+
+#[derive(Debug)]
+pub(crate) struct KeyTurns {
+    /// Has an entry exactly for the keys that a command holds.
+    queues: Mutex<Queues>,
+    /// Keeps clients from choosing keys that collide.
+    seed: u64,
+}
+
+impl Default for KeyTurns {
+    fn default() -> Self {
+        Self {
+            queues: Mutex::default(),
+            seed: rand::random(),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct KeyQueue {
+    holders: usize,
+    is_exclusive: bool,
+    waiting: VecDeque<Arc<Waiter>>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    is_exclusive: bool,
+    /// The number of queues in which it waits. It changes only under the table's lock.
+    keys_left: AtomicUsize,
+    ready: Notify,
+}
+
+/// A command's place at all its keys. Dropping it passes the turn on.
+#[derive(Debug)]
+pub(crate) struct Turn<'a> {
+    turns: &'a KeyTurns,
+    keys: Vec<KeyHash>,
+    /// `None` if the turn began at once.
+    waiter: Option<Arc<Waiter>>,
+}
+
+impl KeyTurns {
+    pub(crate) fn hashes<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> Vec<KeyHash> {
+        keys.into_iter()
+            .map(|key| xxh3_64_with_seed(key.as_bytes(), self.seed))
+            .collect()
+    }
+
+    pub(crate) fn join(&self, mut keys: Vec<KeyHash>, is_exclusive: bool) -> Turn<'_> {
+        keys.sort_unstable();
+        keys.dedup();
+        let mut waiter = None;
+        let mut queues = self.lock();
+        for key in &keys {
+            let queue = queues.entry(*key).or_default();
+            if !(queue.waiting.is_empty() && queue.admit(is_exclusive)) {
+                let waiter: &Arc<Waiter> = waiter.get_or_insert_with(|| {
+                    Arc::new(Waiter {
+                        is_exclusive,
+                        keys_left: AtomicUsize::new(0),
+                        ready: Notify::new(),
+                    })
+                });
+                waiter.keys_left.fetch_add(1, Ordering::Relaxed);
+                queue.waiting.push_back(waiter.clone());
+            }
+        }
+        Turn {
+            turns: self,
+            keys,
+            waiter,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl KeyQueue {
+    /// Adds a holder, unless it conflicts with the present ones.
+    fn admit(&mut self, is_exclusive: bool) -> bool {
+        let is_free = self.holders == 0 || !(self.is_exclusive || is_exclusive);
+        if is_free {
+            self.holders += 1;
+            self.is_exclusive = is_exclusive;
+        }
+        is_free
+    }
+
+    /// Removes `waiter` if it waits here, and otherwise a holder. Then admits those that are next.
+    fn leave(&mut self, waiter: Option<&Arc<Waiter>>) {
+        match waiter.and_then(|own| self.waiting.iter().position(|it| Arc::ptr_eq(it, own))) {
+            Some(place) => drop(self.waiting.remove(place)),
+            None => self.holders -= 1,
+        }
+        while let Some(is_exclusive) = self.waiting.front().map(|it| it.is_exclusive)
+            && self.admit(is_exclusive)
+            && let Some(next) = self.waiting.pop_front()
+        {
+            if next.keys_left.fetch_sub(1, Ordering::Relaxed) == 1 {
+                next.ready.notify_one();
+            }
+        }
+    }
+}
+
+impl Turn<'_> {
+    /// Returns the wait for the start of the turn, or `None` if it began at once.
+    pub(crate) fn start(&self) -> Option<impl Future<Output = ()>> {
+        self.waiter.as_ref().map(|waiter| waiter.ready.notified())
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut queues = self.turns.lock();
+        let waiter = self
+            .waiter
+            .as_ref()
+            .filter(|it| it.keys_left.load(Ordering::Relaxed) > 0);
+        for key in &self.keys {
+            if let Entry::Occupied(mut queue) = queues.entry(*key) {
+                queue.get_mut().leave(waiter);
+                if queue.get().holders == 0 {
+                    queue.remove();
+                }
+            }
+        }
+        if queues.capacity() > 4 * queues.len().max(KEPT_PLACES) {
+            queues.shrink_to(KEPT_PLACES);
+        }
+    }
+}
+
+/// Passes a [`KeyHash`] through.
+#[derive(Debug, Default)]
+struct Prehashed(u64);
+
+impl Hasher for Prehashed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.first_chunk().copied().map_or(0, u64::from_ne_bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn starts(turn: &Turn) -> bool {
+        turn.start()
+            .is_none_or(|wait| wait.now_or_never().is_some())
+    }
+
+    #[test]
+    fn later_readers_do_not_overtake_a_transaction() {
+        let turns = KeyTurns::default();
+        let readers = [turns.join(vec![1], false), turns.join(vec![1], false)];
+        let transaction = turns.join(vec![2, 1, 2], true);
+        let later = [turns.join(vec![1], false), turns.join(vec![2, 1], false)];
+        assert!(readers.iter().all(starts) && starts(&turns.join(vec![3], true)));
+        assert!(!starts(&transaction) && !later.iter().any(starts));
+
+        drop(readers);
+        assert!(starts(&transaction) && !later.iter().any(starts));
+        drop(transaction);
+        assert!(later.iter().all(starts));
+        drop(later);
+        assert!(turns.lock().is_empty());
+    }
+
+    #[test]
+    fn a_command_that_gives_up_frees_the_keys_that_it_held_and_awaited() {
+        let turns = KeyTurns::default();
+        let reader = turns.join(vec![1], false);
+        let impatient = turns.join(vec![1, 2], true);
+        let later = turns.join(vec![1, 2], false);
+        drop(impatient);
+        assert!(starts(&later));
+        drop((reader, later));
+        assert!(turns.lock().is_empty());
+    }
+}

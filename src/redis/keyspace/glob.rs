@@ -1,0 +1,138 @@
+//! The patterns of KEYS, the scans and PSUBSCRIBE: `*`, `?`, `[a-z]`, `[^a]`, and `\`
+//! before a literal byte.
+//!
+//! A match returns only to the latest `*`, so it takes at most the product of both lengths. Its
+//! steps are limited all the same, because a member may have megabytes.
+
+use fixedbitset::FixedBitSet;
+
+use crate::redis::resp::error::{CommandError, CommandResult};
+
+const PATTERN_MAX_BYTES: usize = 4 << 10;
+
+/// A few milliseconds.
+const STEPS_MAX: usize = 2_000_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Element {
+    Byte(u8),
+    AnyByte,
+    AnyBytes,
+    Class(Box<FixedBitSet>),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Pattern(Vec<Element>);
+
+/// The result of a match, and its cost.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Comparison {
+    pub(crate) is_match: bool,
+    pub(crate) steps: usize,
+}
+
+impl Pattern {
+    pub(crate) fn any() -> Self {
+        Self(vec![Element::AnyBytes])
+    }
+
+    pub(crate) fn new(mut text: &[u8]) -> CommandResult<Self> {
+        if text.len() > PATTERN_MAX_BYTES {
+            return Err(CommandError::unsupported(format!(
+                "the pattern exceeds {PATTERN_MAX_BYTES} bytes"
+            )));
+        }
+        let mut elements = Vec::new();
+        while let Some(byte) = text.split_off_first() {
+            elements.push(match byte {
+                b'*' if elements.last() == Some(&Element::AnyBytes) => continue,
+                b'*' => Element::AnyBytes,
+                b'?' => Element::AnyByte,
+                b'[' => Element::Class(Box::new(class(&mut text))),
+                b'\\' => Element::Byte(*text.split_off_first().unwrap_or(byte)),
+                _ => Element::Byte(*byte),
+            });
+        }
+        Ok(Self(elements))
+    }
+
+    /// Returns the bytes with which every match begins.
+    pub(crate) fn literal_start(&self) -> Vec<u8> {
+        let literal = |element: &Element| match element {
+            Element::Byte(byte) => Some(*byte),
+            _ => None,
+        };
+        self.0.iter().map_while(literal).collect()
+    }
+
+    pub(crate) fn compare(&self, name: &[u8]) -> CommandResult<Comparison> {
+        self.compare_within(name, STEPS_MAX)
+    }
+
+    pub(crate) fn compare_within(
+        &self,
+        mut name: &[u8],
+        steps_max: usize,
+    ) -> CommandResult<Comparison> {
+        let mut elements = &self.0[..];
+        let mut after_star = None;
+        for steps in 1..steps_max {
+            (elements, name) = match (elements, name) {
+                ([], []) | ([Element::AnyBytes], _) => {
+                    return Ok(Comparison {
+                        is_match: true,
+                        steps,
+                    });
+                }
+                ([Element::AnyBytes, later @ ..], _) => *after_star.insert((later, name)),
+                ([element, later @ ..], [byte, rest @ ..]) if element.accepts(*byte) => {
+                    (later, rest)
+                }
+                _ => match after_star {
+                    Some((later, [_, rest @ ..])) => *after_star.insert((later, rest)),
+                    _ => {
+                        return Ok(Comparison {
+                            is_match: false,
+                            steps,
+                        });
+                    }
+                },
+            };
+        }
+        Err(CommandError::unsupported(format!(
+            "the pattern takes over {steps_max} steps for one name"
+        )))
+    }
+}
+
+impl Element {
+    fn accepts(&self, byte: u8) -> bool {
+        match self {
+            Self::Byte(own) => *own == byte,
+            Self::AnyByte | Self::AnyBytes => true,
+            Self::Class(bytes) => bytes.contains(byte.into()),
+        }
+    }
+}
+
+/// Consumes a class after its `[`. The end of the pattern closes it too.
+fn class(text: &mut &[u8]) -> FixedBitSet {
+    let is_negated = text.starts_with(b"^");
+    *text = &text[usize::from(is_negated)..];
+    let mut bytes = FixedBitSet::with_capacity(256);
+    loop {
+        let (low, high, rest) = match *text {
+            [] | [b']', ..] => break,
+            [b'\\', byte, rest @ ..] => (byte, byte, rest),
+            [one, b'-', other, rest @ ..] => (one.min(other), one.max(other), rest),
+            [byte, rest @ ..] => (byte, byte, rest),
+        };
+        bytes.extend((*low..=*high).map(usize::from));
+        *text = rest;
+    }
+    text.split_off_first();
+    if is_negated {
+        bytes.toggle_range(..);
+    }
+    bytes
+}

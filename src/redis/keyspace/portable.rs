@@ -1,0 +1,81 @@
+//! Converts between the data of a Redis server and the keys and JSON values that HTTP shows, for
+//! `causet import` and `causet export`.
+
+use std::borrow::Cow;
+
+use super::names::{self, Database};
+use super::stored;
+use crate::core::request::RedisType;
+use crate::core::store::REDIS_KEY_ROOT;
+use crate::core::write::Value;
+use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
+use crate::core::write::label::unescape;
+use crate::core::write::patch::part_tokens;
+use crate::core::write::score::Score;
+use crate::redis::resp::doubles;
+
+/// Returns the stored key for `name`, unless the port lacks that database.
+pub(crate) fn key(database: u32, name: &[u8]) -> Option<String> {
+    let mut text = Database::new(database.into())?.key_text(name);
+    names::abbreviate(&mut text, name);
+    Some(text)
+}
+
+/// Reverses [`key`], apart from the abbreviation of a long name.
+pub(crate) fn split_key(key: &str) -> Option<(u8, Cow<'_, [u8]>)> {
+    let (number, label) = key.strip_prefix(REDIS_KEY_ROOT)?.split_once('/')?;
+    let database = Database::new(boxes::integer(number.as_bytes())?)?;
+    Some((database.to_byte(), unescape(label.into())))
+}
+
+/// Returns the JSON value of a string.
+pub(crate) fn string_json(bytes: &[u8], has_deadline: bool) -> Value {
+    Value::of_integer(bytes)
+        .unwrap_or_else(|| JsonForm::of_string(bytes, has_deadline, RAW_FIELD).to_value())
+}
+
+/// Returns a field or a member as it stands in a patch, or `None` if its score is no number.
+pub(crate) fn part_json(kind: RedisType, name: &[u8], content: &[u8]) -> Option<String> {
+    let label = serde_json::Value::from(&*stored::label(kind, name));
+    let content = match kind {
+        RedisType::Hash => JsonForm::of_content(content).to_value(),
+        RedisType::SortedSet => doubles::parse(content)?.to_value(),
+        RedisType::Set | RedisType::String => return Some(label.to_string()),
+    };
+    Some(format!("{label}:{}", content.json()))
+}
+
+/// Returns the type that the port reports for a valid JSON value.
+pub(crate) fn type_of(json: &str) -> RedisType {
+    let is_member = |(label, content): (Cow<'_, str>, &str)| {
+        Score::of_field(label.as_bytes(), content.as_bytes()).is_some()
+    };
+    let is_box = |(label, _): (Cow<'_, str>, _)| boxes::is_box_name(label.as_bytes());
+    match json.as_bytes() {
+        [b'[', ..] => RedisType::Set,
+        [b'{', ..] if labelled(json).next().is_some_and(is_box) => RedisType::String,
+        [b'{', ..] if labelled(json).all(is_member) => RedisType::SortedSet,
+        [b'{', ..] => RedisType::Hash,
+        _ => RedisType::String,
+    }
+}
+
+/// Reverses [`string_json`].
+pub(crate) fn string_bytes(json: &str) -> Cow<'_, [u8]> {
+    boxes::decode(labelled(json).next().map_or(json, |(_, content)| content))
+}
+
+/// Iterates over the names of a collection, each with its value or score.
+pub(crate) fn parts(kind: RedisType, json: &str) -> impl Iterator<Item = (Vec<u8>, Cow<'_, [u8]>)> {
+    labelled(json).map(move |(label, content)| {
+        (
+            stored::name(kind, &label).into_owned(),
+            boxes::decode(content),
+        )
+    })
+}
+
+/// Iterates over the fields of an object, or over the items of an array with empty contents.
+fn labelled(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
+    part_tokens(json).map(|(name, content)| (boxes::text(name), content.unwrap_or_default()))
+}

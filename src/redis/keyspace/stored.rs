@@ -1,0 +1,87 @@
+//! The stored format of values. Later releases must read it (`tests/fixtures/redis-1/`).
+//!
+//! | Redis value | stored as |
+//! |---|---|
+//! | A string | A raw string, or one of the forms in [`boxes`] |
+//! | A hash | `{"f":"text","g":{"base64":"/w=="}}` |
+//! | A set | `["a"]` |
+//! | A sorted set | `{"$z:a":"1.5"}` |
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use crate::core::request::{AnswerPart, RedisType};
+use crate::core::write::Value;
+use crate::core::write::boxes::{self, JsonForm, RAW_FIELD};
+use crate::core::write::label::{escape, escape_field, unescape};
+use crate::core::write::score::{SCORE_MARKER, Score};
+use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
+use crate::service::conversion;
+
+/// Returns the bytes of a string.
+pub(crate) fn string(value: &Value) -> CommandResult<Cow<'_, [u8]>> {
+    value.string_bytes().ok_or_else(|| {
+        if value.is_string() {
+            DAMAGED
+        } else {
+            CommandError::WrongType
+        }
+    })
+}
+
+/// Returns the value of a string at level 4. Its JSON form must have at most `limit` bytes, so that
+/// an export of it can be imported.
+pub(crate) async fn encode_string(
+    bytes: &[u8],
+    has_deadline: bool,
+    limit: usize,
+) -> CommandResult<Value> {
+    if JsonForm::size_max(bytes.len()) > limit {
+        within(JsonForm::of_string(bytes, has_deadline, RAW_FIELD), limit)?;
+    }
+    if bytes.len() <= conversion::INLINE_BYTES_MAX {
+        return Ok(Value::of_string(bytes, has_deadline));
+    }
+    let mut value = Value::uncompressed(bytes, has_deadline);
+    Box::pin(conversion::convert(vec![&mut value], Value::compressed)).await;
+    Ok(value)
+}
+
+/// Fails if `form` has more than `limit` bytes.
+pub(crate) fn within(form: JsonForm, limit: usize) -> CommandResult<JsonForm> {
+    if form.size() > limit {
+        return Err(CommandError::too_large(limit));
+    }
+    Ok(form)
+}
+
+/// Returns the value of a field of a hash or a box, if it has at most `limit` bytes.
+pub(crate) fn encode_field(bytes: &[u8], limit: usize) -> CommandResult<Value> {
+    within(JsonForm::of_content(bytes), limit).map(JsonForm::to_value)
+}
+
+/// Returns the label of the field or member `name`.
+pub(crate) fn label(kind: RedisType, name: &[u8]) -> Arc<str> {
+    match kind {
+        RedisType::Hash => escape_field(name).into(),
+        RedisType::SortedSet => [SCORE_MARKER, &escape(name)].concat().into(),
+        RedisType::Set | RedisType::String => escape(name).into(),
+    }
+}
+
+/// Reverses [`label`].
+pub(crate) fn name(kind: RedisType, label: &str) -> Cow<'_, [u8]> {
+    let member = label
+        .strip_prefix(SCORE_MARKER)
+        .filter(|_| kind == RedisType::SortedSet);
+    unescape(member.unwrap_or(label).into())
+}
+
+/// Reverses [`encode_field`].
+pub(crate) fn content(part: AnswerPart<'_>) -> Cow<'_, [u8]> {
+    boxes::decode(str::from_utf8(part.content).unwrap_or_default())
+}
+
+pub(crate) fn score(part: AnswerPart) -> CommandResult<Score> {
+    Score::of_field(SCORE_MARKER.as_bytes(), part.content).ok_or(DAMAGED)
+}

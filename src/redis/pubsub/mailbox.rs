@@ -1,0 +1,155 @@
+//! The messages that one subscriber has yet to get. All subscribers share their bytes.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Waker};
+
+use crate::budget::{Charge, ResponseBudget};
+use crate::redis::resp::output::Output;
+
+/// A connection takes so many bytes at a time, which its output holds without a charge.
+const PORTION_BYTES: usize = 15 << 10;
+
+/// The memory of a [`Piece`] apart from its bytes, and of its place in a mailbox.
+const PIECE_BYTES: usize = 96;
+const PLACE_BYTES: usize = 32;
+
+/// The head or the payload of a message, in RESP.
+#[derive(Debug)]
+pub(crate) struct Piece {
+    bytes: Vec<u8>,
+    _charge: Charge,
+}
+
+impl Piece {
+    /// Returns `start` followed by `strings`, and charges `places` in mailboxes too.
+    pub(crate) fn new(
+        start: &[u8],
+        strings: &[&[u8]],
+        places: usize,
+        budget: &ResponseBudget,
+    ) -> Arc<Self> {
+        let mut bytes = Vec::with_capacity(strings.iter().map(|it| it.len() + 16).sum());
+        bytes.extend_from_slice(start);
+        for string in strings {
+            let mut digits = itoa::Buffer::new();
+            for part in [
+                b"$",
+                digits.format(string.len()).as_bytes(),
+                b"\r\n",
+                string,
+                b"\r\n",
+            ] {
+                bytes.extend_from_slice(part);
+            }
+        }
+        let mut charge = budget.charge();
+        charge.set(PIECE_BYTES + bytes.len() + places * PLACE_BYTES);
+        Arc::new(Self {
+            bytes,
+            _charge: charge,
+        })
+    }
+}
+
+/// The head and the payload. The first byte, which depends on the version of RESP, is left out.
+pub(crate) type Delivery = [Arc<Piece>; 2];
+
+fn length(delivery: &Delivery) -> usize {
+    1 + delivery[0].bytes.len() + delivery[1].bytes.len()
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    messages: VecDeque<Delivery>,
+    bytes: usize,
+    /// The part of the first message that the connection has taken.
+    taken: usize,
+    is_closed: bool,
+    waker: Option<Waker>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SubscriberMailbox(Mutex<Backlog>);
+
+impl SubscriberMailbox {
+    /// Returns false if the mailbox is closed.
+    pub(crate) fn push(&self, delivery: &Delivery) -> bool {
+        let mut backlog = self.lock();
+        if !backlog.is_closed {
+            backlog.bytes += length(delivery);
+            backlog.messages.push_back(delivery.clone());
+            backlog.wake();
+        }
+        !backlog.is_closed
+    }
+
+    /// Drops the messages, and ends the connection. Returns true the first time.
+    pub(crate) fn close(&self) -> bool {
+        let mut backlog = self.lock();
+        backlog.messages = VecDeque::new();
+        backlog.bytes = 0;
+        backlog.wake();
+        !std::mem::replace(&mut backlog.is_closed, true)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.lock().bytes
+    }
+
+    /// True while no reply may be written, because it would split a message.
+    pub(crate) fn is_within_message(&self) -> bool {
+        self.lock().taken > 0
+    }
+
+    /// True if the connection must end, or `wants_messages` and has some. Arranges a wake-up.
+    pub(crate) fn poll(&self, task: &mut Context<'_>, wants_messages: bool) -> bool {
+        let mut backlog = self.lock();
+        backlog.waker = Some(task.waker().clone());
+        backlog.is_closed || wants_messages && backlog.bytes > 0
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.lock().is_closed
+    }
+
+    /// Moves whole messages to `out`, or else a part of a large one. Returns their bytes.
+    pub(crate) fn take_portion(&self, out: &mut Output) -> usize {
+        let backlog = &mut *self.lock();
+        let kind: &[u8] = if out.is_resp3 { b">" } else { b"*" };
+        let mut room = PORTION_BYTES;
+        while let Some(message) = backlog.messages.front()
+            && (room == PORTION_BYTES || length(message) <= room)
+        {
+            let mut skipped = backlog.taken;
+            for part in [kind, &message[0].bytes, &message[1].bytes] {
+                let rest = part.get(skipped..).unwrap_or_default();
+                let count = rest.len().min(room);
+                out.append(&rest[..count]);
+                skipped = skipped.saturating_sub(part.len());
+                backlog.taken += count;
+                room -= count;
+            }
+            if backlog.taken == length(message) {
+                backlog.bytes -= std::mem::take(&mut backlog.taken);
+                backlog.messages.pop_front();
+            }
+        }
+        if backlog.messages.is_empty() {
+            backlog.messages.shrink_to(16);
+        }
+        PORTION_BYTES - room
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Backlog> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Backlog {
+    fn wake(&mut self) {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Numbers the messages that a node publishes, and queues them for each peer (protocol §28).
+//!
+//! A queue that overflows drops its messages. The peer sees the gap in the next number.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::core::id::Zone;
+use crate::core::metadata::Metadata;
+use crate::core::wire::relay::{Chunk, Publication, RelayFrame, RelayId, decode_head, encode_head};
+use crate::service::site::RelayChannel;
+
+/// PUBLISH waits this long for the other nodes of its site to count their subscribers.
+const COUNT_TIME: Duration = Duration::from_secs(1);
+
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// The memory of a queued message beyond its length.
+const MESSAGE_BYTES: usize = 256;
+
+/// The arguments of a PUBLISH.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Message<'a> {
+    pub(crate) channel: &'a [u8],
+    pub(crate) payload: &'a [u8],
+}
+
+#[derive(Debug)]
+struct PeerQueue {
+    channel: Arc<RelayChannel>,
+    is_in_site: bool,
+    messages: VecDeque<(RelayId, Bytes)>,
+    bytes: usize,
+    filled: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct Queues {
+    published: u64,
+    peers: Vec<PeerQueue>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Publisher {
+    site: Zone,
+    run: u64,
+    bytes_max: usize,
+    queues: Mutex<Queues>,
+}
+
+impl Publisher {
+    pub(crate) fn new(site: Zone, run: u64, bytes_max: usize) -> Self {
+        Self {
+            site,
+            run,
+            bytes_max,
+            queues: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn message_max_bytes(&self) -> usize {
+        self.bytes_max / 2
+    }
+
+    /// Returns the bytes of the longest queue. The others share its messages.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.lock()
+            .peers
+            .iter()
+            .map(|it| it.bytes)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Sends messages to all peers, in the order of the calls to `deliver_here`. Returns the number
+    /// of each one's recipients in this site.
+    pub(crate) async fn publish(
+        &self,
+        messages: &[Message<'_>],
+        metadata: &Metadata,
+        deliver_here: impl Fn(&Message) -> usize,
+    ) -> Vec<usize> {
+        let links: Vec<_>;
+        let mut questions = Vec::new();
+        let mut totals = Vec::with_capacity(messages.len());
+        {
+            let mut queues = self.lock();
+            links = queues.peers.iter().map(|it| it.channel.clone()).collect();
+            for (index, message) in messages.iter().enumerate() {
+                queues.published += 1;
+                let channel = Some(message.channel);
+                let bytes =
+                    self.encode(queues.published, metadata.clone(), channel, message.payload);
+                // One count serves all messages to the same channel.
+                let is_last = messages[index + 1..]
+                    .iter()
+                    .all(|it| it.channel != message.channel);
+                for (peer, link) in queues.peers.iter_mut().zip(&links) {
+                    let mut id = 0;
+                    if peer.is_in_site && is_last {
+                        let (reply, count) = oneshot::channel();
+                        if let Some(registration) = link.register(reply) {
+                            id = registration.1;
+                            questions.push((message.channel, registration, count));
+                        }
+                    }
+                    peer.push(id, bytes.clone(), self.bytes_max);
+                }
+                totals.push(deliver_here(message));
+            }
+        }
+        let deadline = Instant::now() + COUNT_TIME;
+        for (channel, _registration, count) in questions {
+            if let Ok(Ok(Ok(response))) = timeout_at(deadline, count).await
+                && let Some((count, _)) = decode_head::<usize>(&response.bytes)
+            {
+                let all = messages.iter().zip(&mut totals);
+                for (_, total) in all.filter(|(it, _)| it.channel == channel) {
+                    *total = total.saturating_add(count);
+                }
+            }
+        }
+        totals
+    }
+
+    /// Tells a peer the number of the messages so far, and then sends each new one.
+    pub(crate) async fn feed(
+        &self,
+        channel: &Arc<RelayChannel>,
+        peer_site: &Zone,
+        metadata: Metadata,
+    ) {
+        let filled = Arc::new(Notify::new());
+        let mut queue = PeerQueue {
+            channel: channel.clone(),
+            is_in_site: *peer_site == self.site,
+            messages: VecDeque::new(),
+            bytes: 0,
+            filled: filled.clone(),
+        };
+        {
+            let mut queues = self.lock();
+            queue.push(
+                0,
+                self.encode(queues.published, metadata, None, &[]),
+                self.bytes_max,
+            );
+            queues.peers.push(queue);
+        }
+        loop {
+            while let Some((id, message)) = self.next_for(channel) {
+                channel
+                    .send(Chunk::split(id, message).map(RelayFrame::Publication))
+                    .await;
+            }
+            filled.notified().await;
+        }
+    }
+
+    /// Waits for a limited time until the links have taken all messages.
+    pub(crate) async fn drain(&self) {
+        let deadline = Instant::now() + DRAIN_TIME;
+        while self.queued_bytes() > 0 && Instant::now() < deadline {
+            sleep(DRAIN_TIME / 100).await;
+        }
+    }
+
+    pub(crate) fn detach(&self, channel: &Arc<RelayChannel>) {
+        self.lock()
+            .peers
+            .retain(|it| !Arc::ptr_eq(&it.channel, channel));
+    }
+
+    fn next_for(&self, channel: &Arc<RelayChannel>) -> Option<(RelayId, Bytes)> {
+        let mut queues = self.lock();
+        let peer = queues
+            .peers
+            .iter_mut()
+            .find(|it| Arc::ptr_eq(&it.channel, channel))?;
+        let next = peer.messages.pop_front()?;
+        peer.bytes -= MESSAGE_BYTES + next.1.len();
+        Some(next)
+    }
+
+    fn encode(
+        &self,
+        number: u64,
+        metadata: Metadata,
+        channel: Option<&[u8]>,
+        payload: &[u8],
+    ) -> Bytes {
+        let head = Publication {
+            site: self.site.clone(),
+            run: self.run,
+            number,
+            metadata,
+            channel: channel.map(Bytes::copy_from_slice),
+        };
+        [&encode_head(&head, 0), payload].concat().into()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queues> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PeerQueue {
+    fn push(&mut self, id: RelayId, message: Bytes, bytes_max: usize) {
+        if self.bytes + message.len() > bytes_max {
+            self.messages.clear();
+            self.bytes = 0;
+        }
+        self.bytes += MESSAGE_BYTES + message.len();
+        self.messages.push_back((id, message));
+        self.filled.notify_one();
+    }
+}

@@ -1,0 +1,9 @@
+//! RESP: requests in, replies out, both within the node's budgets.
+
+pub(crate) mod doubles;
+pub(crate) mod error;
+mod inline;
+pub(crate) mod input;
+pub(crate) mod output;
+pub(crate) mod parser;
+pub(crate) mod request;

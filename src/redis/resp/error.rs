@@ -1,0 +1,248 @@
+//! The error replies. Where Redis has the same error, the text is the one that clients expect.
+
+use std::borrow::Cow;
+
+use super::parser::{ParseError, RequestLimits};
+use crate::core::request::ClientRefusal;
+use crate::core::write::patch::{KEY_BYTES_MAX, PatchError};
+use crate::service::ServiceError;
+
+/// The reply to a connection for which the node has no slot.
+pub(crate) const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+
+/// The reply to a plain connection at a node that requires TLS.
+pub(crate) const TLS_REQUIRED: &[u8] =
+    b"-NOPERM this node requires TLS; use rediss:// or redis-cli --tls\r\n";
+
+/// The reason why a command has failed. Nothing was written, unless its code is `INDOUBT`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CommandError {
+    #[error("{0}")]
+    Invalid(Cow<'static, str>),
+    #[error("Operation against a key holding the wrong kind of value")]
+    WrongType,
+    /// Redis would have executed the command. Some clients turn `ERR` into an ordinary result.
+    #[error("{0}")]
+    Unsupported(Cow<'static, str>),
+    #[error("Authentication required.")]
+    NoAuth,
+    #[error("the password is not a token in this node's tokens file")]
+    WrongPassword,
+    /// Completes "the token lacks".
+    #[error("the token lacks {0}")]
+    NotGranted(String),
+    #[error("unsupported protocol version")]
+    NoProtocol,
+    #[error("Transaction discarded because of previous errors.")]
+    Aborted,
+    #[error("Transaction discarded because its WATCH was refused.")]
+    Unwatched,
+    #[error("not executed, because the first command of the pipeline has failed")]
+    BehindFailure,
+    #[error("the scan has lost its position too often; send all its commands to one node")]
+    EndlessScan,
+    #[error("not executed, because an earlier command of the transaction has failed")]
+    Skipped,
+    #[error("the token names writes that no replica has any more")]
+    LostWrites,
+    /// The key has changed between the command's read and its write. The executor starts again.
+    #[error("the key changes too quickly")]
+    Changed,
+    /// A budget is used up. The executor starts again after a pause.
+    #[error("the node holds too many requests or unread replies")]
+    NoRoom,
+    #[error("earlier commands for the key take too long")]
+    NoTurn,
+    #[error("other scripts that use keys outside KEYS take too long")]
+    NoUndeclaredTurn,
+    #[error("no home has taken the command; see `causet status`")]
+    NoHome,
+    #[error("the command may have been applied: its home did not answer")]
+    Unanswered,
+    #[error("No matching script. Please use EVAL.")]
+    NoScript,
+    /// The reason why a script has not begun.
+    #[error("{0}")]
+    NoThread(String),
+    #[error("the script does not stop; its commands so far stay applied")]
+    ScriptOverdue,
+    /// The code and the text with which the home has refused a decision.
+    #[error("{1}")]
+    AtHome(&'static str, String),
+    #[error("{}", describe(.0))]
+    Service(#[from] ServiceError),
+    /// The executor has repeated the command until its deadline, so no caller repeats it again.
+    #[error("{0}")]
+    Persistent(Box<CommandError>),
+    /// A command with several writes has made some of them.
+    #[error("the command was applied in part: {0}")]
+    Partial(Box<CommandError>),
+}
+
+pub(crate) type CommandResult<T = ()> = Result<T, CommandError>;
+
+pub(crate) const SYNTAX: CommandError = CommandError::Invalid(Cow::Borrowed("syntax error"));
+pub(crate) const NOT_AN_INTEGER: CommandError =
+    CommandError::Invalid(Cow::Borrowed("value is not an integer or out of range"));
+pub(crate) const OVERFLOW: CommandError = CommandError::Unsupported(Cow::Borrowed(
+    "not executed, because the pipeline's unread replies fill --bodies-max-bytes; send fewer commands at a time",
+));
+pub(crate) const DAMAGED: CommandError =
+    CommandError::Invalid(Cow::Borrowed("the stored value is damaged"));
+pub(crate) const INVALID_CURSOR: CommandError =
+    CommandError::Invalid(Cow::Borrowed("invalid cursor"));
+
+impl CommandError {
+    /// Every result of [`CommandError::code`].
+    pub(crate) const CODES: [&str; 13] = [
+        "ERR",
+        "WRONGTYPE",
+        "UNSUPPORTED",
+        "NOAUTH",
+        "WRONGPASS",
+        "NOPERM",
+        "NOPROTO",
+        "NOSCRIPT",
+        "EXECABORT",
+        "LOST",
+        "OOM",
+        "INDOUBT",
+        "TRYAGAIN",
+    ];
+
+    pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
+        Self::Invalid(text.into())
+    }
+
+    pub(crate) fn unsupported(reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::Unsupported(reason.into())
+    }
+
+    pub(crate) fn arity(command: &str) -> Self {
+        let command = command.to_ascii_lowercase();
+        Self::invalid(format!("wrong number of arguments for '{command}' command"))
+    }
+
+    pub(crate) fn too_large(limit: usize) -> Self {
+        Self::unsupported(format!(
+            "the stored form exceeds {limit} bytes (--body-max-bytes)"
+        ))
+    }
+
+    pub(crate) fn of_home(code: &str, text: String) -> Self {
+        match Self::CODES.into_iter().find(|it| *it == code) {
+            Some("UNSUPPORTED") | None => Self::unsupported(text),
+            Some(code) => Self::AtHome(code, text),
+        }
+    }
+
+    pub(crate) fn after_some_writes(self) -> Self {
+        Self::Partial(Box::new(self))
+    }
+
+    /// Returns the first word of the reply.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Invalid(_) => "ERR",
+            Self::WrongType => "WRONGTYPE",
+            Self::Unsupported(_) => "UNSUPPORTED",
+            Self::NoAuth => "NOAUTH",
+            Self::WrongPassword => "WRONGPASS",
+            Self::NotGranted(_) => "NOPERM",
+            Self::NoProtocol => "NOPROTO",
+            Self::Aborted | Self::Unwatched | Self::Skipped => "EXECABORT",
+            Self::LostWrites => "LOST",
+            Self::Service(ServiceError::Refused(
+                ClientRefusal::StoreFull | ClientRefusal::Evicting,
+            )) => "OOM",
+            Self::Service(error) if error.may_have_applied() => "INDOUBT",
+            Self::Partial(_) | Self::Unanswered | Self::ScriptOverdue => "INDOUBT",
+            Self::NoScript => "NOSCRIPT",
+            Self::AtHome(code, _) => code,
+            Self::Service(_)
+            | Self::Changed
+            | Self::NoRoom
+            | Self::Persistent(_)
+            | Self::NoTurn
+            | Self::NoUndeclaredTurn
+            | Self::NoHome
+            | Self::NoThread(_)
+            | Self::BehindFailure
+            | Self::EndlessScan => "TRYAGAIN",
+        }
+    }
+
+    /// True if the command had no effect, and may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.code() == "TRYAGAIN"
+    }
+
+    /// True if the command had no effect, and Redis would not have failed.
+    pub(crate) fn is_refusal(&self) -> bool {
+        !self.is_ordinary() && self.code() != "INDOUBT"
+    }
+
+    /// True if the command will fail again until an operator or a programmer acts.
+    pub(crate) fn needs_attention(&self) -> bool {
+        match self {
+            Self::Unsupported(_)
+            | Self::NotGranted(_)
+            | Self::EndlessScan
+            | Self::ScriptOverdue => true,
+            Self::Partial(cause) => cause.needs_attention(),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn is_shutdown(&self) -> bool {
+        *self == Self::Service(ClientRefusal::Stopping.into())
+    }
+
+    /// True if Redis would have replied alike, and gone on with a transaction.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        matches!(
+            self,
+            Self::Invalid(_) | Self::WrongType | Self::NoProtocol | Self::NoScript
+        )
+    }
+}
+
+impl From<ParseError> for CommandError {
+    fn from(error: ParseError) -> Self {
+        match error {
+            ParseError::TooLarge(RequestLimits { bytes, arguments }) => Self::unsupported(format!(
+                "the command exceeds {bytes} bytes or {arguments} arguments (--bodies-max-bytes)"
+            )),
+            ParseError::NoRoom => Self::NoRoom,
+            ParseError::Malformed(defect) => Self::invalid(format!("Protocol error: {defect}")),
+            ParseError::Http => Self::invalid("Protocol error: this port does not speak HTTP"),
+        }
+    }
+}
+
+impl From<PatchError> for CommandError {
+    fn from(error: PatchError) -> Self {
+        match error {
+            PatchError::WrongType => Self::WrongType,
+            PatchError::Overflow => Self::invalid("increment or decrement would overflow"),
+            PatchError::KeyFull => Self::unsupported(format!(
+                "the key would exceed {KEY_BYTES_MAX} bytes; larger collections need level 4"
+            )),
+        }
+    }
+}
+
+fn describe(error: &ServiceError) -> String {
+    match error {
+        ServiceError::Refused(ClientRefusal::LevelBlocked(_)) => {
+            format!("the Redis port needs level 3, for which {error}")
+        }
+        _ if error.may_have_applied() => format!("the command may have been applied: {error}"),
+        _ => error.to_string(),
+    }
+}
+
+/// Returns the start of a client's argument in a form that fits into an error's line.
+pub(crate) fn shown(argument: &[u8]) -> impl std::fmt::Display {
+    argument[..argument.len().min(64)].escape_ascii()
+}

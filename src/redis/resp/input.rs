@@ -1,0 +1,214 @@
+//! The bytes and requests that a connection has received, within the budget for bodies.
+//!
+//! One read and a few small requests are free, so small commands work while the budget is used up.
+//! A larger request then waits for room, and its connection reads nothing meanwhile.
+
+use std::time::Duration;
+
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::timeout;
+
+use super::parser::{ParseError, Parser, RequestLimits};
+use super::request::Request;
+use crate::budget::{BodyBudget, Reservation};
+
+/// The most bytes that a connection reads at a time.
+pub(crate) const READ_BYTES: usize = 16 << 10;
+
+/// The weight of requests that needs no reservation.
+pub(crate) const FREE_WEIGHT: usize = 16 << 10;
+
+/// The weight of the requests that may go to a home in one message.
+const RELAYED_WEIGHT: usize = 256 << 10;
+
+/// A connection keeps no larger buffer while it is idle.
+const KEPT_BYTES: usize = 2 << 10;
+
+/// A request that finds no room for this long is refused.
+const ROOM_WAIT: Duration = Duration::from_secs(3);
+
+/// Lets one request at a time exceed the budget. Incomplete requests that fill the budget would
+/// otherwise all wait for each other.
+#[derive(Debug)]
+pub(crate) struct Overdraft {
+    turn: Mutex<()>,
+    weight_max: usize,
+}
+
+impl Overdraft {
+    pub(crate) fn new(weight_max: usize) -> Self {
+        Self {
+            turn: Mutex::new(()),
+            weight_max,
+        }
+    }
+}
+
+type Parsed = Result<Request, ParseError>;
+
+#[derive(Debug)]
+pub(crate) struct Input<'a> {
+    received: Vec<u8>,
+    /// The length of the part of `received` that the parser has consumed.
+    consumed: usize,
+    received_room: Reservation<'a>,
+    parser: Parser,
+    /// The requests that have not been taken, the next one last.
+    ready: Vec<Parsed>,
+
+    parsed_room: Reservation<'a>,
+    overdraft: &'a Overdraft,
+    overdraft_turn: Option<MutexGuard<'a, ()>>,
+    /// True if the parsed requests must [wait for room](Self::await_room).
+    lacks_room: bool,
+    /// True if the latest [fill](Self::fill) found nothing, and no byte has arrived since.
+    is_idle: bool,
+}
+
+impl<'a> Input<'a> {
+    pub(crate) fn new(budget: &'a BodyBudget, overdraft: &'a Overdraft) -> Self {
+        Self {
+            received: Vec::new(),
+            consumed: 0,
+            received_room: budget.reservation(),
+            parser: Parser::default(),
+            ready: Vec::new(),
+
+            parsed_room: budget.reservation(),
+            overdraft,
+            overdraft_turn: None,
+            lacks_room: false,
+            is_idle: true,
+        }
+    }
+
+    pub(crate) fn receive(&mut self, bytes: &[u8]) {
+        self.received.extend_from_slice(bytes);
+        self.is_idle = false;
+    }
+
+    /// Reserves one more read, although earlier requests wait. Returns false beyond `limit` bytes.
+    pub(crate) fn reserve_read(&self, limit: usize) -> bool {
+        self.received.len() < limit && self.received_room.resize(self.received.len()).is_ok()
+    }
+
+    pub(crate) fn is_within_request(&self) -> bool {
+        self.parser.is_within_request()
+    }
+
+    /// True if every received byte belongs to a request that was taken.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.ready.is_empty() && self.consumed == self.received.len() && !self.is_within_request()
+    }
+
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.lacks_room
+    }
+
+    /// Waits for the turn at the overdraft, or else refuses the last request.
+    pub(crate) async fn await_room(&mut self) {
+        self.overdraft_turn = timeout(ROOM_WAIT, self.overdraft.turn.lock()).await.ok();
+        self.reserve_parsed(self.ready_weight());
+        if self.lacks_room {
+            self.refuse_last();
+        }
+    }
+
+    /// Returns false if no complete request is left. Otherwise up to `count` are ready. Call it
+    /// only between commands, because it frees the memory of the earlier ones.
+    pub(crate) fn fill(&mut self, limits: RequestLimits, count: usize) -> bool {
+        if self.ready.is_empty() && !self.lacks_room && !self.is_idle {
+            self.ready.shrink_to(count);
+            let weight = self.parse(limits, count, FREE_WEIGHT / 2);
+            self.ready.reverse();
+            self.reserve_parsed(weight);
+            self.drop_consumed();
+            self.is_idle = self.is_drained();
+        }
+        !self.ready.is_empty() && !self.lacks_room
+    }
+
+    /// Parses more of the received bytes, if the budget has room for that. The taken requests that
+    /// still wait have `taken_weight`.
+    pub(crate) fn look_further(&mut self, limits: RequestLimits, taken_weight: usize) {
+        if self.consumed == self.received.len() || self.overdraft_turn.is_some() {
+            return;
+        }
+        let ready_weight = taken_weight + self.ready_weight();
+        // The last request can exceed the weight by all unparsed bytes.
+        let weight_max = RELAYED_WEIGHT + self.received.len() - self.consumed;
+        if ready_weight < FREE_WEIGHT && self.parsed_room.grow(weight_max).is_ok() {
+            self.ready.reverse();
+            let added = self.parse(limits, usize::MAX, RELAYED_WEIGHT);
+            self.ready.reverse();
+            self.parsed_room
+                .shrink((ready_weight + added + self.parser.weight()).saturating_sub(FREE_WEIGHT));
+        }
+    }
+
+    /// Takes the next request, unless an error comes first.
+    pub(crate) fn take_request(&mut self) -> Option<Request> {
+        self.ready.pop_if(|it| it.is_ok())?.ok()
+    }
+
+    /// Takes the next error, unless a request comes first.
+    pub(crate) fn take_error(&mut self) -> Option<ParseError> {
+        self.ready.pop_if(|it| it.is_err())?.err()
+    }
+
+    fn ready_weight(&self) -> usize {
+        self.ready.iter().flatten().map(Request::weight).sum()
+    }
+
+    /// Returns the weight of the new requests. All but the last have less than `weight_max`.
+    fn parse(&mut self, limits: RequestLimits, count: usize, weight_max: usize) -> usize {
+        let mut rest = &self.received[self.consumed..];
+        let mut weight = 0;
+        while self.ready.len() < count
+            && weight < weight_max
+            && let Some(parsed) = self.parser.parse(&mut rest, limits)
+        {
+            weight += parsed.as_ref().map_or(0, Request::weight);
+            self.ready.push(parsed);
+        }
+        self.consumed = self.received.len() - rest.len();
+        weight
+    }
+
+    /// Reserves the memory of the requests. Refuses the last one if it is too large to wait.
+    fn reserve_parsed(&mut self, ready_weight: usize) {
+        let weight = (ready_weight + self.parser.weight()).saturating_sub(FREE_WEIGHT);
+        if self
+            .parsed_room
+            .resize(weight.min(self.parsed_room.limit()))
+            .is_ok()
+        {
+            self.overdraft_turn = None;
+            self.lacks_room = false;
+        } else if weight <= self.overdraft.weight_max {
+            self.lacks_room = self.overdraft_turn.is_none();
+        } else {
+            self.refuse_last();
+        }
+    }
+
+    fn refuse_last(&mut self) {
+        if self.parser.weight() > 0 {
+            self.ready.insert(0, Err(self.parser.abandon()));
+        } else if let Some(last) = self.ready.first_mut() {
+            *last = Err(ParseError::NoRoom);
+        }
+        self.parsed_room.shrink(0);
+        self.overdraft_turn = None;
+        self.lacks_room = false;
+    }
+
+    fn drop_consumed(&mut self) {
+        if self.consumed > self.received.len() / 2 {
+            self.received.drain(..self.consumed);
+            self.consumed = 0;
+            self.received.shrink_to(KEPT_BYTES);
+            self.received_room.shrink(self.received.len());
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The replies that a client or a script has yet to get, within the budget for responses.
+//!
+//! A command writes its reply straight into the buffer, so a large set needs no second form. Only
+//! data can be refused for lack of room. A command therefore writes such a reply before it changes
+//! anything, and the reply is taken back if the command fails.
+
+mod reply;
+
+pub(crate) use self::reply::Aggregate;
+use super::error::{CommandError, CommandResult, OVERFLOW};
+use crate::budget::{Charge, ResponseBudget};
+use crate::lua::{CallReply, ReplyItem};
+
+/// The unit in which the buffer is charged. A smaller buffer is free, so small replies work while
+/// the budget is used up.
+const CHARGE_BYTES: usize = 16 << 10;
+
+/// A connection keeps no larger buffer while it is idle.
+const KEPT_BYTES: usize = 4 << 10;
+
+/// So many owed refusals are written at a time, which needs no charge.
+const REFUSALS_AT_ONCE: usize = 100;
+
+/// A position in the buffer. It is valid until bytes are sent.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Mark {
+    bytes: usize,
+    items: usize,
+}
+
+/// The form in which the receiver takes its replies.
+#[derive(Debug)]
+enum Encoding {
+    Resp,
+    /// The buffer has only the texts of these items.
+    Lua(Vec<ReplyItem>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Output {
+    pub(crate) is_resp3: bool,
+    encoding: Encoding,
+    bytes: Vec<u8>,
+    sent: usize,
+    /// The bytes of the stored values that the running command keeps in memory.
+    pinned: usize,
+    charge: Charge,
+    /// The budget has granted any size below this one.
+    granted: usize,
+    /// The size of the largest reply.
+    limit: usize,
+    reply_start: usize,
+    /// The number of [`OVERFLOW`] replies that follow `bytes`. A count takes no memory.
+    owed_refusals: usize,
+}
+
+impl Output {
+    pub(crate) fn new(budget: &ResponseBudget, limit: usize) -> Self {
+        Self {
+            is_resp3: false,
+            encoding: Encoding::Resp,
+            bytes: Vec::new(),
+            sent: 0,
+            pinned: 0,
+            charge: budget.charge(),
+            granted: CHARGE_BYTES,
+            limit,
+            reply_start: 0,
+            owed_refusals: 0,
+        }
+    }
+
+    /// Returns an output for the replies to a script's calls.
+    pub(crate) fn for_script(budget: &ResponseBudget, limit: usize) -> Self {
+        Self {
+            encoding: Encoding::Lua(Vec::new()),
+            ..Self::new(budget, limit)
+        }
+    }
+
+    /// Removes and returns the reply to a script's call.
+    pub(crate) fn take_call_reply(&mut self) -> CallReply {
+        let mut reply = CallReply::default();
+        if let Encoding::Lua(items) = &mut self.encoding {
+            reply.items = std::mem::take(items);
+            reply.texts = std::mem::take(&mut self.bytes);
+        }
+        self.unpin();
+        reply
+    }
+
+    fn items(&self) -> &[ReplyItem] {
+        match &self.encoding {
+            Encoding::Resp => &[],
+            Encoding::Lua(items) => items,
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.bytes.len() + size_of_val(self.items())
+    }
+
+    pub(crate) fn unsent(&self) -> &[u8] {
+        &self.bytes[self.sent..]
+    }
+
+    /// Records that the socket has taken `count` bytes.
+    pub(crate) fn advance(&mut self, count: usize) {
+        self.sent += count;
+        if self.sent > self.bytes.len() / 2 {
+            self.bytes.drain(..self.sent);
+            self.reply_start = self.reply_start.saturating_sub(self.sent);
+            self.sent = 0;
+            self.release();
+        }
+    }
+
+    /// Begins the reply to a request. Returns false if the earlier replies must be sent first.
+    pub(crate) fn begin_reply(&mut self) -> bool {
+        self.reply_start = self.bytes.len();
+        self.pinned = 0;
+        self.charge_for(0) && self.owed_refusals == 0
+    }
+
+    pub(crate) fn owe_refusal(&mut self) {
+        self.owed_refusals += 1;
+    }
+
+    pub(crate) fn owes_refusals(&self) -> bool {
+        self.owed_refusals > 0
+    }
+
+    /// Writes some of the owed refusals, once all earlier replies are sent.
+    pub(crate) fn write_owed_refusals(&mut self) {
+        if self.unsent().is_empty() {
+            for _ in 0..self.owed_refusals.min(REFUSALS_AT_ONCE) {
+                self.error(&OVERFLOW);
+                self.owed_refusals -= 1;
+            }
+        }
+    }
+
+    /// Charges the stored values that the running command now holds, in place of earlier ones.
+    pub(crate) fn pin(&mut self, bytes: usize) -> CommandResult {
+        self.pinned = bytes;
+        self.reserve(0)
+    }
+
+    pub(crate) fn unpin(&mut self) {
+        self.pinned = 0;
+        self.charge_for(0);
+    }
+
+    /// Adds replies in RESP. They are in memory already, so the budget cannot refuse them.
+    pub(crate) fn append(&mut self, replies: &[u8]) {
+        self.bytes.extend_from_slice(replies);
+        self.charge_for(0);
+    }
+
+    /// Returns `head` followed by the replies, with their share of the budget.
+    pub(crate) fn into_message(mut self, mut head: Vec<u8>) -> (Vec<u8>, Charge) {
+        self.unpin();
+        if self.bytes.len() <= KEPT_BYTES {
+            head.extend_from_slice(&self.bytes);
+            return (head, self.charge);
+        }
+        self.bytes.reserve_exact(head.len());
+        self.bytes.splice(..0, head);
+        (self.bytes, self.charge)
+    }
+
+    pub(crate) fn mark(&self) -> Mark {
+        Mark {
+            bytes: self.bytes.len(),
+            items: self.items().len(),
+        }
+    }
+
+    /// Takes back all that follows `mark`.
+    pub(crate) fn rewind(&mut self, mark: Mark) {
+        self.bytes.truncate(mark.bytes);
+        if let Encoding::Lua(items) = &mut self.encoding {
+            items.truncate(mark.items);
+        }
+        self.release();
+    }
+
+    fn release(&mut self) {
+        if self.bytes.capacity() > 2 * self.bytes.len() {
+            self.bytes.shrink_to(KEPT_BYTES);
+        }
+        self.unpin();
+    }
+
+    fn charge_for(&mut self, added: usize) -> bool {
+        let charged = (self.size() + self.pinned + added) / CHARGE_BYTES * CHARGE_BYTES;
+        let fits = self.charge.set(charged);
+        self.granted = if fits { charged + CHARGE_BYTES } else { 0 };
+        fits
+    }
+
+    /// Charges `added` bytes that the reply is about to get.
+    pub(crate) fn reserve(&mut self, added: usize) -> CommandResult {
+        let length = self.size() + added;
+        if length + self.pinned < self.granted {
+            return Ok(());
+        }
+        let limit = self.limit;
+        if length - self.reply_start > limit + CHARGE_BYTES {
+            return Err(CommandError::unsupported(format!(
+                "the reply exceeds {limit} bytes (--bodies-max-bytes); ask for less at a time, as SCAN does"
+            )));
+        }
+        self.charge_for(added)
+            .then_some(())
+            .ok_or(CommandError::NoRoom)
+    }
+}

@@ -1,0 +1,102 @@
+//! A node's scripts and the threads that run them.
+
+mod cache;
+pub(crate) mod undeclared;
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use self::cache::{Moment, ScriptCache, ScriptChange};
+use self::undeclared::UndeclaredKeys;
+use crate::config::SiteMemory;
+use crate::core::wire::relay::{Chunk, RelayFrame, ScriptUse, decode_head, encode_head};
+use crate::lua::{Script, ScriptPool};
+use crate::service::site::RelayChannel;
+
+#[derive(Debug)]
+pub(crate) struct Scripting {
+    pub(crate) pool: ScriptPool,
+    pub(crate) undeclared: UndeclaredKeys,
+    cache: Mutex<ScriptCache>,
+    changed: Notify,
+}
+
+impl Scripting {
+    pub(crate) fn new(memory: SiteMemory) -> Self {
+        Self {
+            pool: ScriptPool::new(memory.lua),
+            undeclared: UndeclaredKeys::default(),
+            cache: Mutex::new(ScriptCache::new(memory.sources)),
+            changed: Notify::new(),
+        }
+    }
+
+    pub(crate) fn cache(&self) -> MutexGuard<'_, ScriptCache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a client has used a valid script here.
+    pub(crate) fn record(&self, script: &Arc<Script>, usage: ScriptUse) {
+        if self.cache().insert(script, usage, true) {
+            self.changed.notify_waiters();
+        }
+    }
+
+    pub(crate) fn flush(&self) {
+        self.cache().flush(true);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn receive(&self, message: &[u8]) {
+        if let Some((usage, source)) = decode_head(message) {
+            let script = Arc::new(Script::new(source));
+            self.cache().insert(&script, usage, false);
+        }
+    }
+
+    /// Returns the moment up to which the peer gets all scripts. Of later ones, it gets only those
+    /// of this node's clients.
+    pub(crate) fn begin_sharing(&self, channel: &RelayChannel) -> Moment {
+        *channel.scripts_at_start.get_or_init(|| self.cache().now())
+    }
+
+    /// Sends the changes that the peer lacks. A later frame on `channel` finds them applied.
+    pub(crate) async fn share(&self, channel: &RelayChannel) {
+        // A stream of new scripts must not hold the caller for ever.
+        let goal = self.cache().now();
+        let connected_at = self.begin_sharing(channel);
+        let mut sent = channel.scripts_sent.lock().await;
+        while *sent < goal {
+            let (at, change) = {
+                let cache = self.cache();
+                let Some(next) = cache.next_change(connected_at, *sent) else {
+                    *sent = cache.now();
+                    return;
+                };
+                next
+            };
+            match change {
+                ScriptChange::Flushed => channel.send([RelayFrame::FlushScripts]).await,
+                ScriptChange::Added(script, usage) => {
+                    let mut message = encode_head(&usage, script.source().len());
+                    message.extend_from_slice(script.source());
+                    channel
+                        .send(Chunk::split(0, message.into()).map(RelayFrame::Script))
+                        .await
+                }
+            };
+            *sent = at;
+        }
+    }
+
+    pub(crate) async fn keep_sharing(&self, channel: &RelayChannel) {
+        loop {
+            let mut change = pin!(self.changed.notified());
+            change.as_mut().enable();
+            self.share(channel).await;
+            change.await;
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Holds the messages of other nodes until their writes have arrived (protocol §28).
+//!
+//! Each site has its own queue, so that a slow link holds up only its own messages.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::task::spawn_local;
+use tokio::time::{sleep, timeout};
+
+use super::{TICK, relay, site_of};
+use crate::budget::{Charge, ResponseBudget};
+use crate::core::clock::Clock;
+use crate::core::id::{Address, Scope, Zone};
+use crate::core::metadata::Metadata;
+use crate::core::publications::PublicationCounts;
+use crate::core::wire::relay::{Publication, RelayId, RelayedHistory, decode_head, encode_head};
+use crate::redis::exec::Executor;
+use crate::redis::pubsub::channels::SubscriberId;
+use crate::redis::state::client::ClientState;
+use crate::service::site::RelayChannel;
+
+/// Messages whose writes take longer than this count as missed.
+const WRITES_TIME: Duration = Duration::from_secs(10);
+const ATTEMPT_MS: u64 = 1_000;
+
+/// The memory of a waiting message beyond its length.
+const MESSAGE_BYTES: usize = 160;
+
+#[derive(Debug)]
+struct HeldMessage {
+    channel: Bytes,
+    payload: Vec<u8>,
+    _charge: Charge,
+}
+
+/// Messages that wait together.
+#[derive(Debug, Default)]
+struct Batch {
+    messages: Vec<HeldMessage>,
+    metadata: Metadata,
+    /// The latest of the subscribers that have missed a message.
+    missed_by: Option<SubscriberId>,
+}
+
+#[derive(Debug)]
+pub(super) struct Arrivals {
+    executor: Rc<Executor>,
+    counts: RefCell<PublicationCounts>,
+    /// The next batch of each site. A site has an entry while a task delivers its batches.
+    next: RefCell<BTreeMap<Zone, Option<Batch>>>,
+    budget: ResponseBudget,
+}
+
+impl Arrivals {
+    pub(super) fn new(executor: Rc<Executor>) -> Self {
+        Self {
+            counts: RefCell::default(),
+            next: RefCell::default(),
+            budget: ResponseBudget::with_limit(site_of(&executor).memory.transit),
+            executor,
+        }
+    }
+
+    /// Returns the memory of the waiting messages.
+    pub(super) fn bytes(&self) -> usize {
+        self.budget.used()
+    }
+
+    /// Records that `peer` has stopped as planned.
+    pub(super) fn end_run(&self, peer: Address) {
+        self.counts.borrow_mut().end_run(peer);
+    }
+
+    /// Closes the subscribers if a publisher has gone without a word.
+    pub(super) fn report_losses(&self) {
+        let site = site_of(&self.executor);
+        let mut counts = self.counts.borrow_mut();
+        if site
+            .handle
+            .read(|view, now| counts.detect_loss(|peer, name| view.homes.is_gone(peer, name), now))
+        {
+            site.channels.close_after_gap(SubscriberId::MAX);
+        }
+    }
+
+    /// Returns `None` if the task of `site` must end.
+    fn take(&self, site: &Zone) -> Option<Batch> {
+        let mut next = self.next.borrow_mut();
+        let batch = next.get_mut(site)?.take();
+        if batch.is_none() {
+            next.remove(site);
+        }
+        batch
+    }
+
+    /// Takes a peer's message, which is empty if it was too large for this node.
+    pub(super) fn receive(self: &Rc<Self>, link: &Arc<RelayChannel>, id: RelayId, message: &[u8]) {
+        let site = site_of(&self.executor);
+        let channels = &site.channels;
+        let Some((head, payload)) = decode_head::<Publication>(message) else {
+            return channels.close_after_gap(SubscriberId::MAX);
+        };
+        let is_gap = self.counts.borrow_mut().follows_gap(link.peer, &head);
+        let missed_by = channels.latest_subscriber().filter(|_| is_gap);
+        if id != 0 {
+            let recipients = head.channel.as_ref().map_or(0, |it| channels.count(it));
+            let link = link.clone();
+            spawn_local(async move { link.respond(id, encode_head(&recipients, 0).into()).await });
+        }
+        if missed_by.is_none()
+            && !head
+                .channel
+                .as_ref()
+                .is_some_and(|it| channels.may_match(it))
+        {
+            return;
+        }
+        let mut next = self.next.borrow_mut();
+        // Subscribers read through their home, which has the writes before its own messages.
+        if let Some(channel) = &head.channel
+            && !is_gap
+            && !next.contains_key(&head.site)
+            && site.handle.read(|view, _| view.homes.home(Scope::Site)) == Some(link.peer)
+        {
+            self.depend_on(head.metadata);
+            channels.deliver(channel, payload);
+            return;
+        }
+        let entry = next.entry(head.site).or_insert_with_key(|origin| {
+            spawn_local(self.clone().deliver_all(origin.clone()));
+            None
+        });
+        let batch = entry.get_or_insert_default();
+        batch.metadata.merge(&head.metadata);
+        batch.missed_by = batch.missed_by.max(missed_by);
+        if let Some(channel) = head.channel {
+            let mut charge = self.budget.charge();
+            if charge.set(MESSAGE_BYTES + channel.len() + payload.len()) {
+                batch.messages.push(HeldMessage {
+                    channel,
+                    payload: payload.to_vec(),
+                    _charge: charge,
+                });
+            } else {
+                batch.messages.clear();
+                batch.missed_by = channels.latest_subscriber();
+            }
+        }
+    }
+
+    async fn deliver_all(self: Rc<Self>, origin: Zone) {
+        let site = site_of(&self.executor);
+        let client = ClientState::new(&self.executor.port, ([0, 0, 0, 0], 0).into());
+        let mut context = self.executor.new_context(client);
+        while let Some(mut batch) = self.take(&origin) {
+            if origin == *site.name() {
+                self.depend_on(batch.metadata);
+            } else if timeout(WRITES_TIME, self.await_writes(&batch.metadata, false))
+                .await
+                .is_err()
+            {
+                if !std::mem::take(&mut batch.messages).is_empty() {
+                    batch.missed_by = site.channels.latest_subscriber();
+                }
+                self.await_writes(&batch.metadata, true).await;
+            }
+            // A subscriber may read through any node of the site.
+            relay::share_metadata(site, &mut context).await;
+            if let Some(latest) = batch.missed_by {
+                site.channels.close_after_gap(latest);
+            }
+            for message in batch.messages {
+                let count = site.channels.deliver(&message.channel, &message.payload);
+                context
+                    .pace
+                    .spend(
+                        site.channels
+                            .work(&message.channel, &message.payload, count),
+                    )
+                    .await;
+            }
+        }
+    }
+
+    fn depend_on(&self, metadata: Metadata) {
+        let decided = Clock::default();
+        self.executor
+            .port
+            .metadata
+            .import(Scope::Site, &RelayedHistory { metadata, decided });
+    }
+
+    /// Waits until all shards have the writes, or with `skips_down` those of the members that
+    /// are up. Lost writes never arrive, and end the wait too.
+    async fn await_writes(&self, metadata: &Metadata, skips_down: bool) {
+        let store = &self.executor.store;
+        loop {
+            let mut awaited = Ok(metadata.clone());
+            if skips_down {
+                awaited = store.available_part(metadata.clone()).await;
+            }
+            if let Ok(awaited) = awaited
+                && let Ok(is_whole) = store.adopt(awaited, ATTEMPT_MS, metadata.timestamp).await
+            {
+                if !is_whole {
+                    self.depend_on(metadata.clone());
+                }
+                return;
+            }
+            sleep(TICK).await;
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Decides where the next commands run, for a client's session and for a peer's message alike.
+
+use super::relay::{self, Admission, Placement, RelayRequest};
+use crate::redis::commands::call::Outcome;
+use crate::redis::commands::context::Context;
+use crate::redis::exec::origin::Origin;
+use crate::redis::exec::queue::CommandQueue;
+use crate::redis::exec::route::Route;
+use crate::redis::exec::transaction::Transaction;
+use crate::redis::exec::{Answered, Executor};
+use crate::redis::resp::error::{CommandError, CommandResult};
+
+/// Answers the first commands of `queue`, here or at their home, and removes them. With a
+/// `transaction`, the first is its EXEC. After an error, the first command is still there, and has
+/// no reply. None is answered if a peer has relayed them to a node that is not their home.
+pub(crate) async fn dispatch(
+    executor: &Executor,
+    context: &mut Context<'_>,
+    queue: &mut CommandQueue<'_>,
+    transaction: Option<&Transaction<'_>>,
+    origin: Origin<'_>,
+) -> CommandResult<Answered> {
+    let site = context.port.site.as_ref();
+    let route = route_of(queue, transaction, context);
+    let mut admission = Admission::default();
+    if let Some((site, route)) = site.zip(route) {
+        admission = match Admission::at_once(site, origin, route).filter(|_| !queue.has_doubts()) {
+            Some(admission) => admission,
+            None => match Box::pin(seek_home(context, queue, transaction, route, origin)).await? {
+                Placement::Here(admission) => admission,
+                Placement::Answered(count) => {
+                    queue.advance(count);
+                    return Ok(Answered::replies(count));
+                }
+            },
+        };
+    }
+    context.caller.decides = route.and_then(Route::decides);
+    let answered = executor
+        .execute(context, queue, transaction, origin)
+        .await?;
+    queue.advance(answered.count);
+    match (site, answered.outcome) {
+        (None, _) | (_, Outcome::Stopped) => {}
+        (Some(site), Outcome::AdoptedMetadata) => {
+            Box::pin(relay::share_metadata(site, context)).await
+        }
+        (Some(site), _) => admission.succeed(site).await,
+    }
+    Ok(answered)
+}
+
+/// Returns `None` if the next command needs no home: it concerns the connection, or is refused.
+pub(super) fn route_of(
+    queue: &CommandQueue,
+    transaction: Option<&Transaction>,
+    context: &Context,
+) -> Option<Route> {
+    match transaction {
+        Some(transaction) => transaction.route(context),
+        None => queue.first().route.filter(|_| !context.only_listens()),
+    }
+}
+
+/// Of the commands that a home has left in doubt, each write fails, and each read goes again alone.
+async fn seek_home(
+    context: &mut Context<'_>,
+    queue: &mut CommandQueue<'_>,
+    transaction: Option<&Transaction<'_>>,
+    route: Route,
+    origin: Origin<'_>,
+) -> CommandResult<Placement> {
+    let site = context.site()?;
+    while !(queue.has_doubts() && route.writes) {
+        context.client.check_token(context.port)?;
+        // Under memory pressure, a connection must not get many replies at once.
+        if queue.together().len() > 1 && context.port.responses.has_spare_room() {
+            queue.look_further(context).await;
+        } else {
+            queue.separate(1);
+        }
+        let request = RelayRequest::new(queue.together(), transaction, route, origin.relayed_in());
+        match request.place(site, context).await {
+            Err(CommandError::Unanswered) => queue.doubt(request.commands.len()),
+            result => return result,
+        }
+    }
+    // The client relies on its connection's database, even after a failure.
+    if let Some(transaction) = transaction {
+        context.client.database = transaction.database;
+    }
+    Err(CommandError::Unanswered)
+}

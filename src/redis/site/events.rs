@@ -1,0 +1,125 @@
+//! The port's task on the actors' thread. It acts on the events of the `Site` actor, in order.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::arrivals::Arrivals;
+use super::threads::RelayThreads;
+use super::{TICK, gauges, site_of};
+use crate::core::id::{Scope, Zone};
+use crate::core::wire::relay::{RelayId, encode_head};
+use crate::redis::exec::Executor;
+use crate::service::site::{RelayChannel, SiteEvent};
+
+/// Serves the site of the executor's port, until the `Site` actor and its connections have ended.
+pub(crate) async fn serve(
+    executor: Rc<Executor>,
+    threads: &RelayThreads,
+    mut events: UnboundedReceiver<SiteEvent>,
+) {
+    let arrivals = Rc::new(Arrivals::new(executor.clone()));
+    let handle_all = async {
+        while let Some(event) = events.recv().await {
+            handle(event, &executor, threads, &arrivals);
+        }
+    };
+    // With a task of its own, this does not check the view at each event.
+    let announcements = spawn_local(announce_homes(executor.clone()));
+    tokio::select! {
+        biased;
+        () = handle_all => announcements.abort(),
+        () = tick(&executor, threads, &arrivals) => {}
+    }
+}
+
+fn handle(
+    event: SiteEvent,
+    executor: &Rc<Executor>,
+    threads: &RelayThreads,
+    arrivals: &Rc<Arrivals>,
+) {
+    let site = site_of(executor);
+    match event {
+        SiteEvent::PeerLinked(channel, peer_site) => {
+            site.scripting.begin_sharing(&channel);
+            spawn_local(feed(executor.clone(), channel, peer_site));
+        }
+        SiteEvent::PeerStopped(peer) => arrivals.end_run(peer),
+        SiteEvent::CommandsRelayed(relayed) => threads.start(relayed, executor),
+        SiteEvent::ScriptShared(message) => site.scripting.receive(&message.bytes),
+        SiteEvent::ScriptsFlushed => site.scripting.cache().flush(false),
+        SiteEvent::MessagePublished(channel, id, message) => {
+            arrivals.receive(&channel, id, &message)
+        }
+        SiteEvent::HomeReleased(channel, id, scope) => {
+            spawn_local(hand_over(executor.clone(), channel, id, scope));
+        }
+        SiteEvent::HistoryReceived(scope, history, adopted) => {
+            executor.port.metadata.import(scope, &history);
+            let _ = adopted.send(());
+        }
+    }
+}
+
+/// Sends this node's scripts and published messages to a peer, until their connection ends.
+async fn feed(executor: Rc<Executor>, channel: Arc<RelayChannel>, peer_site: Zone) {
+    let site = site_of(&executor);
+    let store = &executor.store;
+    let messages = async {
+        let available = store.available_part(store.metadata()).await;
+        let metadata = available.unwrap_or_else(|_| store.metadata());
+        site.publisher.feed(&channel, &peer_site, metadata).await;
+    };
+    tokio::select! {
+        biased;
+        () = channel.ended() => {}
+        () = site.scripting.keep_sharing(&channel) => {}
+        () = messages => {}
+    }
+    site.publisher.detach(&channel);
+}
+
+async fn hand_over(executor: Rc<Executor>, channel: Arc<RelayChannel>, id: RelayId, scope: Scope) {
+    site_of(&executor).scripting.share(&channel).await;
+    let history = executor.port.metadata.export(Some(scope));
+    channel.respond(id, encode_head(&history, 0).into()).await;
+}
+
+async fn tick(executor: &Executor, threads: &RelayThreads, arrivals: &Arrivals) {
+    let site = site_of(executor);
+    let metrics = executor.store.handle().metrics();
+    gauges::start(site, metrics);
+    loop {
+        *executor.port.metadata.slow_owners.lock() =
+            site.handle.read(|view, now| view.homes.slow_peers(now));
+        arrivals.report_losses();
+        gauges::update(site, metrics, threads.running(), arrivals.bytes());
+        sleep(TICK).await;
+    }
+}
+
+/// Tells the clients of Sentinel whenever the home has another endpoint.
+async fn announce_homes(executor: Rc<Executor>) {
+    let site = site_of(&executor);
+    let mut home = None;
+    let mut endpoint = None;
+    loop {
+        site.handle
+            .until(|view, _| {
+                view.homes
+                    .home(Scope::Site)
+                    .is_some_and(|it| Some(it) != home)
+            })
+            .await;
+        home = site.handle.read(|view, _| view.homes.home(Scope::Site));
+        let present = site.endpoints().home;
+        if let Some(former) = endpoint.filter(|it| *it != present) {
+            site.announce_switch(&former, &present);
+        }
+        endpoint = Some(present);
+    }
+}

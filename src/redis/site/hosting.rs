@@ -1,0 +1,259 @@
+//! Runs the commands that a peer has relayed in one message.
+//!
+//! The run ends before the first command that this node refuses, or whose home it has ceased to be.
+//! The sender then finds another way for the rest.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::slice::Chunks;
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::dispatch::{dispatch, route_of};
+use crate::budget::Charge;
+use crate::core::id::Scope;
+use crate::core::wire::relay::{
+    HomeRole, RelayFrame, RelayRequest as RequestHead, RelayResponse, WatchedKey, decode_head,
+    encode_head,
+};
+use crate::redis::commands::context::Context;
+use crate::redis::commands::spec::{Control, Handler};
+use crate::redis::exec::origin::{Origin, SEND_BYTES, SendTimer};
+use crate::redis::exec::queue::{CommandQueue, LOOKAHEAD};
+use crate::redis::exec::transaction::Transaction;
+use crate::redis::exec::{Answered, Executor, report};
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::input::READ_BYTES;
+use crate::redis::state::client::ClientState;
+use crate::service::site::{RelayedCommands, SiteHandle};
+
+/// A node that has lost its place as the home, as for a slow disk, waits this long for its writes
+/// to be confirmed.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+
+/// Runs the commands, and responds to their sender.
+pub(super) async fn host(executor: &Executor, relayed: RelayedCommands) {
+    let _delay = executor.port.shutdown.delay();
+    let response = Box::pin(run(executor, &relayed)).await;
+    drop(relayed.message);
+    match response {
+        Some((response, _charge)) => relayed.channel.respond(relayed.id, response.into()).await,
+        None => {
+            _ = relayed
+                .channel
+                .send([RelayFrame::Abandoned(relayed.id)])
+                .await
+        }
+    }
+}
+
+/// Returns the response with its share of the budget, or `None` if the outcome is in doubt.
+async fn run(executor: &Executor, relayed: &RelayedCommands) -> Option<(Vec<u8>, Charge)> {
+    let port = &*executor.port;
+    let (head, commands) = decode_head::<RequestHead>(&relayed.message.bytes)?;
+    port.metadata.import(head.scope, &head.history);
+    let is_resp3 = head.client.is_resp3;
+    let mut run = HostedRun {
+        executor,
+        site: &port.site.as_ref()?.handle,
+        relayed,
+        scope: head.scope,
+        context: executor.new_context(ClientState::of_relayed(head.client)?),
+        unread: commands.chunks(READ_BYTES),
+        queue: CommandQueue::new(port),
+        answered: 0,
+    };
+    run.context.out.is_resp3 = is_resp3;
+    let end = match head.transaction {
+        Some(watched) => run.answer_transaction(watched).await,
+        None => run.answer_commands().await,
+    };
+    let refusal = match end {
+        Ok(()) | Err(EarlyEnd::Moved) => None,
+        Err(EarlyEnd::Refused(error)) => Some(error),
+        Err(EarlyEnd::Late) => return None,
+    };
+    run.report_doubts();
+    run.confirm().await?;
+    Some(run.into_response(refusal))
+}
+
+/// The reason why a run ends before its next command is answered.
+enum EarlyEnd {
+    /// This node is not the home. The command has had no effect.
+    Moved,
+    /// The command has had no effect, and its sender may know a remedy.
+    Refused(CommandError),
+    /// The command was dropped, and may have had an effect.
+    Late,
+}
+
+struct HostedRun<'a> {
+    executor: &'a Executor,
+    site: &'a SiteHandle,
+    relayed: &'a RelayedCommands,
+    scope: Scope,
+    context: Context<'a>,
+    unread: Chunks<'a, u8>,
+    queue: CommandQueue<'a>,
+    answered: usize,
+}
+
+impl HostedRun<'_> {
+    /// Answers commands until their replies are large or due.
+    async fn answer_commands(&mut self) -> Result<(), EarlyEnd> {
+        let mut timer = SendTimer::default();
+        while self.parse_next(self.context.client.database).await? {
+            if self.answered > 0 && !self.queue.has_doubts() && (!self.has_room() || timer.is_due())
+            {
+                break;
+            }
+            self.answer_next(None).await?;
+        }
+        Ok(())
+    }
+
+    /// The sender has replied to each command as it was queued, so only EXEC gets a reply.
+    async fn answer_transaction(&mut self, watched: Vec<WatchedKey>) -> Result<(), EarlyEnd> {
+        self.context.watches.adopt(watched);
+        let mut transaction = Transaction::new(&self.context);
+        while self.parse_next(transaction.database).await? {
+            if self.queue.first().spec().control() == Some(Control::Exec) {
+                self.answer_next(Some(&transaction)).await?;
+                break;
+            }
+            let queued = transaction
+                .take_from(&mut self.queue, &mut self.context)
+                .await;
+            if let Err(error) = queued {
+                if Origin::Peer(self.scope).takes_back(&error, false) {
+                    return Err(EarlyEnd::Refused(error));
+                }
+                report::record(&self.context, Some(&self.queue.pop()), &error);
+                transaction.abort();
+            }
+        }
+        self.context.watches.clear();
+        Ok(())
+    }
+
+    /// Returns false at the end of the message.
+    async fn parse_next(&mut self, database: Database) -> Result<bool, EarlyEnd> {
+        while !self
+            .queue
+            .fill(self.context.port.request_limits(), LOOKAHEAD)
+        {
+            if self.queue.input.lacks_room() {
+                Box::pin(self.queue.input.await_room()).await;
+            } else if let Some(bytes) = self.unread.next() {
+                self.queue.input.receive(bytes);
+                self.context.pace.spend(bytes.len()).await;
+            } else {
+                return Ok(false);
+            }
+        }
+        let parsed = self.queue.parse(database, &mut self.context).await;
+        parsed
+            .map(|()| true)
+            .map_err(|it| EarlyEnd::Refused(it.into()))
+    }
+
+    async fn answer_next(&mut self, transaction: Option<&Transaction<'_>>) -> Result<(), EarlyEnd> {
+        let is_decision =
+            route_of(&self.queue, transaction, &self.context).is_some_and(|it| it.is_decision);
+        match self.dispatch_unless_late(transaction).await? {
+            Ok(Answered { count: 0, .. }) => return Err(EarlyEnd::Moved),
+            Ok(answered) => self.answered += answered.count,
+            Err(error)
+                if !self.queue.has_doubts()
+                    && Origin::Peer(self.scope).takes_back(&error, is_decision) =>
+            {
+                return Err(EarlyEnd::Refused(error));
+            }
+            Err(error) => self.fail_next(error),
+        }
+        Ok(())
+    }
+
+    /// Drops a command after a pause, or when its connection ends. Its client may since have
+    /// written through another node, and a late command would undo that. A transaction or script
+    /// that has begun outlasts its connection all the same, because half of one does more harm.
+    async fn dispatch_unless_late(
+        &mut self,
+        transaction: Option<&Transaction<'_>>,
+    ) -> Result<CommandResult<Answered>, EarlyEnd> {
+        let RelayedCommands {
+            channel,
+            received_at,
+            ..
+        } = self.relayed;
+        let is_script = matches!(self.queue.first().spec().handler, Handler::Evaluate(_));
+        let must_finish = (is_script || transaction.is_some()) && !channel.has_ended();
+        let origin = Origin::Peer(self.scope);
+        let mut work = pin!(dispatch(
+            self.executor,
+            &mut self.context,
+            &mut self.queue,
+            transaction,
+            origin
+        ));
+        poll_fn(|task| {
+            let has_paused = self
+                .site
+                .read(|view, now| view.homes.has_paused_since(*received_at, now));
+            if has_paused || !must_finish && channel.has_ended() {
+                return Poll::Ready(Err(EarlyEnd::Late));
+            }
+            work.as_mut().poll(task).map(Ok)
+        })
+        .await
+    }
+
+    fn fail_next(&mut self, error: CommandError) {
+        report::reply(&mut self.context, Some(&self.queue.pop()), error);
+        self.answered += 1;
+    }
+
+    /// Answers the commands that the global home may have run, or the sender would repeat them.
+    fn report_doubts(&mut self) {
+        while self.queue.has_doubts() {
+            self.fail_next(CommandError::Unanswered);
+        }
+    }
+
+    fn has_room(&mut self) -> bool {
+        let out = &mut self.context.out;
+        out.begin_reply() && out.unsent().len() < SEND_BYTES
+    }
+
+    async fn confirm(&mut self) -> Option<()> {
+        let is_overdue = async {
+            self.site
+                .until(|view, _| view.homes.role(self.scope) == HomeRole::Sender)
+                .await;
+            sleep(CONFIRMATION_TIME).await;
+        };
+        tokio::select! {
+            biased;
+            result = self.context.store.confirm(&mut self.context.caller) => result.ok(),
+            () = is_overdue => None,
+        }
+    }
+
+    fn into_response(self, refusal: Option<CommandError>) -> (Vec<u8>, Charge) {
+        let context = self.context;
+        let response = RelayResponse {
+            answered: self.answered,
+            refusal: refusal.map(|it| (it.code().to_owned(), it.to_string())),
+            metadata: context.store.metadata(),
+            written: context.caller.written,
+            watched: context.watches.to_vec(),
+            database: context.client.database.to_byte(),
+            name: context.client.name,
+        };
+        context.out.into_message(encode_head(&response, 0))
+    }
+}

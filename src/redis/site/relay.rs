@@ -1,0 +1,322 @@
+//! Takes commands to their home, or decides that this node runs them (protocol §27).
+//!
+//! A command for a global key passes its site's home on the way. It thus carries the writes of the
+//! whole site, and the whole site sees the causes of its reply.
+//!
+//! Invariant: a write is sent again only if its home has certainly not run it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::core::home::{NextHop, Scope};
+use crate::core::id::Address;
+use crate::core::wire::relay::{
+    RelayRequest as RequestHead, RelayResponse, decode_head, encode_head,
+};
+use crate::redis::commands::context::Context;
+use crate::redis::exec::command::Command;
+use crate::redis::exec::origin::Origin;
+use crate::redis::exec::route::Route;
+use crate::redis::exec::transaction::Transaction;
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::redis::resp::request::Request;
+use crate::redis::state::site::SiteState;
+use crate::service::site::{HomePermit, RelayFailure, SiteView};
+
+/// A command seeks its home for this long. A decision then fails, and a plain command falls back.
+const SEARCH_TIME: Duration = Duration::from_secs(5);
+
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
+/// Consecutive commands of one scope, or a transaction, which travel in one message.
+#[derive(Debug)]
+pub(super) struct RelayRequest<'r> {
+    /// The commands that get a reply. For a transaction, that is its EXEC.
+    pub(super) commands: &'r [Command],
+    /// The commands of the transaction, if there is one.
+    queued: Option<&'r [Command]>,
+    /// The route of the first command, which decides the way.
+    first: Route,
+    all: Route,
+    /// The scope in which a peer has relayed the commands to this node.
+    relayed_in: Option<Scope>,
+}
+
+/// The permission to run a command on this node. A handover waits until it is dropped.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    permits: [Option<HomePermit>; 2],
+    /// The home that has refused the command.
+    refused_by: Option<(Scope, Address)>,
+}
+
+impl Admission {
+    /// Admits a command if this node is each of its homes.
+    pub(super) fn at_once(site: &SiteState, origin: Origin, route: Route) -> Option<Self> {
+        site.handle.read(|view, now| {
+            let mut admission = Self::default();
+            for &scope in scopes(origin.relayed_in(), route) {
+                let permit = view
+                    .admit(scope, route.decides() == Some(scope), now)
+                    .ok()?;
+                admission.permits[scope as usize] = Some(permit);
+            }
+            Some(admission)
+        })
+    }
+
+    /// Records that the command has succeeded. Only that shows a refusal to be its home's fault: if
+    /// all stores are full, the site must keep together.
+    pub(super) async fn succeed(&self, site: &SiteState) {
+        if let Some((scope, home)) = self.refused_by {
+            site.handle.avoid(scope, home).await;
+        }
+    }
+}
+
+/// Returns the scopes of the homes that a command has yet to pass.
+fn scopes(relayed_in: Option<Scope>, route: Route) -> &'static [Scope] {
+    match (relayed_in, route.scope) {
+        (Some(Scope::Global), _) => &[Scope::Global],
+        (_, Scope::Global) => &Scope::ALL,
+        (_, Scope::Site) => &[Scope::Site],
+    }
+}
+
+/// The fate of a [`RelayRequest`].
+#[derive(Debug)]
+pub(super) enum Placement {
+    /// This node runs the first command.
+    Here(Admission),
+    /// The output has the replies to so many commands. That is none if a peer has relayed them to
+    /// this node, which is not their home.
+    Answered(usize),
+}
+
+/// The result of one message.
+enum Attempt {
+    Answered(usize),
+    Refused(CommandError),
+    Failed(RelayFailure),
+}
+
+impl<'r> RelayRequest<'r> {
+    /// Takes `commands` as far as they have the home of the `first`.
+    pub(super) fn new(
+        commands: &'r [Command],
+        transaction: Option<&'r Transaction>,
+        first: Route,
+        relayed_in: Option<Scope>,
+    ) -> Self {
+        let alike = commands
+            .iter()
+            .skip(1)
+            .map_while(|it| it.route.filter(|it| it.scope == first.scope));
+        Self {
+            commands: &commands[..commands.len().min(1 + alike.clone().count())],
+            queued: transaction.map(Transaction::commands),
+            first,
+            all: alike.fold(first, Route::join),
+            relayed_in,
+        }
+    }
+
+    /// After [`CommandError::Unanswered`], each command may have run. After any other error, none
+    /// has had an effect.
+    pub(super) async fn place(
+        &self,
+        site: &SiteState,
+        context: &mut Context<'_>,
+    ) -> CommandResult<Placement> {
+        let deadline = Instant::now() + SEARCH_TIME;
+        let mut admission = Admission::default();
+        for &scope in scopes(self.relayed_in, self.first) {
+            if let Some(count) = self
+                .pass(site, scope, &mut admission, context, deadline)
+                .await?
+            {
+                return Ok(Placement::Answered(count));
+            }
+            if admission.permits[scope as usize].is_none() {
+                let fallbacks = &context.store.handle().metrics().redis_fallbacks;
+                fallbacks.with_label_values::<&str>(&[]).inc();
+            }
+        }
+        Ok(Placement::Here(admission))
+    }
+
+    /// Returns the number of answered commands, or `None` if this node is the home of `scope` or
+    /// takes its place.
+    async fn pass(
+        &self,
+        site: &SiteState,
+        scope: Scope,
+        admission: &mut Admission,
+        context: &mut Context<'_>,
+        deadline: Instant,
+    ) -> CommandResult<Option<usize>> {
+        let is_decision = self.first.decides() == Some(scope);
+        let admit = |view: &SiteView, now| view.admit(scope, is_decision, now);
+        let mut error = CommandError::NoHome;
+        let mut pause = PAUSE_MIN;
+        loop {
+            self.hold_after_pause(site, context).await;
+            match site.handle.read(admit) {
+                Ok(permit) => {
+                    admission.permits[scope as usize] = Some(permit);
+                    return Ok(None);
+                }
+                Err(hop) if hop != NextHop::HereSoon && self.relayed_in == Some(scope) => {
+                    return Ok(Some(0));
+                }
+                Err(_) if context.port.shutdown.is_overdue() => return Err(error),
+                Err(NextHop::Fallback) => return Ok(None),
+                Err(_) if Instant::now() >= deadline => {
+                    return if is_decision { Err(error) } else { Ok(None) };
+                }
+                Err(NextHop::To(home)) => {
+                    match self.send(site, scope, home, context).await {
+                        Attempt::Answered(count) => return Ok(Some(count)),
+                        Attempt::Failed(RelayFailure::Unanswered) if self.all.writes => {
+                            return Err(CommandError::Unanswered);
+                        }
+                        Attempt::Failed(_) => {}
+                        Attempt::Refused(_) if !is_decision => {
+                            admission.refused_by = Some((scope, home));
+                            return Ok(None);
+                        }
+                        Attempt::Refused(refusal) if refusal.is_transient() => error = refusal,
+                        Attempt::Refused(refusal) => return Err(refusal),
+                    }
+                    sleep(pause).await;
+                    pause = PAUSE_MAX.min(pause * 2);
+                }
+                Err(hop) => {
+                    let change = site
+                        .handle
+                        .until(|view, now| admit(view, now).err() != Some(hop));
+                    let _ = Box::pin(timeout_at(deadline, change)).await;
+                }
+            }
+        }
+    }
+
+    /// Lets the connection drop a write whose client has hung up during a pause of this process.
+    async fn hold_after_pause(&self, site: &SiteState, context: &Context<'_>) {
+        if self.all.writes
+            && site
+                .handle
+                .read(|view, now| view.homes.is_waking(now) || view.homes.has_stalled(now))
+        {
+            context.store.count_pause_refusal();
+            sleep(PAUSE_MIN).await;
+        }
+    }
+
+    async fn send(
+        &self,
+        site: &SiteState,
+        scope: Scope,
+        home: Address,
+        context: &mut Context<'_>,
+    ) -> Attempt {
+        let bytes = self.requests().map(Request::encoded_size_max).sum();
+        let Some(channel) = site
+            .handle
+            .read(|view, _| view.channels.get(&home).cloned())
+            .filter(|_| context.out.pin(bytes).is_ok())
+        else {
+            context.out.unpin();
+            return Attempt::Failed(RelayFailure::NotTaken);
+        };
+        let head = RequestHead {
+            scope,
+            client: context.client.to_relayed(context.out.is_resp3),
+            history: context
+                .port
+                .metadata
+                .export(self.all.decides().filter(|it| *it == scope)),
+            transaction: self.queued.map(|_| context.watches.to_vec()),
+        };
+        if self.all.is_decision {
+            site.scripting.share(&channel).await;
+        }
+        let result = tokio::select! {
+            biased;
+            result = channel.relay(self.encode(&head, bytes)) => result,
+            () = context.port.shutdown.overdue() => Err(RelayFailure::Unanswered),
+        };
+        context.out.unpin();
+        let attempt = match result {
+            Ok(message) => self.receive(&head, &message.bytes, context),
+            Err(failure) => Attempt::Failed(failure),
+        };
+        let outcome = match attempt {
+            Attempt::Answered(_) => "answered",
+            Attempt::Refused(_) | Attempt::Failed(RelayFailure::NotTaken) => "refused",
+            Attempt::Failed(RelayFailure::Unanswered) => "unanswered",
+        };
+        let relays = &context.store.handle().metrics().redis_relays;
+        relays.with_label_values(&[outcome]).inc();
+        attempt
+    }
+
+    fn requests(&self) -> impl Iterator<Item = &Request> {
+        self.queued
+            .unwrap_or_default()
+            .iter()
+            .chain(self.commands)
+            .map(|it| &it.request)
+    }
+
+    fn encode(&self, head: &RequestHead, bytes: usize) -> Bytes {
+        let mut message = encode_head(head, bytes);
+        for request in self.requests() {
+            request.encode(&mut message);
+        }
+        message.into()
+    }
+
+    /// Gives the connection and the node's metadata the effects of the answered commands.
+    fn receive(&self, sent: &RequestHead, message: &[u8], context: &mut Context) -> Attempt {
+        let decoded = decode_head::<RelayResponse>(message);
+        let Some((response, replies)) = decoded.filter(|it| it.0.answered <= self.commands.len())
+        else {
+            return Attempt::Failed(RelayFailure::Unanswered);
+        };
+        if response.answered == 0 && !self.commands.is_empty() {
+            return match response.refusal {
+                Some((code, text)) => Attempt::Refused(CommandError::of_home(&code, text)),
+                None => Attempt::Failed(RelayFailure::NotTaken),
+            };
+        }
+        let shared = &context.port.metadata;
+        shared.advance(
+            &sent.history.metadata,
+            &response.metadata,
+            &response.written,
+            self.all.decides(),
+        );
+        if self.all.scope == Scope::Site {
+            shared.add_written(&response.written);
+        }
+        context.caller.written.merge(&response.written);
+        context.watches.adopt(response.watched);
+        context.client.name = response.name;
+        context.client.database =
+            Database::new(response.database.into()).unwrap_or(context.client.database);
+        context.out.append(replies);
+        Attempt::Answered(response.answered)
+    }
+}
+
+/// Gives the site's home this node's metadata. Without a home, the next command takes it along.
+pub(super) async fn share_metadata(site: &SiteState, context: &mut Context<'_>) {
+    let _ = RelayRequest::new(&[], None, Route::LEAST, None)
+        .place(site, context)
+        .await;
+}

@@ -1,0 +1,97 @@
+//! Chooses the thread for the commands that a peer relays, by the rule for connections (ADR 21).
+//!
+//! A message runs on the actors' thread while that has a free place, and otherwise on a worker.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::spawn_local;
+
+use super::hosting;
+use crate::redis::exec::Executor;
+use crate::service::site::RelayedCommands;
+
+/// The most messages that a home runs at once. The senders of further ones try again.
+pub(super) const RUNNING_MAX: usize = 1_024;
+
+/// A message that counts as running.
+#[derive(Debug)]
+pub(crate) struct RelayJob {
+    relayed: RelayedCommands,
+    slot: OwnedSemaphorePermit,
+}
+
+impl RelayJob {
+    pub(crate) async fn run(self, executor: Rc<Executor>) {
+        hosting::host(&executor, self.relayed).await;
+        drop(self.slot);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct RelayThreads {
+    slots: Arc<Semaphore>,
+    /// The places on the actors' thread, which connections take too.
+    inline_places: Arc<Semaphore>,
+    /// The next worker comes first. The slots bound the lengths of these channels.
+    workers: Mutex<VecDeque<mpsc::UnboundedSender<RelayJob>>>,
+}
+
+impl RelayThreads {
+    pub(crate) fn new(inline_places: Arc<Semaphore>) -> Self {
+        Self {
+            slots: Arc::new(Semaphore::new(RUNNING_MAX)),
+            inline_places,
+            workers: Mutex::default(),
+        }
+    }
+
+    /// Returns the share of the messages that a further thread must run.
+    pub(crate) fn add_worker(&self) -> mpsc::UnboundedReceiver<RelayJob> {
+        let (worker, jobs) = mpsc::unbounded_channel();
+        self.workers().push_back(worker);
+        jobs
+    }
+
+    pub(super) fn running(&self) -> usize {
+        RUNNING_MAX - self.slots.available_permits()
+    }
+
+    /// Starts or declines a message. `inline` is the executor of the actors' thread, on which the
+    /// caller must be.
+    pub(super) fn start(&self, relayed: RelayedCommands, inline: &Rc<Executor>) {
+        let Ok(slot) = self.slots.clone().try_acquire_owned() else {
+            return relayed.channel.decline(relayed.id);
+        };
+        let job = RelayJob { relayed, slot };
+        let place = self.inline_places.clone().try_acquire_owned().ok();
+        let kept = if place.is_some() {
+            Some(job)
+        } else {
+            self.offer(job)
+        };
+        if let Some(job) = kept {
+            let executor = inline.clone();
+            spawn_local(async move {
+                job.run(executor).await;
+                drop(place);
+            });
+        }
+    }
+
+    /// Returns the job if no worker takes it.
+    fn offer(&self, job: RelayJob) -> Option<RelayJob> {
+        let mut workers = self.workers();
+        if workers.is_empty() {
+            return Some(job);
+        }
+        workers.rotate_left(1);
+        workers[0].send(job).err().map(|it| it.0)
+    }
+
+    fn workers(&self) -> MutexGuard<'_, VecDeque<mpsc::UnboundedSender<RelayJob>>> {
+        self.workers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

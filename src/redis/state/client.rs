@@ -1,0 +1,165 @@
+//! The settings and the grants of one connection.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::PortState;
+use super::usage::Usage;
+use crate::core::wire::relay::{RelayedClient, decode_head, encode_head};
+use crate::redis::keyspace::names::Database;
+use crate::redis::resp::error::{CommandError, CommandResult};
+use crate::security::tokens::{Grants, Token};
+
+/// The settings of one connection.
+#[derive(Debug)]
+pub(crate) struct ClientState {
+    pub(crate) id: u64,
+    pub(crate) address: SocketAddr,
+    pub(crate) database: Database,
+    /// Empty if the client has set none.
+    pub(crate) name: Vec<u8>,
+    /// True once the client has sent SENTINEL MASTERS.
+    pub(crate) has_listed_masters: bool,
+    /// True if the token has changed since the subscriptions were last checked.
+    pub(crate) has_new_token: bool,
+    login: Login,
+}
+
+#[derive(Debug)]
+enum Login {
+    /// Before AUTH, and at a node without a tokens file.
+    Anonymous,
+    Token(Arc<Token>),
+    /// The client's own node has authenticated it. `None` if that node needs no token.
+    Relayed(Option<Grants>),
+}
+
+impl ClientState {
+    pub(crate) fn new(port: &PortState, address: SocketAddr) -> Self {
+        Self {
+            id: port.latest_client_id.fetch_add(1, Ordering::Relaxed) + 1,
+            address,
+            database: Database::default(),
+            name: Vec::new(),
+            has_listed_masters: false,
+            has_new_token: false,
+            login: Login::Anonymous,
+        }
+    }
+
+    /// Returns `None` if the description is malformed.
+    pub(crate) fn of_relayed(client: RelayedClient) -> Option<Self> {
+        let grants = match client.grants {
+            Some(bytes) => Some(decode_head(&bytes)?.0),
+            None => None,
+        };
+        Some(Self {
+            id: client.id,
+            address: client.address,
+            database: Database::new(client.database.into())?,
+            name: client.name,
+            has_listed_masters: false,
+            has_new_token: false,
+            login: Login::Relayed(grants),
+        })
+    }
+
+    /// Describes the client for its home. [`Self::check_token`] must precede it.
+    pub(crate) fn to_relayed(&self, is_resp3: bool) -> RelayedClient {
+        RelayedClient {
+            id: self.id,
+            address: self.address,
+            database: self.database.to_byte(),
+            name: self.name.clone(),
+            is_resp3,
+            grants: self.grants().map(|it| encode_head(it, 0).into()),
+        }
+    }
+
+    fn grants(&self) -> Option<&Grants> {
+        match &self.login {
+            Login::Anonymous => None,
+            Login::Token(token) => Some(token.grants()),
+            Login::Relayed(grants) => grants.as_ref(),
+        }
+    }
+
+    /// True if grants limit the keys that the client may use.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.grants().is_some()
+    }
+
+    pub(crate) fn reset(&mut self) {
+        self.database = Database::default();
+        self.name.clear();
+        self.login = Login::Anonymous;
+    }
+
+    /// True if the token grants the size of `database`.
+    pub(crate) fn may_count(&self, database: Database) -> bool {
+        let grants = self.grants();
+        grants.is_none_or(|it| it.may_monitor() || it.may_read(&database.prefix(b"")))
+    }
+
+    /// A node without a tokens file takes any password, so that clients can get theirs first.
+    pub(crate) fn log_in(&mut self, password: &[u8], port: &PortState) -> CommandResult {
+        if let Some(tokens) = &port.security.tokens {
+            let token = tokens.current().find(password.trim_ascii()).cloned();
+            self.set_token(token.ok_or(CommandError::WrongPassword)?);
+        }
+        Ok(())
+    }
+
+    fn set_token(&mut self, token: Arc<Token>) {
+        self.has_new_token |= !matches!(&self.login, Login::Token(it) if Arc::ptr_eq(it, &token));
+        self.login = Login::Token(token);
+    }
+
+    pub(crate) fn check_script_grant(&self) -> CommandResult {
+        if self.grants().is_none_or(Grants::may_script) {
+            return Ok(());
+        }
+        Err(CommandError::NotGranted("the script grant".to_owned()))
+    }
+
+    pub(crate) fn needs_login(&self, port: &PortState) -> bool {
+        port.security.tokens.is_some() && matches!(self.login, Login::Anonymous)
+    }
+
+    /// Takes the token's grants from the present tokens file, and fails if it is not there.
+    pub(crate) fn check_token(&mut self, port: &PortState) -> CommandResult {
+        if let Some(tokens) = &port.security.tokens {
+            let token = match &self.login {
+                Login::Anonymous => None,
+                Login::Token(token) => tokens.current().find_again(token).cloned(),
+                Login::Relayed(_) => return Ok(()),
+            };
+            self.set_token(token.ok_or(CommandError::NoAuth)?);
+        }
+        Ok(())
+    }
+
+    /// Checks the grants for all keys that begin with `start`. [`Self::check_token`] must precede
+    /// it.
+    pub(crate) fn check_grants(&self, usage: Usage, start: &str) -> CommandResult {
+        let lacked = match self.grants() {
+            Some(grants) if usage.writes() && !grants.may_write(start) => "write",
+            Some(grants) if usage.reads() && !grants.may_read(start) => "read",
+            _ => return Ok(()),
+        };
+        let start: String = start.chars().take(64).collect();
+        Err(CommandError::NotGranted(format!(
+            "a {lacked} grant for {start:?}"
+        )))
+    }
+
+    /// Checks that the token grants the use of some key.
+    pub(crate) fn check_any_grant(&self) -> CommandResult {
+        let grants = self.grants();
+        if grants.is_none_or(|it| it.may_read_some() || it.may_write_some()) {
+            return Ok(());
+        }
+        Err(CommandError::NotGranted("a read or write grant".to_owned()))
+    }
+}

@@ -1,0 +1,38 @@
+//! Divides long work into steps, because a connection may share its thread with the actors.
+
+use tokio::sync::Mutex;
+
+/// The work of one step, in bytes that are scanned or copied: about a millisecond.
+pub(crate) const STEP_WORK: usize = 256 << 10;
+
+/// The work for a command, a key or a part, apart from its bytes.
+const ITEM_WORK: usize = 64;
+
+/// Counts one connection's work since it last yielded.
+#[derive(Debug)]
+pub(crate) struct Pace<'a> {
+    work: usize,
+    thread: &'a Mutex<()>,
+}
+
+impl<'a> Pace<'a> {
+    /// The connections of a thread queue at `thread`, so that their steps do not add up.
+    pub(crate) fn new(thread: &'a Mutex<()>) -> Self {
+        Self { work: 0, thread }
+    }
+
+    /// Counts an item of this size. Lets the thread's other tasks run if that completes a step.
+    pub(crate) async fn spend(&mut self, bytes: usize) {
+        self.work += ITEM_WORK + bytes;
+        if self.work >= STEP_WORK {
+            self.work = 0;
+            let _turn = self.thread.lock().await;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Records that the connection has waited for its socket.
+    pub(crate) fn rest(&mut self) {
+        self.work = 0;
+    }
+}

@@ -1,0 +1,98 @@
+//! Ends the port before the node stops serving, so that no command gets an error (ADR 44).
+//!
+//! A client that is sent away goes to another node at once, and must find its writes there:
+//!
+//! 1. The writes so far reach the near owners. From now on, so does a pipeline before its last
+//!    reply.
+//! 2. The port refuses new connections, which a load balancer takes elsewhere.
+//! 3. Each connection closes between two pipelines, so a client can safely repeat what is
+//!    unanswered.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::statistics::{Count, Counted};
+use crate::service::{SharedClient, SharedValue};
+
+/// This suffices for the owners to which clients fail over. A slow link holds no reply for longer.
+const FLUSH_TIME: Duration = Duration::from_millis(100);
+
+/// A connection stays open up to this age, because it may belong to one running page view.
+const YOUTH: Duration = Duration::from_secs(1);
+
+/// A pipeline has ended if its client has sent nothing for this long. With Nagle's algorithm, all
+/// but its first command wait for the delayed acknowledgement, which takes 40 ms on Linux.
+pub(crate) const QUIET_TIME: Duration = Duration::from_millis(60);
+
+/// A connection has this long to end its pipeline or transaction.
+pub(crate) const PIPELINE_TIME: Duration = Duration::from_secs(2);
+
+/// The node stops after this time, even if commands are still running.
+const CLOSING_TIME: Duration = Duration::from_secs(3);
+
+const LAST_REPLIES_TIME: Duration = Duration::from_millis(300);
+
+/// An accepted connection has this long for its first command.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(crate) struct Shutdown {
+    has_begun: AtomicBool,
+    is_closing: SharedValue<bool>,
+    is_overdue: SharedValue<bool>,
+    serving: Count,
+}
+
+impl Shutdown {
+    pub(crate) async fn run(&self, store: &SharedClient, refuse_connections: impl FnOnce()) {
+        self.has_begun.store(true, Ordering::SeqCst);
+        flush(store).await;
+        refuse_connections();
+        self.is_closing.set(true);
+        let deadline = Instant::now() + CLOSING_TIME;
+        sleep(POLL_INTERVAL).await;
+        while self.serving.get() > 0 && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Makes the commands that still wait for their home reply, because that home may yet run them.
+    pub(crate) async fn end_relays(&self) {
+        self.is_overdue.set(true);
+        let deadline = Instant::now() + LAST_REPLIES_TIME;
+        while self.serving.get() > 0 && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        *self.is_overdue.get()
+    }
+
+    pub(crate) async fn overdue(&self) {
+        self.is_overdue.wait_for(|it| *it).await;
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.has_begun.load(Ordering::SeqCst)
+    }
+
+    /// Makes the shutdown wait until the result is dropped.
+    pub(crate) fn delay(&self) -> Counted<'_> {
+        self.serving.hold()
+    }
+
+    /// Ends when a connection that opens now must begin to close.
+    pub(crate) async fn closing(&self) {
+        let grown_at = Instant::now() + YOUTH;
+        self.is_closing.wait_for(|it| *it).await;
+        sleep_until(grown_at).await;
+    }
+}
+
+/// Waits briefly until the near owners have the port's writes.
+pub(crate) async fn flush(store: &SharedClient) {
+    let _ = timeout(FLUSH_TIME, store.flush()).await;
+}

@@ -1,0 +1,110 @@
+//! The parts of a port that only a node with a site has (ADR 48). The `Site` actor owns the homes.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::config::{Settings, SiteMemory};
+use crate::core::id::{Key, Scope, Zone};
+use crate::core::store::KeyPrefixes;
+use crate::core::wire::relay::SiteReport;
+use crate::redis::pubsub::channels::{Channels, SWITCH_MASTER};
+use crate::redis::pubsub::publisher::Publisher;
+use crate::redis::scripts::Scripting;
+use crate::service::site::SiteHandle;
+
+/// The name of Sentinel's service in most examples.
+pub(crate) const USUAL_SERVICE: &str = "mymaster";
+
+/// A new home is announced under at most so many names, of at most so many bytes.
+const SERVICES_MAX: usize = 64;
+
+#[derive(Debug)]
+pub(crate) struct SiteState {
+    pub(crate) handle: SiteHandle,
+    name: Zone,
+    pub(crate) global: KeyPrefixes,
+    pub(crate) memory: SiteMemory,
+    pub(crate) scripting: Scripting,
+    pub(crate) channels: Channels,
+    pub(crate) publisher: Publisher,
+    /// The names under which clients of Sentinel know the home.
+    services: Mutex<BTreeSet<Vec<u8>>>,
+}
+
+/// The hosts and ports at which Redis clients reach the nodes of a site.
+#[derive(Debug)]
+pub(crate) struct SiteEndpoints {
+    pub(crate) own: (String, u16),
+    /// This node's own while it seeks a home.
+    pub(crate) home: (String, u16),
+    /// All other nodes that are up.
+    pub(crate) others: Vec<(String, u16)>,
+}
+
+impl SiteState {
+    pub(super) fn new(handle: SiteHandle, settings: &Settings, run: u64) -> Self {
+        let name = handle.read(|view, _| view.homes.report().member.site.clone());
+        let memory = settings.site_memory();
+        Self {
+            handle,
+            memory,
+            scripting: Scripting::new(memory),
+            channels: Channels::new(memory),
+            publisher: Publisher::new(name.clone(), run, memory.transit),
+            services: Mutex::new([name.to_string().into(), USUAL_SERVICE.into()].into()),
+            name,
+            global: settings.redis_global.clone(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &Zone {
+        &self.name
+    }
+
+    /// Returns the scope of a command that names these keys.
+    pub(crate) fn scope_of<'k>(&self, keys: impl IntoIterator<Item = &'k Key>) -> Scope {
+        if keys.into_iter().any(|it| self.global.contains(it)) {
+            Scope::Global
+        } else {
+            Scope::Site
+        }
+    }
+
+    pub(crate) fn endpoints(&self) -> SiteEndpoints {
+        self.handle.read(|view, now| {
+            let homes = &view.homes;
+            let endpoint = |report: &SiteReport| report.member.endpoint.clone();
+            let peers = || homes.peers_in(Scope::Site, now);
+            let home = peers().find(|it| Some(it.0) == homes.home(Scope::Site));
+            SiteEndpoints {
+                own: endpoint(homes.report()),
+                home: endpoint(home.map_or(homes.report(), |it| it.1)),
+                others: peers().map(|it| endpoint(it.1)).collect(),
+            }
+        })
+    }
+
+    pub(crate) fn add_service(&self, name: &[u8]) {
+        let mut services = self.services();
+        if services.len() < SERVICES_MAX
+            && name.len() <= SERVICES_MAX
+            && name.iter().all(u8::is_ascii_graphic)
+        {
+            services.insert(name.to_vec());
+        }
+    }
+
+    /// Tells the clients of Sentinel that the home has moved.
+    pub(crate) fn announce_switch(&self, from: &(String, u16), to: &(String, u16)) {
+        let addresses = format!(" {} {} {} {}", from.0, from.1, to.0, to.1);
+        let services = self.services().clone();
+        for service in services {
+            self.channels
+                .deliver(SWITCH_MASTER, &[&service, addresses.as_bytes()].concat());
+        }
+    }
+
+    fn services(&self) -> MutexGuard<'_, BTreeSet<Vec<u8>>> {
+        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

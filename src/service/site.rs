@@ -1,0 +1,54 @@
+//! Any thread's access to the `Site` actor.
+
+use tokio::sync::oneshot;
+
+use crate::core::Millis;
+use crate::core::id::{Address, Scope};
+use crate::messages::mailbox::Edge;
+pub(crate) use crate::messages::relay_channel::{RelayChannel, RelayFailure};
+use crate::messages::shared_value::SharedValue;
+use crate::messages::site::{AvoidHome, LeaveSite};
+pub(crate) use crate::messages::site::{
+    HomePermit, RelayedCommands, SiteEvent, SitePort, SiteView,
+};
+use crate::time::Uptime;
+
+/// Reads the actor's view, and sends its messages. Each connection has at most one of those under
+/// way, which bounds the mailbox.
+#[derive(Debug, Clone)]
+pub struct SiteHandle {
+    pub(crate) view: SharedValue<SiteView>,
+    /// The clock of the view's times.
+    pub(crate) uptime: Uptime,
+    pub(crate) avoid_home: Edge<AvoidHome>,
+    pub(crate) leave_site: Edge<LeaveSite>,
+}
+
+impl SiteHandle {
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&SiteView, Millis) -> T) -> T {
+        // With the time read first, a thread that was held up takes no old view for a pause.
+        let now = self.uptime.now();
+        query(&self.view.get(), now)
+    }
+
+    /// Waits until `condition` holds. It is checked at each change, and at each tick.
+    pub(crate) async fn until(&self, condition: impl Fn(&SiteView, Millis) -> bool) {
+        self.view
+            .wait_for(|view| condition(view, self.uptime.now()))
+            .await;
+    }
+
+    /// See [`AvoidHome`].
+    pub(crate) async fn avoid(&self, scope: Scope, home: Address) {
+        let (reply, done) = oneshot::channel();
+        self.avoid_home.tell(AvoidHome { scope, home, reply });
+        let _ = done.await;
+    }
+
+    /// See [`LeaveSite`].
+    pub(crate) async fn leave(&self) {
+        let (reply, done) = oneshot::channel();
+        self.leave_site.tell(LeaveSite { reply });
+        let _ = done.await;
+    }
+}

@@ -1,0 +1,378 @@
+//! The `Site` actor of node 1. The tests play its port, `Causality`, and its one peer, node 2.
+
+use std::collections::BTreeMap;
+
+use actix::Actor;
+use bytes::Bytes;
+use causet::actors::site::{Site, SiteParts};
+use causet::budget::ResponseBudget;
+use causet::core::home::{HANDOVER_MS, Homes, NextHop, TICK_MS};
+use causet::core::id::Scope;
+use causet::core::replica::ReplicaHealth;
+use causet::core::sharding::map::ShardMap;
+use causet::core::sharding::routing::Topology;
+use causet::core::wire::relay::{
+    Chunk, Condition, HomeRole, RelayFrame, RelayedHistory, Seniority, SiteMember, SiteReport,
+    encode_head,
+};
+use causet::messages::causality::ReadHealth;
+use causet::messages::lifecycle::Halt;
+use causet::messages::peers::RelayOpened;
+use causet::messages::relay_channel::RelayFailure;
+use causet::messages::shared_value::SharedValue;
+use causet::messages::site::{AvoidHome, HomePermit, LeaveSite, SiteEvent, SitePort, SiteView};
+use causet::metrics::Metrics;
+use causet::time::Uptime;
+use tokio::sync::mpsc;
+
+use crate::builders::{address, addresses};
+use crate::support::{Mailbox, answered, in_virtual_time, pass, probe};
+
+const LINK_BREAK_MS: u64 = 1_000;
+const RELAY_MAX_BYTES: usize = 100_000;
+
+const HEALTHY: ReplicaHealth = ReplicaHealth {
+    wall_ms: 1_000_000,
+    has_caught_up: true,
+    is_isolated: false,
+    lag_ms: Some(0),
+    disk_wait_ms: 0,
+};
+
+fn site_member() -> SiteMember {
+    SiteMember {
+        site: "east".parse().unwrap(),
+        has_global_keys: false,
+        endpoint: ("host".into(), 6379),
+    }
+}
+
+struct Rig {
+    site: Mailbox<Site>,
+    view: SharedValue<SiteView>,
+    uptime: Uptime,
+    links: mpsc::UnboundedSender<RelayOpened>,
+    events: mpsc::UnboundedReceiver<SiteEvent>,
+}
+
+/// The peer's end of a connection.
+struct Peer {
+    frames: mpsc::UnboundedSender<RelayFrame>,
+    received: mpsc::Receiver<RelayFrame>,
+}
+
+impl Rig {
+    fn start() -> Self {
+        let (read_health, asked) = probe::<ReadHealth>();
+        actix_rt::spawn(async move {
+            loop {
+                pass(1).await;
+                for request in asked.take() {
+                    let _ = request.reply.send(HEALTHY);
+                }
+            }
+        });
+        let (links, connections) = mpsc::unbounded_channel();
+        let (port, events) = mpsc::unbounded_channel();
+        let view = SharedValue::new(SiteView::initial(Homes::new(
+            address(1),
+            site_member(),
+            LINK_BREAK_MS,
+        )));
+        let uptime = Uptime::starting();
+        let parts = SiteParts {
+            view: view.clone(),
+            topology: SharedValue::new(Topology {
+                own_address: address(1),
+                map: ShardMap::unsharded(),
+                view: addresses(&[1, 2]),
+                unreachable: Vec::new(),
+                round_trips_ms: BTreeMap::new(),
+                versions: BTreeMap::new(),
+                zones: BTreeMap::new(),
+                down_since: BTreeMap::new(),
+            }),
+            read_health,
+            port: SitePort {
+                events: port,
+                budget: ResponseBudget::with_limit(1 << 20),
+                relay_max_bytes: RELAY_MAX_BYTES,
+                assured_response_bytes: 0,
+                script_max_bytes: 100,
+                publication_max_bytes: 100,
+            },
+            uptime,
+            metrics: Metrics::new(),
+        };
+        let site = Mailbox::of(Site::new(parts, connections).start());
+        Self {
+            site,
+            view,
+            uptime,
+            links,
+            events,
+        }
+    }
+
+    /// Returns a node that relays to its peer.
+    async fn sender() -> (Self, Peer) {
+        let mut rig = Self::start();
+        let peer = rig.connect(Condition::Healthy, HomeRole::Home).await;
+        (rig, peer)
+    }
+
+    /// Returns a node that has taken over from its peer.
+    async fn home() -> (Self, Peer) {
+        let mut rig = Self::start();
+        let mut peer = rig.connect(Condition::SlowDisk, HomeRole::Sender).await;
+        peer.hand_over().await;
+        rig.adopt_history().await;
+        (rig, peer)
+    }
+
+    async fn connect(&mut self, condition: Condition, role: HomeRole) -> Peer {
+        let (frames, incoming) = mpsc::unbounded_channel();
+        let (outgoing, received) = mpsc::channel(64);
+        self.links
+            .send(RelayOpened {
+                peer: address(2),
+                outgoing,
+                incoming,
+            })
+            .unwrap();
+        let peer = Peer { frames, received };
+        peer.report(condition, role).await;
+        assert!(matches!(
+            self.events.recv().await,
+            Some(SiteEvent::PeerLinked(..))
+        ));
+        pass(1).await;
+        peer
+    }
+
+    async fn adopt_history(&mut self) {
+        let Ok(SiteEvent::HistoryReceived(Scope::Site, _, adopted)) = self.events.try_recv() else {
+            panic!("the port has got no history");
+        };
+        adopted.send(()).unwrap();
+        pass(1).await;
+    }
+
+    fn admit(&self, is_decision: bool) -> Result<HomePermit, NextHop> {
+        self.view
+            .get()
+            .admit(Scope::Site, is_decision, self.uptime.now())
+    }
+
+    fn has_released(&mut self) -> bool {
+        matches!(
+            self.events.try_recv(),
+            Ok(SiteEvent::HomeReleased(_, 7, Scope::Site))
+        )
+    }
+}
+
+impl Peer {
+    async fn send(&self, frames: impl IntoIterator<Item = RelayFrame>) {
+        for frame in frames {
+            self.frames.send(frame).unwrap();
+        }
+        pass(1).await;
+    }
+
+    /// In the same condition, the peer is senior to node 1.
+    async fn report(&self, condition: Condition, role: HomeRole) {
+        let report = SiteReport {
+            member: site_member(),
+            seniority: Seniority {
+                condition,
+                since_ms: 1,
+            },
+            roles: [role, HomeRole::Sender],
+        };
+        self.send([RelayFrame::Report(report.into())]).await;
+    }
+
+    /// Waits for a frame other than a report.
+    async fn next(&mut self) -> RelayFrame {
+        loop {
+            match self.received.recv().await.unwrap() {
+                RelayFrame::Report(_) => {}
+                frame => return frame,
+            }
+        }
+    }
+
+    async fn hand_over(&mut self) {
+        let RelayFrame::Handover(id, Scope::Site) = self.next().await else {
+            panic!("node 1 has not asked for a handover");
+        };
+        let history = encode_head(&RelayedHistory::default(), 0);
+        self.send(Chunk::split(id, history.into()).map(RelayFrame::Response))
+            .await;
+    }
+
+    async fn take_over(&self) {
+        self.report(Condition::Healthy, HomeRole::Successor).await;
+        self.send([RelayFrame::Handover(7, Scope::Site)]).await;
+    }
+}
+
+#[test]
+fn a_new_home_decides_only_once_its_port_has_adopted_the_history() {
+    in_virtual_time(async {
+        let mut rig = Rig::start();
+        let mut peer = rig.connect(Condition::SlowDisk, HomeRole::Sender).await;
+        peer.hand_over().await;
+        assert_eq!(rig.admit(true).err(), Some(NextHop::HereSoon));
+        rig.adopt_history().await;
+        assert!(rig.admit(true).is_ok());
+        let last = std::iter::from_fn(|| peer.received.try_recv().ok()).last();
+        assert!(matches!(last, Some(RelayFrame::Report(it)) if it.roles[0] == HomeRole::Home));
+    });
+}
+
+#[test]
+fn a_handover_waits_for_each_command_and_each_reader_of_an_old_view() {
+    in_virtual_time(async {
+        let (mut rig, peer) = Rig::home().await;
+        let running = rig.admit(false).unwrap();
+        let old_view = rig.view.get();
+        peer.take_over().await;
+        assert_eq!(rig.admit(false).err(), Some(NextHop::To(address(2))));
+
+        drop(running);
+        pass(2 * TICK_MS).await;
+        let late = old_view.admit(Scope::Site, true, rig.uptime.now()).unwrap();
+        drop(old_view);
+        pass(2 * TICK_MS).await;
+        assert!(!rig.has_released());
+        drop(late);
+        pass(1).await;
+        assert!(rig.has_released());
+    });
+}
+
+#[test]
+fn an_endless_command_holds_a_handover_for_a_limited_time() {
+    in_virtual_time(async {
+        let (mut rig, peer) = Rig::home().await;
+        let _running = rig.admit(true).unwrap();
+        peer.take_over().await;
+        pass(HANDOVER_MS - 5).await;
+        assert!(!rig.has_released());
+        pass(10).await;
+        assert!(rig.has_released());
+    });
+}
+
+#[test]
+fn a_view_from_before_a_pause_admits_no_command() {
+    in_virtual_time(async {
+        let (rig, _peer) = Rig::home().await;
+        let later = rig.uptime.now() + 2 * LINK_BREAK_MS;
+        let admitted = rig.view.get().admit(Scope::Site, false, later);
+        assert_eq!(admitted.err(), Some(NextHop::Unknown));
+        pass(2 * LINK_BREAK_MS).await;
+        assert!(rig.admit(false).is_ok());
+    });
+}
+
+#[test]
+fn a_home_has_left_once_its_successor_serves() {
+    in_virtual_time(async {
+        let (rig, peer) = Rig::home().await;
+        let mut left = rig.site.request(|reply| LeaveSite { reply });
+        peer.report(Condition::SlowDisk, HomeRole::Successor).await;
+        assert_eq!(answered(&mut left), None);
+        peer.report(Condition::SlowDisk, HomeRole::Home).await;
+        assert_eq!(answered(&mut left), Some(()));
+    });
+}
+
+#[test]
+fn only_plain_commands_avoid_a_home_and_only_for_a_while() {
+    in_virtual_time(async {
+        let (rig, _peer) = Rig::sender().await;
+        let home = address(2);
+        rig.site
+            .ask(|reply| AvoidHome {
+                scope: Scope::Site,
+                home,
+                reply,
+            })
+            .await;
+        assert_eq!(rig.admit(false).err(), Some(NextHop::Fallback));
+        assert_eq!(rig.admit(true).err(), Some(NextHop::To(home)));
+        pass(3_000).await;
+        assert_eq!(rig.admit(false).err(), Some(NextHop::To(home)));
+    });
+}
+
+#[test]
+fn the_port_gets_whole_messages_in_order_and_an_oversized_request_is_declined() {
+    in_virtual_time(async {
+        let (mut rig, mut peer) = Rig::home().await;
+        let request =
+            |id, bytes| Chunk::split(id, vec![b'x'; bytes].into()).map(RelayFrame::Request);
+        let script = Chunk::split(0, "script".into()).map(RelayFrame::Script);
+        peer.send(
+            script
+                .chain(request(1, RELAY_MAX_BYTES + 1))
+                .chain(request(2, RELAY_MAX_BYTES)),
+        )
+        .await;
+        assert_eq!(peer.next().await, RelayFrame::Busy(1));
+        assert!(matches!(
+            rig.events.try_recv(),
+            Ok(SiteEvent::ScriptShared(_))
+        ));
+        let Ok(SiteEvent::CommandsRelayed(relayed)) = rig.events.try_recv() else {
+            panic!("the port has got no commands");
+        };
+        assert_eq!(
+            (relayed.id, relayed.message.bytes.len()),
+            (2, RELAY_MAX_BYTES)
+        );
+    });
+}
+
+#[test]
+fn the_end_of_a_replaced_connection_leaves_only_its_own_requests_unanswered() {
+    in_virtual_time(async {
+        let (mut rig, mut old) = Rig::sender().await;
+        let relay = |rig: &Rig| {
+            let channel = rig.view.get().channels[&address(2)].clone();
+            actix_rt::spawn(async move { channel.relay("GET".into()).await.map(|it| it.bytes) })
+        };
+        let lost = relay(&rig);
+        old.next().await;
+        let mut new = rig.connect(Condition::Healthy, HomeRole::Home).await;
+        drop(old);
+        assert_eq!(lost.await.unwrap(), Err(RelayFailure::Unanswered));
+
+        let echoed = relay(&rig);
+        let RelayFrame::Request(chunk) = new.next().await else {
+            panic!("the request has not taken the new connection");
+        };
+        new.send([RelayFrame::Response(chunk)]).await;
+        assert_eq!(echoed.await.unwrap(), Ok(Bytes::from("GET")));
+    });
+}
+
+#[test]
+fn the_port_hears_of_a_planned_stop_and_the_actor_runs_until_it_is_halted() {
+    in_virtual_time(async {
+        let (mut rig, peer) = Rig::sender().await;
+        peer.report(Condition::Stopping, HomeRole::Sender).await;
+        drop(peer);
+        pass(1).await;
+        assert!(
+            matches!(rig.events.try_recv(), Ok(SiteEvent::PeerStopped(it)) if it == address(2))
+        );
+        assert!(rig.view.get().channels.is_empty() && rig.site.is_running());
+        rig.site.tell(Halt);
+        pass(1).await;
+        assert!(!rig.site.is_running());
+    });
+}
