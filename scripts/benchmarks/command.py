@@ -3,6 +3,7 @@
   costs       CPU time of GET and PUT: in memory, on disk, in shards and secured, beside Redis
   redis-port  CPU time for a command at the Redis port, beside Redis and Valkey
   sites       CPU time at a site's home and at a relaying node, beside a cluster without a site
+  deployed    CPU time, disk writes and capacity of a site on disk, beside Redis with its append-only file
   scripting   CPU time of a limiter's script and of a message to 100 subscribers, beside Redis and Valkey
   strings     memory, traffic and CPU time of sessions and pages at that port, beside Redis and Valkey
   collections CPU time at 10 to 50,000 parts, of sharded pipelines and of FLUSHDB, beside Redis
@@ -47,6 +48,7 @@ from . import (
     batches,
     collection_costs,
     costs,
+    deployed,
     eviction,
     footprint,
     instructions,
@@ -73,6 +75,7 @@ MEASUREMENTS: dict[str, Callable[[Plan], Section]] = {
     "costs": costs.measure,
     "redis-port": redis_port.measure,
     "sites": sites.measure,
+    "deployed": deployed.measure,
     "scripting": scripting.measure,
     "strings": strings.measure,
     "collections": collection_costs.measure,

@@ -62,7 +62,7 @@ def section_text(section: Section, section_name: str = "") -> str:
     run, units = figures.pooled(section), section["units"]
     if not run:
         return paragraph(" ".join(notes))
-    if section_name in ("sites", "scripting", "strings", "collections"):
+    if section_name in ("sites", "deployed", "scripting", "strings", "collections"):
         return blocks(*transposed_tables(run, units), paragraph(" ".join(notes)))
     if section_name == "pauses":
         return blocks(maxima_table(section), paragraph(" ".join(notes)))

@@ -35,8 +35,8 @@ class Setup(TypedDict):
 class Section(TypedDict):
     """One run, or two that share no server process. `units` is indexed by column.
 
-    `pauses` has a scenario in place of each subject. In `sites`, `scripting`, `strings` and
-    `collections`, a subject may lack some columns.
+    `pauses` has a scenario in place of each subject. In `sites`, `deployed`, `scripting`, `strings`
+    and `collections`, a subject may lack some columns.
     """
 
     setup: Setup
@@ -48,8 +48,8 @@ Results = dict[str, Section]
 
 # The order of a run. `strings` is first, so that an interrupted run has the README's headline.
 SECTIONS = (
-    "strings", "costs", "redis-port", "sites", "scripting", "collections", "batches", "patches", "large", "scale-out", "visibility",
-    "footprint", "memory", "small-keys", "pauses", "eviction", "python", "django",
+    "strings", "costs", "redis-port", "sites", "deployed", "scripting", "collections", "batches", "patches", "large", "scale-out",
+    "visibility", "footprint", "memory", "small-keys", "pauses", "eviction", "python", "django",
 )
 
 

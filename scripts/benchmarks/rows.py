@@ -1,4 +1,4 @@
-"""Selects, measures and records the rows of the sections `sites`, `scripting`, `strings` and `collections`."""
+"""Selects, measures and records the rows of the sections `sites`, `deployed`, `scripting`, `strings` and `collections`."""
 
 import fnmatch
 import logging

@@ -36,6 +36,10 @@ class Load:
     connections: int = 64
     keys: int = KEYS
 
+    def prepare(self, servers: Servers, scale: float) -> None:
+        """Warms up the servers."""
+        self.run(servers, scale / 5)
+
     def run(self, servers: Servers, scale: float) -> int:
         """Returns the number of requests, once the replicas have their writes."""
         wave = self.connections * self.depth
@@ -113,7 +117,7 @@ class Subject:
         return self.undisturbed(lambda servers: instructions.count_during(self.pids, dumps, partial(load.run, servers, scale)))
 
     def warm_up(self, load: Load, scale: float) -> None:
-        load.run(self.entry(), scale / 5)
+        load.prepare(self.entry(), scale)
 
 
 @contextlib.contextmanager

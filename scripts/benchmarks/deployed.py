@@ -1,0 +1,152 @@
+"""Measures a site of three nodes with data directories, beside three Redis servers with append-only files."""
+
+# mypy: allow-untyped-calls
+
+import contextlib
+import statistics
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from local_cluster import Cluster
+
+from . import results, sites, subjects
+from .deployed_load import CONNECTIONS, KEYS, WINDOW_MEMBERS, Exchanges, fill_windows
+from .footprint import SETTLE_SECONDS
+from .plan import Plan, turns
+from .processes import Servers, resident_bytes
+from .results import REDIS, Section
+from .rows import ROUNDS, Figures, Load, has_programs, isolated, section_of
+from .string_load import TTL_SECONDS, Commands, scaled
+from .strings import SESSION_230
+
+CPU_ROUNDS = 5
+WINDOWS = 3_000
+
+SESSION, COUNTER = "session:{key:022}", "limit:{key:024}"
+SAVES = Commands("SET", SESSION_230, 30_000, CONNECTIONS, KEYS)
+INCREMENTS = sites.Load("INCR hits", 40_000, connections=CONNECTIONS)
+CPU_ROWS: dict[str, Load] = {
+    results.SESSION_CPU: SAVES,
+    "CPU of HSET and EXPIRE of a session": Exchanges(
+        f"HSET {SESSION} user {{key}} created 1700000000000 accessed 0 data {'x' * 150}",
+        (f"HSET {SESSION} accessed {{time}}", f"EXPIRE {SESSION} {TTL_SECONDS}"),
+        reply_lines=2,
+        requests=15_000,
+    ),
+    "CPU of MULTI with INCR and EXPIRE": Exchanges(
+        f"INCR {COUNTER}",
+        ("MULTI", f"INCR {COUNTER}", f"EXPIRE {COUNTER} {TTL_SECONDS}", "EXEC"),
+        reply_lines=6,
+        requests=15_000,
+    ),
+    "CPU of an INCR of one hot key": INCREMENTS,
+}
+DISK_ROWS: dict[str, Load] = {
+    "Disk writes of an INCR": INCREMENTS,
+    "Disk writes of an INCR, 1 connection": replace(INCREMENTS, requests=5_000, connections=1),
+}
+WINDOW_MEMORY = "Memory of a sliding window's member"
+CAPACITY_ROWS: dict[str, Load] = {
+    "Reads of a session a second": replace(SAVES, verb="GET", requests=100_000),
+    "Changed saves a second": replace(SAVES, requests=60_000),
+}
+
+# Runs one round of a load at some scale, and returns its figure.
+Meter = Callable[[Load, float, Servers], float]
+
+
+@dataclass(frozen=True)
+class Deployment:
+    """Three running servers. `measure` calls its argument with the `entry`, and may repeat a disturbed round."""
+
+    name: str
+    entry: Callable[[], Servers]
+    measure: Callable[[Callable[[Servers], float]], float]
+
+
+def cpu_us(load: Load, scale: float, servers: Servers) -> float:
+    before = servers.cpu_seconds()
+    requests = load.run(servers, scale)
+    return 1e6 * (servers.cpu_seconds() - before) / requests
+
+
+def disk_bytes(load: Load, scale: float, servers: Servers) -> float:
+    """The bytes of file pages that the busiest server changes for one request."""
+
+    def written(pid: int) -> int:
+        return int(Path(f"/proc/{pid}/io").read_text().partition("\nwrite_bytes:")[2].split()[0])
+
+    before = {pid: written(pid) for pid in servers.pids}
+    requests = load.run(servers, scale)
+    return max(written(pid) - it for pid, it in before.items()) / requests
+
+
+def rate(load: Load, scale: float, servers: Servers) -> float:
+    began = time.monotonic()
+    requests = load.run(servers, scale)
+    return requests / (time.monotonic() - began)
+
+
+def running_site(plan: Plan) -> contextlib.AbstractContextManager[sites.Subject]:
+    return sites.running(sites.HOME, Cluster(plan.causet, sync="interval"))
+
+
+@contextlib.contextmanager
+def beside_redis(plan: Plan) -> Iterator[list[Deployment]]:
+    with contextlib.ExitStack() as stack:
+        deployments = []
+        if plan.available(peer := subjects.redis_on_disk()):
+            servers = stack.enter_context(peer.start())
+            deployments.append(Deployment(REDIS, lambda: servers, lambda measure_round: measure_round(servers)))
+        site = stack.enter_context(running_site(plan))
+        yield [*deployments, Deployment("causet", site.entry, site.undisturbed)]
+
+
+def take_turns(plan: Plan, deployments: list[Deployment], rows: dict[str, Load], meter: Meter, rounds: int) -> Figures:
+    for title, load in rows.items():
+        for it in deployments:
+            load.prepare(it.entry(), plan.scale)
+        for it in turns(deployments, rounds):
+            yield it.name, title, it.measure(partial(meter, load, plan.scale))
+
+
+def measure_costs(plan: Plan) -> Figures:
+    """The rows share their servers, so the increments also pay for the compaction of other keys."""
+    with beside_redis(plan) as deployments:
+        yield from take_turns(plan, deployments, CPU_ROWS, cpu_us, CPU_ROUNDS)
+        yield from take_turns(plan, deployments, DISK_ROWS, disk_bytes, ROUNDS)
+
+
+def measure_windows(plan: Plan) -> Figures:
+    def settled_sizes(numbers: range) -> list[float]:
+        for it in deployments:
+            fill_windows(it.entry(), numbers)
+        time.sleep(SETTLE_SECONDS)
+        return [statistics.mean(map(resident_bytes, it.entry().pids)) for it in deployments]
+
+    windows = scaled(WINDOWS, plan.scale)
+    with beside_redis(plan) as deployments:
+        # The first windows load the program's pages, and fill its buffers and Redis' backlog.
+        before = settled_sizes(range(windows, windows + windows // 3))
+        for deployment, old, new in zip(deployments, before, settled_sizes(range(windows))):
+            yield deployment.name, WINDOW_MEMORY, (new - old) / (windows * WINDOW_MEMBERS)
+
+
+def measure_capacity(plan: Plan) -> Figures:
+    with running_site(plan) as site:
+        entries = [Deployment(it.name, it.entry, it.undisturbed) for it in (site, replace(site, name=sites.RELAY))]
+        yield from take_turns(plan, entries, CAPACITY_ROWS, rate, ROUNDS)
+
+
+def measure(plan: Plan) -> Section:
+    def figures() -> Figures:
+        yield from isolated(plan, CPU_ROWS | DISK_ROWS, measure_costs(plan))
+        yield from isolated(plan, [WINDOW_MEMORY], measure_windows(plan))
+        yield from isolated(plan, CAPACITY_ROWS, measure_capacity(plan))
+
+    units = dict.fromkeys(CPU_ROWS, "µs") | dict.fromkeys([*DISK_ROWS, WINDOW_MEMORY], "bytes") | dict.fromkeys(CAPACITY_ROWS, "")
+    measurable = {title: unit for title, unit in units.items() if has_programs(plan, title)}
+    return section_of(plan, measurable, figures() if measurable else iter(()))
