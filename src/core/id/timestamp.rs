@@ -63,6 +63,12 @@ impl Timestamp {
         Self(self.0 + 1).min(Self::MAX)
     }
 
+    /// Returns the timestamp with the same counter in the millisecond `ms`.
+    #[must_use]
+    pub(crate) fn with_ms(self, ms: u64) -> Self {
+        Self(Self::from_ms(ms).0 | (self.0 % (1 << Self::COUNT_BITS)))
+    }
+
     /// Returns the timestamp for a new event: above `self` and `seen`, and not below `wall_ms`.
     #[must_use]
     pub fn tick(self, seen: Self, wall_ms: u64) -> Self {

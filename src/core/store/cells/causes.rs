@@ -1,5 +1,7 @@
 //! A set of writes that takes two words once all of them are stable.
 
+use triomphe::Arc;
+
 use crate::core::clock::Clock;
 use crate::core::clock::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
@@ -11,28 +13,32 @@ use crate::core::write::Dependencies;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Causes {
     base: Timestamp,
-    /// `None` in place of an empty clock.
-    clock: Option<Box<Clock>>,
+    /// `None` in place of an empty clock. Packing and unpacking a key pass it on without a copy.
+    clock: Option<Arc<Clock>>,
 }
 
 impl Causes {
     pub(super) fn merge(&mut self, other: &Dependencies) {
         self.base = self.base.max(other.base);
         if !other.clock.is_empty() {
-            self.clock.get_or_insert_default().merge(&other.clock);
+            self.clock_mut().merge(&other.clock);
         }
     }
 
     pub(super) fn add(&mut self, id: WriteId) {
-        let clock = self.clock.get_or_insert_default();
+        let clock = self.clock_mut();
         clock.raise(id.writer, id.timestamp);
         clock.shrink_to_fit();
+    }
+
+    fn clock_mut(&mut self) -> &mut Clock {
+        Arc::make_mut(self.clock.get_or_insert_default())
     }
 
     /// Replaces the stable entries up to `gc_horizon` with a `base`. Returns the freed bytes.
     pub(super) fn prune(&mut self, gc_horizon: Timestamp, stable: &Watermark) -> usize {
         let weight = self.weight();
-        let Some(clock) = &mut self.clock else {
+        let Some(clock) = self.clock.as_mut().map(Arc::make_mut) else {
             return 0;
         };
         let entries = clock.len();

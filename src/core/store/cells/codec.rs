@@ -5,14 +5,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::lives::Lives;
-use super::stored::StoredCell;
+use super::stored::{StoredCell, field_of};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::write::Value;
 use crate::core::write::cell::{Cell, CellContent, CellName, NameRef};
 use crate::core::write::life::{Basis, Life, LifeTag};
 
@@ -178,6 +176,8 @@ impl Packer {
 pub(super) struct Unpacker<'a> {
     bytes: &'a [u8],
     seen: Dictionary,
+    /// The template of the latest field or member, which the next one usually shares.
+    template: Option<Arc<Cell>>,
 }
 
 impl<'a> Unpacker<'a> {
@@ -185,6 +185,7 @@ impl<'a> Unpacker<'a> {
         let (header, bytes) = Header::split(bytes);
         Self {
             bytes,
+            template: None,
             seen: Dictionary::new(header, live_until, lives),
         }
     }
@@ -207,25 +208,40 @@ impl<'a> Unpacker<'a> {
     }
 
     pub(super) fn take_cell(&mut self) -> StoredCell {
-        StoredCell::from(Arc::new(Cell {
-            name: match self.take::<PackedName<&str>>() {
-                PackedName::Field(label) => CellName::Field(label.into()),
-                PackedName::Member(label) => CellName::Member(label.into()),
-                PackedName::Increment(label) => CellName::Increment(label.into()),
-                PackedName::Total => CellName::Total(self.take_id()),
-                PackedName::FieldOf(label) => CellName::FieldOf(label.into(), self.take_life()),
-                PackedName::InitialOf => CellName::InitialOf(self.take_life()),
-            },
-            id: self.take_id(),
-            deadline: self.take::<bool>().then(|| self.take_time()),
-            content: match self.take() {
-                PackedContent::Field(json) => {
-                    CellContent::Field(Value::trusted_within(&Bytes::new(), json))
-                }
-                PackedContent::Other(content) => content,
-            },
+        let (name, label) = self.take_name();
+        let id = self.take_id();
+        let deadline = self.take::<bool>().then(|| self.take_time());
+        let (content, json) = match self.take() {
+            PackedContent::Field(json) if label.is_some() => (CellContent::Member, json),
+            PackedContent::Field(json) => (field_of(json), &[][..]),
+            PackedContent::Other(content) => (content, &[][..]),
+        };
+        let cell = Cell {
+            name,
+            id,
+            deadline,
+            content,
             tag: self.take::<bool>().then(|| self.take_tag()),
-        }))
+        };
+        match label {
+            Some(label) => StoredCell::from_blank(cell, label, json, &mut self.template),
+            None => Arc::new(cell).into(),
+        }
+    }
+
+    /// Returns the label of a field or member beside its name, which saves an allocation.
+    fn take_name(&mut self) -> (CellName, Option<&'a str>) {
+        let blank = Arc::default;
+        match self.take::<PackedName<&str>>() {
+            PackedName::Field(label) => (CellName::Field(blank()), Some(label)),
+            PackedName::FieldOf(label) => {
+                (CellName::FieldOf(blank(), self.take_life()), Some(label))
+            }
+            PackedName::Member(label) => (CellName::Member(blank()), Some(label)),
+            PackedName::Increment(label) => (CellName::Increment(label.into()), None),
+            PackedName::Total => (CellName::Total(self.take_id()), None),
+            PackedName::InitialOf => (CellName::InitialOf(self.take_life()), None),
+        }
     }
 
     fn take_life(&mut self) -> Life {

@@ -283,6 +283,33 @@ mod tests {
     use crate::core::write::cell::{Cell, CellContent, CellName};
 
     #[test]
+    fn a_member_of_any_length_keeps_its_exact_deadline() {
+        assert_eq!(size_of::<StoredCell>(), 40, "the offset takes no memory");
+        let wrap = Timestamp::from_ms(1 << 32);
+        let deadlines = [
+            Timestamp::from_ms(wrap.ms() - 1),
+            wrap,
+            wrap.next(),
+            Timestamp::MAX,
+        ];
+        let mut list = CellList::default();
+        for deadline in deadlines.map(Some).into_iter().chain([None]) {
+            for length in 0..30 {
+                let cell = Arc::new(Cell {
+                    name: CellName::Member("m".repeat(length).into()),
+                    id: write_id(1, 1),
+                    deadline,
+                    content: CellContent::Member,
+                    tag: None,
+                });
+                list.insert(cell.clone().into(), &Base::default());
+                assert_eq!(list.get((&cell.name).into()).unwrap().to_cell(), cell);
+            }
+        }
+        assert_eq!(list.templates.weight(), weights::CELL);
+    }
+
+    #[test]
     fn the_list_agrees_with_a_btree_while_it_grows_and_shrinks() {
         let mut list = CellList::default();
         let mut expected = BTreeMap::new();

@@ -1,4 +1,7 @@
 //! The label and the short value of a field or member, in at most one allocation.
+//!
+//! Most texts leave four of their bytes unused. These hold the *offset*: the milliseconds by which
+//! the cell's deadline is later than that of its template.
 
 use triomphe::Arc;
 
@@ -6,6 +9,8 @@ use crate::core::store::weights;
 
 /// With this many bytes, a [`PartText`] takes three words.
 const INLINE_BYTES: usize = 21;
+/// An inline text that ends by this index has its offset from there on.
+const OFFSET_START: usize = INLINE_BYTES - size_of::<u32>();
 
 /// A label, followed by the JSON of a field's value. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -16,7 +21,8 @@ pub(super) enum PartText {
         bytes: [u8; INLINE_BYTES],
     },
     Shared {
-        label_end: u32,
+        json_length: u16,
+        offset_ms: u32,
         bytes: Arc<[u8]>,
     },
     /// The cell holds its own name and content.
@@ -24,13 +30,15 @@ pub(super) enum PartText {
 }
 
 impl PartText {
-    #[expect(clippy::cast_possible_truncation, reason = "no request has 4 GiB")]
+    /// Returns a text with an offset of zero. `json` must be shorter than 64 KiB.
+    #[expect(clippy::cast_possible_truncation, reason = "an inline text is short")]
     pub(super) fn new(label: &str, json: &[u8]) -> Self {
         let label = label.as_bytes();
         let end = label.len() + json.len();
         if end > INLINE_BYTES {
             return Self::Shared {
-                label_end: label.len() as u32,
+                json_length: u16::try_from(json.len()).expect("only short values are copied"),
+                offset_ms: 0,
                 bytes: [label, json].concat().as_slice().into(),
             };
         }
@@ -44,13 +52,37 @@ impl PartText {
         }
     }
 
+    /// Sets the offset if the text has room for it. Otherwise the offset stays zero.
+    pub(super) fn with_offset(mut self, ms: u32) -> Self {
+        match &mut self {
+            Self::Inline { end, bytes, .. } if usize::from(*end) <= OFFSET_START => {
+                bytes[OFFSET_START..].copy_from_slice(&ms.to_ne_bytes());
+            }
+            Self::Shared { offset_ms, .. } => *offset_ms = ms,
+            Self::Inline { .. } | Self::Unused => {}
+        }
+        self
+    }
+
+    pub(super) fn offset_ms(&self) -> u32 {
+        match self {
+            Self::Inline { end, bytes, .. } if usize::from(*end) <= OFFSET_START => {
+                bytes.last_chunk().copied().map_or(0, u32::from_ne_bytes)
+            }
+            Self::Shared { offset_ms, .. } => *offset_ms,
+            Self::Inline { .. } | Self::Unused => 0,
+        }
+    }
+
     #[inline]
     pub(super) fn label(&self) -> &[u8] {
         match self {
             Self::Inline {
                 label_end, bytes, ..
             } => &bytes[..usize::from(*label_end)],
-            Self::Shared { label_end, bytes } => &bytes[..*label_end as usize],
+            Self::Shared {
+                json_length, bytes, ..
+            } => &bytes[..bytes.len() - usize::from(*json_length)],
             Self::Unused => &[],
         }
     }
@@ -66,7 +98,9 @@ impl PartText {
                 end,
                 bytes,
             } => &bytes[usize::from(*label_end)..usize::from(*end)],
-            Self::Shared { label_end, bytes } => &bytes[*label_end as usize..],
+            Self::Shared {
+                json_length, bytes, ..
+            } => &bytes[bytes.len() - usize::from(*json_length)..],
             Self::Unused => &[],
         }
     }

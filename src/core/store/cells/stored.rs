@@ -3,6 +3,9 @@
 //! The members of a set, and fields with short values, differ mostly in their texts and timestamps.
 //! Each keeps those two, and shares a *template* for the rest: the writer, the deadline, the tag,
 //! and the kinds of its name and content.
+//!
+//! Every touch gives later cells another deadline. A cell therefore keeps the lower 32 bits of its
+//! deadline's milliseconds in its text, if that has room. One template then serves for 49 days.
 
 use std::sync::Arc;
 
@@ -34,14 +37,7 @@ pub(super) struct StoredCell {
 impl From<Arc<Cell>> for StoredCell {
     fn from(cell: Arc<Cell>) -> Self {
         let json = cell.value().map_or(&[][..], Value::as_ref);
-        let text = match &cell.name {
-            CellName::Member(label) | CellName::Field(label) | CellName::FieldOf(label, _)
-                if json.len() <= COPIED_BYTES_MAX =>
-            {
-                PartText::new(label, json)
-            }
-            _ => PartText::Unused,
-        };
+        let text = text_of(&cell, cell.name.label(), json);
         Self {
             text,
             timestamp: cell.id.timestamp,
@@ -50,7 +46,82 @@ impl From<Arc<Cell>> for StoredCell {
     }
 }
 
+/// Returns the text of `cell`, if it had this label and value.
+fn text_of(cell: &Cell, label: &str, json: &[u8]) -> PartText {
+    match cell.name {
+        CellName::Member(_) | CellName::Field(_) | CellName::FieldOf(..)
+            if json.len() <= COPIED_BYTES_MAX =>
+        {
+            #[expect(clippy::cast_possible_truncation, reason = "the template has the rest")]
+            let offset_ms = cell.deadline.map_or(0, |it| it.ms() as u32);
+            PartText::new(label, json).with_offset(offset_ms)
+        }
+        _ => PartText::Unused,
+    }
+}
+
+/// Returns the content for a value that the store has held before.
+pub(super) fn field_of(json: &[u8]) -> CellContent {
+    CellContent::Field(Value::trusted_within(&Bytes::new(), json))
+}
+
+/// Returns the part of a deadline that `text` does not hold.
+fn without_offset(deadline: Option<Timestamp>, text: &PartText) -> Option<Timestamp> {
+    deadline.map(|it| it.with_ms(it.ms() & !u64::from(text.offset_ms())))
+}
+
 impl StoredCell {
+    /// Returns the field or member that is `blank` with this label and value. It shares the
+    /// `previous` template if that fits, and otherwise leaves its own there.
+    pub(super) fn from_blank(
+        mut blank: Cell,
+        label: &str,
+        json: &[u8],
+        previous: &mut Option<Arc<Cell>>,
+    ) -> Self {
+        let text = text_of(&blank, label, json);
+        if matches!(text, PartText::Unused) {
+            blank.name = blank.name.with_label(label.into());
+            blank.content = field_of(json);
+            return Arc::new(blank).into();
+        }
+        let timestamp = std::mem::take(&mut blank.id.timestamp);
+        blank.deadline = without_offset(blank.deadline, &text);
+        previous.take_if(|it| **it != blank);
+        Self {
+            text,
+            timestamp,
+            shared: previous.get_or_insert_with(|| Arc::new(blank)).clone(),
+        }
+    }
+
+    /// Returns a template for a cell that takes one.
+    pub(super) fn to_template(&self) -> Arc<Cell> {
+        let own = &self.shared;
+        // A cell that is unpacked or counted again has a template already.
+        if own.id.timestamp != self.timestamp {
+            return own.clone();
+        }
+        Arc::new(Cell {
+            name: own.name.with_label(Arc::default()),
+            content: if own.is_tombstone() {
+                own.content.clone()
+            } else {
+                CellContent::Member
+            },
+            tag: own.tag.clone(),
+            id: WriteId {
+                timestamp: Timestamp::ZERO,
+                ..own.id
+            },
+            deadline: self.template_deadline(),
+        })
+    }
+
+    pub(super) fn template_deadline(&self) -> Option<Timestamp> {
+        without_offset(self.shared.deadline, &self.text)
+    }
+
     pub(super) fn is_member(&self) -> bool {
         matches!(self.shared.name, CellName::Member(_))
     }
@@ -87,7 +158,7 @@ impl StoredCell {
             deadline: self.deadline(),
             content: match self.json() {
                 [] => self.shared.content.clone(),
-                json => CellContent::Field(Value::trusted_within(&Bytes::new(), json)),
+                json => field_of(json),
             },
             tag: self.tag().cloned(),
         })
@@ -132,7 +203,8 @@ impl StoredCell {
     }
 
     pub(super) fn deadline(&self) -> Option<Timestamp> {
-        self.shared.deadline
+        let shared = self.shared.deadline?;
+        Some(shared.with_ms(shared.ms() | u64::from(self.text.offset_ms())))
     }
 
     pub(super) fn is_tombstone(&self) -> bool {

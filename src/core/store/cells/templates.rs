@@ -1,17 +1,16 @@
 //! The templates that the [stored cells](StoredCell) of one key share.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::sequence::Sequence;
 use super::stored::StoredCell;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
 use crate::core::store::weights;
 use crate::core::write::cell::{Cell, CellContent, CellName};
 use crate::core::write::life::LifeTag;
 
-/// The templates in the order of their traits, each with its number of cells. Every touch gives
-/// later cells another deadline, so a key may have as many templates as cells.
+/// The templates in the order of their deadlines and traits, each with its number of cells. Some
+/// texts have no room for a deadline, so a key may have as many templates as cells.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Templates(Sequence<(Arc<Cell>, usize)>);
 
@@ -25,7 +24,16 @@ fn traits(cell: &Cell) -> impl Ord {
         cell.is_tombstone(),
         matches!(cell.content, CellContent::Removed),
     );
-    (cell.deadline, content, name, &cell.id.writer, &cell.tag)
+    (content, name, &cell.id.writer, &cell.tag)
+}
+
+/// Compares `template` with the one that `cell` needs.
+fn compare(template: &Arc<Cell>, cell: &StoredCell) -> Ordering {
+    if Arc::ptr_eq(template, &cell.shared) {
+        return Ordering::Equal;
+    }
+    let order = template.deadline.cmp(&cell.template_deadline());
+    order.then_with(|| traits(template).cmp(&traits(&cell.shared)))
 }
 
 impl Templates {
@@ -34,28 +42,10 @@ impl Templates {
         if !cell.takes_template() {
             return;
         }
-        let own = &cell.shared;
-        let index = self.position(own);
-        if self
-            .0
-            .get(index)
-            .is_none_or(|(it, _)| traits(it) != traits(own))
-        {
-            let template = Cell {
-                name: own.name.with_label(Arc::default()),
-                content: if own.is_tombstone() {
-                    own.content.clone()
-                } else {
-                    CellContent::Member
-                },
-                tag: own.tag.clone(),
-                id: WriteId {
-                    timestamp: Timestamp::ZERO,
-                    ..own.id
-                },
-                deadline: own.deadline,
-            };
-            self.0.insert(index, (Arc::new(template), 0));
+        let index = self.position(cell);
+        let found = self.0.get(index);
+        if found.is_none_or(|(it, _)| compare(it, cell).is_ne()) {
+            self.0.insert(index, (cell.to_template(), 0));
         }
         let (template, users) = self.0.item_mut(index);
         *users += 1;
@@ -65,7 +55,7 @@ impl Templates {
     /// Reverses [`Templates::share`].
     pub(super) fn release(&mut self, cell: &StoredCell) {
         if cell.takes_template() {
-            let index = self.position(&cell.shared);
+            let index = self.position(cell);
             let (_, users) = self.0.item_mut(index);
             *users -= 1;
             if *users == 0 {
@@ -74,11 +64,11 @@ impl Templates {
         }
     }
 
-    fn position(&self, cell: &Cell) -> usize {
-        self.0.partition_point(|(it, _)| traits(it) < traits(cell))
+    fn position(&self, cell: &StoredCell) -> usize {
+        self.0.partition_point(|(it, _)| compare(it, cell).is_lt())
     }
 
-    /// Iterates over the tags, beginning with that of the latest deadline.
+    /// Iterates over the tags, beginning with the template that has the latest deadline.
     pub(super) fn tags(&self) -> impl Iterator<Item = &LifeTag> {
         self.0.iter().rev().filter_map(|(it, _)| it.tag.as_ref())
     }

@@ -361,3 +361,22 @@ fn an_oversized_key_reads_as_its_summary() {
         Err(ClientRefusal::ValuesTooLarge(WHOLE_BYTES_MAX))
     );
 }
+
+#[test]
+fn a_touch_after_each_addition_takes_no_memory_for_each_part() {
+    for kind in KINDS {
+        let [touched_once, touched_always] = [1, 200].map(|touches| {
+            let mut store = Store::default();
+            for number in 1..=200 {
+                let ms = 60_000 * u64::from(number);
+                make(&mut store, &addition(kind, number..=number, number), ms);
+                if number <= touches {
+                    let touch = ClientWrite::touch(key(), Expire::After(86_400_000));
+                    make(&mut store, &touch, ms + 1);
+                }
+            }
+            store.summary().bytes
+        });
+        assert_eq!(touched_always, touched_once, "{kind:?}");
+    }
+}
