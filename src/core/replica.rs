@@ -494,8 +494,15 @@ impl Replica {
     }
 
     /// Records a change that must be persisted. Returns true if it needs a new checkpoint request.
-    pub(in crate::core) fn mark_dirty(&mut self) -> bool {
+    fn mark_dirty(&mut self) -> bool {
         self.disk.as_mut().is_some_and(PersistSchedule::mark_dirty)
+    }
+
+    /// Like [`Replica::mark_dirty`], for a write of this node.
+    pub(in crate::core) fn mark_written(&mut self) -> bool {
+        self.disk
+            .as_mut()
+            .is_some_and(PersistSchedule::mark_written)
     }
 
     /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the

@@ -65,3 +65,17 @@ pub fn measure<T>(began: Instant, turn: impl FnOnce() -> T) -> (T, &'static str,
     });
     (result, longest, ended)
 }
+
+/// Ends when the thread has polled its sockets, and `ms` have passed. It is a task of its own,
+/// because a message to the actor would end a yield within the actor's task early.
+pub(crate) async fn pause(ms: u64) {
+    let task = actix_rt::spawn(async move {
+        if ms == 0 {
+            tokio::task::yield_now().await;
+        } else {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+        }
+    });
+    // The task fails only if the runtime is ending.
+    let _ = task.await;
+}

@@ -117,6 +117,7 @@ impl Causality {
                 edges.release_slots.tell(ReleaseSlots { slots: *slots });
             }
             ReplicaEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
+            ReplicaEffect::DeferCheckpoint => self.defer_checkpoint(ctx),
             ReplicaEffect::GatherChanges(delay_ms) => {
                 ctx.run_later(Duration::from_millis(delay_ms), |causality, ctx| {
                     causality.pass_to_replica(ReplicaEvent::GatheringEnded, ctx);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use actix::{AsyncContext, Context, Handler};
+use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
 use super::Causality;
 use crate::core::replica::ReplicaEvent;
@@ -10,6 +10,7 @@ use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy};
 use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
 use crate::messages::lifecycle::DiskStateChanged;
 use crate::messages::mailbox::Mail;
+use crate::messages::turn;
 
 impl Causality {
     pub(super) fn announce_disk_state(&self, is_hung: bool) {
@@ -28,6 +29,13 @@ impl Causality {
         }
     }
 
+    pub(super) fn defer_checkpoint(&self, ctx: &mut Context<Self>) {
+        let others_served = turn::pause(0).into_actor(self);
+        ctx.spawn(others_served.map(|(), causality, ctx| {
+            causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
+        }));
+    }
+
     /// Starts a periodic timer if the sync policy is `interval`. The timer ensures that the latest
     /// writes are synced to disk even if no further write arrives.
     pub(super) fn start_sync_timer(&self, ctx: &mut Context<Self>) {
@@ -35,7 +43,7 @@ impl Causality {
             // Checking four times per interval makes a sync at most a quarter of it late.
             let period = Duration::from_millis((interval_ms / 4).max(1));
             ctx.run_interval(period, |causality, ctx| {
-                causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
+                causality.pass_to_replica(ReplicaEvent::SyncTick, ctx);
             });
         }
     }

@@ -3,8 +3,6 @@
 //! The rules are in [`Jobs`](crate::core::store::Jobs). This module holds the timer and the waiting
 //! counts. Before each further step, the thread serves its sockets and the other actors.
 
-use std::time::Duration;
-
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
 use super::Store;
@@ -35,7 +33,7 @@ impl Store {
     /// handler that works on keys.
     pub(super) fn end_message(&mut self, ctx: &mut Context<Self>) {
         if self.jobs.is_step_overdue(self.versions.meter()) {
-            let others_served = pause(0).into_actor(self);
+            let others_served = turn::pause(0).into_actor(self);
             ctx.wait(others_served.map(|(), store, ctx| store.step(ctx)));
         } else {
             self.schedule_step(ctx);
@@ -66,7 +64,7 @@ impl Store {
 
     fn schedule_step(&mut self, ctx: &mut Context<Self>) {
         if let Some(pause_ms) = self.jobs.schedule_step() {
-            let others_served = pause(pause_ms).into_actor(self);
+            let others_served = turn::pause(pause_ms).into_actor(self);
             ctx.spawn(others_served.map(|(), store, ctx| {
                 store.jobs.note_pause_ended();
                 store.step(ctx);
@@ -147,20 +145,6 @@ impl Store {
             self.report_usage();
         }
     }
-}
-
-/// Ends when the thread has polled its sockets, and `ms` have passed. It is a task of its own,
-/// because a message to the actor would end a yield within the actor's task early.
-async fn pause(ms: u64) {
-    let task = actix_rt::spawn(async move {
-        if ms == 0 {
-            tokio::task::yield_now().await;
-        } else {
-            tokio::time::sleep(Duration::from_millis(ms)).await;
-        }
-    });
-    // The task fails only if the runtime is ending.
-    let _ = task.await;
 }
 
 impl Handler<Mail<CollectGarbage>> for Store {

@@ -51,7 +51,7 @@ pub(super) struct WriteContext<'a, 'n, C> {
 
 impl<C> WriteContext<'_, '_, C> {
     fn request_checkpoint(&mut self) {
-        if self.node.replica.mark_dirty() {
+        if self.node.replica.mark_written() {
             self.effects.push(GateEffect::RequestCheckpoint);
         }
     }

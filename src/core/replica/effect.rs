@@ -68,6 +68,8 @@ pub enum ReplicaEffect<R: Replies> {
     ReleaseSlots(Box<SlotSet>),
     /// Queues a `CheckpointTick` behind the waiting events, so that one checkpoint covers them all.
     RequestCheckpoint,
+    /// Repeats the `CheckpointTick` once the thread has served its sockets and its other tasks.
+    DeferCheckpoint,
     /// Sets a timer for `GatheringEnded`.
     GatherChanges(Millis),
     /// Has the store write its changes and a checkpoint. `Persisted` must follow.

@@ -79,8 +79,10 @@ pub enum ReplicaEvent<R: Replies> {
     ExportRequested(R::Export),
     /// A tool asks for a summary of the data.
     SummaryRequested(R::Summary),
-    /// A requested checkpoint has its turn, or a sync may be due.
+    /// A requested checkpoint has its turn.
     CheckpointTick,
+    /// A sync may be due.
+    SyncTick,
     /// The delay of a `GatherChanges` has passed, or a peer waits for its acknowledgements.
     GatheringEnded,
     /// The checkpoint of a `Persist` is on the disk.

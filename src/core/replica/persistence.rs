@@ -27,6 +27,14 @@ const PROGRESS_EVERY_MS: Millis = 1_000;
 /// more than a write within it, so a peer's stream of pushes shares few checkpoints.
 const GATHER_MS: Millis = 10;
 
+/// A checkpoint is deferred for further clients' writes at most this long. The last turn of the
+/// other tasks may exceed that.
+const DEFERRAL_MS: Millis = 2;
+/// A checkpoint is not deferred once it has so many clients' writes, or has promised so much room.
+/// A larger one saves little more.
+const DEFERRED_WRITES_MAX: usize = 128;
+const DEFERRED_BYTES_MAX: u64 = 256 << 10;
+
 /// A disk that spends this long on one checkpoint counts as hung.
 pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
 
@@ -97,6 +105,16 @@ enum Changes {
     Due,
 }
 
+/// The clients' writes that wait for the next checkpoint.
+#[derive(Debug, Default)]
+struct WriteGroup {
+    writes: usize,
+    /// The number of writes at the latest deferral.
+    deferred_writes: usize,
+    /// The time of the first deferral.
+    deferred_at: Option<Millis>,
+}
+
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
 #[derive(Debug)]
 pub(super) struct PersistSchedule {
@@ -106,6 +124,7 @@ pub(super) struct PersistSchedule {
     /// True if the caller has been asked to begin a checkpoint and has not done so yet.
     is_requested: bool,
     changes: Changes,
+    group: WriteGroup,
     /// True if the last checkpoint was not synced.
     is_unsynced: bool,
     started_at: Millis,
@@ -134,6 +153,7 @@ impl PersistSchedule {
             in_progress: None,
             is_requested: false,
             changes: Changes::Due,
+            group: WriteGroup::default(),
             is_unsynced: false,
             started_at: now,
             synced_at: now,
@@ -218,6 +238,23 @@ impl PersistSchedule {
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
+    /// Like [`mark_dirty`](Self::mark_dirty), for a write of this node.
+    pub(super) fn mark_written(&mut self) -> bool {
+        self.group.writes += 1;
+        self.mark_dirty()
+    }
+
+    /// True if the requested checkpoint should let the other tasks run first, because their last
+    /// turn has brought writes (ADR 52). The caller must then ask again.
+    pub(super) fn defer(&mut self, now: Millis) -> bool {
+        let group = &mut self.group;
+        let earlier = std::mem::replace(&mut group.deferred_writes, group.writes);
+        earlier < group.writes
+            && group.writes < DEFERRED_WRITES_MAX
+            && self.promised < DEFERRED_BYTES_MAX
+            && now - *group.deferred_at.get_or_insert(now) < DEFERRAL_MS
+    }
+
     /// Records changes for which no client waits. Returns the time after which the caller must
     /// [end the gathering](Self::end_gathering), or `None` if they join earlier changes.
     pub(super) fn gather(&mut self, now: Millis) -> Option<Millis> {
@@ -250,6 +287,7 @@ impl PersistSchedule {
             return None;
         }
         self.changes = Changes::None;
+        self.group = WriteGroup::default();
         self.started_at = now;
         self.in_progress = Some(sync);
         self.promised_in_progress = std::mem::take(&mut self.promised);
@@ -313,6 +351,40 @@ mod tests {
         assert_eq!(schedule.begin(4), Some(true));
         assert_eq!(schedule.finish(), (true, false));
         assert_eq!(schedule.begin(5), None);
+    }
+
+    #[test]
+    fn a_checkpoint_is_deferred_only_while_writes_keep_arriving() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        assert!(
+            schedule.mark_dirty() && !schedule.defer(0),
+            "no client writes"
+        );
+        for now in [0, 100] {
+            for _ in 0..3 {
+                schedule.mark_written();
+                assert!(schedule.defer(now));
+            }
+            assert!(!schedule.defer(now));
+            assert_eq!(schedule.begin(now), Some(true));
+            schedule.finish();
+        }
+    }
+
+    #[test]
+    fn endless_writes_defer_a_checkpoint_only_up_to_a_time_a_count_and_a_size() {
+        let deferrals = |ms_apart: Millis, bytes: usize| {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+            let defers = |number: &Millis| {
+                schedule.claim_room(ValueSource::Client, [bytes].into_iter());
+                schedule.mark_written();
+                schedule.defer(number * ms_apart)
+            };
+            (0..1_000).take_while(defers).count()
+        };
+        assert_eq!(deferrals(1, 0) as Millis, DEFERRAL_MS);
+        assert_eq!(deferrals(0, 0), DEFERRED_WRITES_MAX - 1);
+        assert_eq!(deferrals(0, 1 << 20), 0);
     }
 
     #[test]

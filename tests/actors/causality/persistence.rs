@@ -98,6 +98,22 @@ fn writes_that_arrive_before_the_tick_share_one_checkpoint() {
 }
 
 #[test]
+fn a_write_that_directly_follows_the_tick_shares_its_checkpoint() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        let first = node.put(&[]).await.id();
+        only(node.persist_ticks.take());
+        node.actor.tell(PersistTick);
+        let second = node.put(&[]).await.id();
+        let persist = only(take!(node.store, ToStore::Persist));
+        let report = &persist.checkpoint.report;
+        assert!(persist.sync && covers(report, first) && covers(report, second));
+        complete(&node, &persist).await;
+        assert!(node.persist_ticks.borrow().is_empty());
+    });
+}
+
+#[test]
 fn a_stream_of_pushes_shares_checkpoints_unless_its_sender_waits() {
     in_virtual_time(async {
         let node = serving_with_disk(SyncPolicy::Always).await;

@@ -114,6 +114,7 @@ impl Node {
             | ReplicaEffect::ReadSummary(..)
             | ReplicaEffect::AdvanceFeeds(..)
             | ReplicaEffect::RequestCheckpoint
+            | ReplicaEffect::DeferCheckpoint
             | ReplicaEffect::GatherChanges(_)
             | ReplicaEffect::Persist { .. }
             | ReplicaEffect::AnnounceDiskHung(_)

@@ -45,6 +45,15 @@ impl<R: Replies> Step<'_, R> {
         }
     }
 
+    pub(super) fn persist_or_defer(&mut self) {
+        let disk = self.replica.disk.as_mut();
+        if disk.is_some_and(|disk| disk.defer(self.clocks.now())) {
+            self.emit(ReplicaEffect::DeferCheckpoint);
+        } else {
+            self.persist_if_due();
+        }
+    }
+
     pub(super) fn persist_if_due(&mut self) {
         let disk = self.replica.disk.as_mut();
         let Some(sync) = disk.and_then(|disk| disk.begin(self.clocks.now())) else {
