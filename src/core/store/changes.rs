@@ -1,6 +1,6 @@
 //! Records the store's changes for the write-ahead log (protocol §14).
 //!
-//! The store encodes each change as it happens. The thread that writes the changes to disk gets
+//! The store encodes changes as they happen. The thread that writes the changes to disk gets
 //! only those bytes and snapshots of large keys, so the store never waits for that thread.
 //!
 //! Each batch of changes also rewrites some slots in full, which the `compaction` module chooses.
@@ -18,7 +18,7 @@ use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::write::cell::CellName;
+use crate::core::write::cell::{CellChange, CellName};
 use crate::core::write::{BorrowedVersion, Version, Write};
 
 /// One change to the store, as it is read from the log. In the log, each change is preceded by its
@@ -132,10 +132,30 @@ fn encoded_size(write: &Write) -> usize {
     LENGTH_BYTES + size.unwrap_or_default()
 }
 
+/// Returns the name of the total that `write` continues, if it changes nothing else.
+fn continued_total(write: &Write) -> Option<&CellName> {
+    match &write.version.content.cell_changes()?[..] {
+        [CellChange::Continue(cell)] if matches!(cell.name, CellName::Total(_)) => Some(&cell.name),
+        _ => None,
+    }
+}
+
+/// True if replaying only the `later` of two increments has the same result as replaying both.
+fn supersedes(later: &Write, earlier: &Write) -> bool {
+    let deps = &later.version.deps;
+    later.key == earlier.key
+        && continued_total(later) == continued_total(earlier)
+        && deps.base >= earlier.version.deps.base
+        && deps.clock.dominates(&earlier.version.deps.clock)
+}
+
 /// Collects the store's changes for the next batch of the write-ahead log.
 #[derive(Debug)]
 pub(super) struct ChangeLog {
     changes: StoreChanges,
+    /// The latest change, if it continues a total. It is not encoded yet, because the next
+    /// increment of a hot counter supersedes it.
+    increment: Option<Write>,
     compaction: Compaction,
 }
 
@@ -144,12 +164,14 @@ impl ChangeLog {
     pub(super) fn starting_at(from: Slot) -> Self {
         Self {
             changes: StoreChanges::default(),
+            increment: None,
             compaction: Compaction::starting_at(from),
         }
     }
 
     /// Ends the batch with full copies of the slots that compaction rewrites next, and returns it.
     pub(super) fn take(&mut self, contents: &Contents) -> StoreChanges {
+        self.flush_increment();
         let slots = self.compaction.take_slots(contents);
         self.rewrite(contents, &slots);
         // The next batch probably has a similar size.
@@ -159,7 +181,7 @@ impl ChangeLog {
         };
         let mut changes = std::mem::replace(&mut self.changes, next);
         changes.collected = contents.collected.clone();
-        changes.log_bytes_max = compaction::log_bytes_max(contents);
+        changes.log_bytes_max = self.compaction.log_bytes_max(contents);
         changes
     }
 
@@ -212,21 +234,44 @@ impl ChangeLog {
     }
 
     pub(super) fn record_put(&mut self, write: &Write) {
-        self.compaction.earn(write);
+        self.increment.take_if(|earlier| supersedes(write, earlier));
+        self.flush_increment();
+        if continued_total(write).is_some() {
+            self.increment = Some(write.clone());
+        } else {
+            self.append_put(write);
+        }
+    }
+
+    fn flush_increment(&mut self) {
+        if let Some(write) = self.increment.take() {
+            self.append_put(&write);
+        }
+    }
+
+    fn append_removal(&mut self, change: &ChangeRef) {
+        self.flush_increment();
+        self.changes.append(change);
+    }
+
+    fn append_put(&mut self, write: &Write) {
+        let start = self.changes.bytes.len();
         let put = ChangeRef::Put(&write.key, &write.version);
         self.changes.append(&put);
+        self.compaction
+            .earn(write, self.changes.bytes.len() - start);
     }
 
     pub(super) fn record_remove(&mut self, key: &Key) {
-        self.changes.append(&ChangeRef::Remove(key));
+        self.append_removal(&ChangeRef::Remove(key));
     }
 
     pub(super) fn record_remove_cell(&mut self, key: &Key, name: &CellName) {
-        self.changes.append(&ChangeRef::RemoveCell(key, name));
+        self.append_removal(&ChangeRef::RemoveCell(key, name));
     }
 
     pub(super) fn record_clear(&mut self, slots: &SlotSet) {
         self.changes.complete_slots = self.changes.complete_slots.union(slots);
-        self.changes.append(&ChangeRef::Clear(slots));
+        self.append_removal(&ChangeRef::Clear(slots));
     }
 }

@@ -7,6 +7,9 @@
 //! The log therefore reports its [`LogUsage`] while its disk is short of room or it is far larger
 //! than the data. Compaction then follows a plan instead. Rewriting takes room before it frees any,
 //! so the plan starts only if it frees room overall and never needs more than there is.
+//!
+//! A small store under a *stream* of writes would be rewritten several times a second, to save
+//! little room. Its pace is therefore limited while the stream lasts (ADR 52).
 
 use super::encoded_size;
 use crate::core::sharding::placement::{SLOTS, Slot};
@@ -18,6 +21,12 @@ use crate::core::write::Write;
 /// The assumed size of a log record that holds no changes. Each record earns a budget for this many
 /// bytes, so compaction also progresses on an idle node.
 const RECORD_OVERHEAD_BYTES: u64 = 512;
+/// During a stream, the log grows by at least this much in one round over all slots.
+const STREAM_ROUND_BYTES: u64 = 64 << 20;
+/// So many batches with writes begin a stream.
+const STREAM_BATCHES_MIN: u32 = 32;
+/// So many consecutive batches without a write end it. An idle node takes a batch each second.
+const IDLE_BATCHES_MAX: u32 = 4;
 /// Taking a batch rewrites about this many bytes at most. Clients' writes wait for that.
 const STEP_BYTES: u64 = 1 << 20;
 /// A job rewrites any further bytes that compaction has earned, in pieces of this size.
@@ -49,6 +58,34 @@ pub struct SegmentUsage {
     pub slots: Vec<Slot>,
 }
 
+/// Detects a stream of writes.
+#[derive(Debug, Default)]
+struct Activity {
+    /// The batches with writes since the last idle period.
+    busy_batches: u32,
+    /// The batches that were taken since the last write, including its own.
+    batches_since_write: u32,
+}
+
+impl Activity {
+    fn note_write(&mut self) {
+        self.batches_since_write = 0;
+    }
+
+    fn note_batch(&mut self) {
+        match self.batches_since_write {
+            0 => self.busy_batches = self.busy_batches.saturating_add(1),
+            IDLE_BATCHES_MAX.. => self.busy_batches = 0,
+            _ => {}
+        }
+        self.batches_since_write = self.batches_since_write.saturating_add(1);
+    }
+
+    fn is_stream(&self) -> bool {
+        self.busy_batches >= STREAM_BATCHES_MIN
+    }
+}
+
 /// The progress of log compaction.
 #[derive(Debug)]
 pub(super) struct Compaction {
@@ -60,6 +97,9 @@ pub(super) struct Compaction {
     planned: Option<Vec<Slot>>,
     /// True if the previous batch followed a plan. The next one probably will, too.
     was_planned: bool,
+    activity: Activity,
+    /// The [cost of a round](round_cost) as of the previous batch.
+    round_cost: u64,
 }
 
 impl Compaction {
@@ -69,17 +109,38 @@ impl Compaction {
             budget: 0,
             planned: None,
             was_planned: false,
+            activity: Activity::default(),
+            round_cost: 0,
         }
     }
 
     /// Earns one rewritten byte for each byte of `write`. The log is then about twice as large as
     /// the live data, and the node writes about two bytes to disk for each changed byte.
-    pub(super) fn earn(&mut self, write: &Write) {
+    pub(super) fn earn(&mut self, write: &Write, logged_bytes: usize) {
         let bytes = match write.version.content.cell_changes() {
             Some(_) => write.version.content.bytes(),
             None => version_weight(&write.key, &write.version),
         };
-        self.budget += bytes as u64;
+        self.activity.note_write();
+        self.add_budget(bytes as u64, logged_bytes as u64);
+    }
+
+    /// Adds `bytes` to the budget. During a stream, adds at most the share of a round that
+    /// `logged_bytes` pay for.
+    fn add_budget(&mut self, bytes: u64, logged_bytes: u64) {
+        self.budget += if self.activity.is_stream() {
+            let scaled = logged_bytes.saturating_mul(self.round_cost);
+            bytes.min(scaled.div_ceil(STREAM_ROUND_BYTES))
+        } else {
+            bytes
+        };
+    }
+
+    /// Returns the size beyond which the log is compacted without waiting for writes. The normal
+    /// pace keeps the log well below it.
+    pub(super) fn log_bytes_max(&self, contents: &Contents) -> u64 {
+        let for_stream = u64::from(self.activity.is_stream()) * STREAM_ROUND_BYTES * 3 / 2;
+        4 * contents.ledger.summary.bytes + (4 << 20) + for_stream
     }
 
     /// Chooses the slots of the next batch by `usage`. Returns true if there are any.
@@ -90,13 +151,15 @@ impl Compaction {
 
     /// Returns the slots that the next batch rewrites.
     pub(super) fn take_slots(&mut self, contents: &Contents) -> SlotSet {
+        self.activity.note_batch();
+        self.round_cost = round_cost(contents);
         self.was_planned = self.planned.is_some();
         if let Some(planned) = self.planned.take() {
             self.next_slot = planned.last().map_or(self.next_slot, |it| (it + 1) % SLOTS);
             self.budget = 0;
             return planned.into_iter().collect();
         }
-        self.budget += RECORD_OVERHEAD_BYTES;
+        self.add_budget(RECORD_OVERHEAD_BYTES, RECORD_OVERHEAD_BYTES);
         self.spend(contents, STEP_BYTES)
     }
 
@@ -119,9 +182,7 @@ impl Compaction {
     /// Returns the next slots that the budget pays for, up to the one that reaches `bytes_max`.
     fn spend(&mut self, contents: &Contents, bytes_max: u64) -> SlotSet {
         // One round over all slots makes all earlier records obsolete, so more would gain nothing.
-        self.budget = self
-            .budget
-            .min(contents.ledger.summary.bytes + u64::from(SLOTS));
+        self.budget = self.budget.min(round_cost(contents));
         let first = self.next_slot;
         let mut count = 0;
         let mut spent = 0;
@@ -137,6 +198,11 @@ impl Compaction {
         }
         (first..SLOTS).chain(0..first).take(count).collect()
     }
+}
+
+/// Returns the budget that rewriting all slots takes.
+fn round_cost(contents: &Contents) -> u64 {
+    contents.ledger.summary.bytes + u64::from(SLOTS)
 }
 
 /// Returns the first slots of the plan for `usage`, in round-robin order from `next_slot`.
@@ -157,12 +223,6 @@ fn next_step(contents: &Contents, usage: &LogUsage, next_slot: Slot) -> Vec<Slot
         spent <= if is_first { usage.room } else { step }
     };
     slots.take_while(fits).collect()
-}
-
-/// Returns the size beyond which the log is compacted without waiting for writes. The normal
-/// pace keeps the log well below it.
-pub(super) fn log_bytes_max(contents: &Contents) -> u64 {
-    4 * contents.ledger.summary.bytes + (4 << 20)
 }
 
 /// Returns a function that estimates the size of a slot in the log. A version's weight counts
