@@ -5,7 +5,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 use super::buffer::Charge;
 use super::host::Host;
 use super::number;
-use super::reply::{CallReply, ReplyItem};
+use super::reply::{CallReply, ItemKind, ReplyItem};
 
 /// Sends a command to the caller, and returns the reply. An error reply is a runtime error.
 pub(super) fn call(
@@ -70,36 +70,37 @@ impl<'a> ReplyReader<'a> {
     fn value(&mut self) -> Result<Value> {
         let lua = self.lua;
         let tagged = |tag, value| lua.create_table_from([(tag, value)]).map(Value::Table);
-        match *self.items.split_off_first().ok_or_else(malformed)? {
-            ReplyItem::Integer(number) => Ok(Value::Integer(number)),
-            ReplyItem::Null => Ok(Value::Nil),
-            ReplyItem::NullString | ReplyItem::NullArray => Ok(Value::Boolean(false)),
-            ReplyItem::String(length) => self.string(length),
-            ReplyItem::Status(length) => tagged("ok", self.string(length)?),
-            ReplyItem::Error(length) => {
-                Err(Error::runtime(String::from_utf8_lossy(self.text(length)?)))
+        let item = self.items.split_off_first().ok_or_else(malformed)?;
+        let length = item.length as usize;
+        match item.kind {
+            ItemKind::Integer => {
+                let bytes = self.text(length)?.first_chunk().ok_or_else(malformed)?;
+                Ok(Value::Integer(i64::from_ne_bytes(*bytes)))
             }
-            ReplyItem::Double(length) => tagged(
+            ItemKind::Null => Ok(Value::Nil),
+            ItemKind::NullString | ItemKind::NullArray => Ok(Value::Boolean(false)),
+            ItemKind::String => self.string(length),
+            ItemKind::Status => tagged("ok", self.string(length)?),
+            ItemKind::Error => Err(Error::runtime(String::from_utf8_lossy(self.text(length)?))),
+            ItemKind::Double => tagged(
                 "double",
                 number::parse(self.text(length)?).ok_or_else(malformed)?,
             ),
-            ReplyItem::Verbatim(length) => {
+            ItemKind::Verbatim => {
                 let table = lua.create_table()?;
                 table.raw_set("format", "txt")?;
                 table.raw_set("string", self.string(length)?)?;
                 tagged("verbatim_string", Value::Table(table))
             }
-            ReplyItem::Array(count) | ReplyItem::Push(count) => {
-                let table = self.host.array(lua, count)?;
-                for index in 1..=count {
+            ItemKind::Array | ItemKind::Push => {
+                let table = self.host.array(lua, length)?;
+                for index in 1..=length {
                     table.raw_seti(index, self.value()?)?;
                 }
                 Ok(Value::Table(table))
             }
-            ReplyItem::Set(count) => {
-                tagged("set", self.pairs(count, |_| Ok(Value::Boolean(true)))?)
-            }
-            ReplyItem::Map(count) => tagged("map", self.pairs(count, Self::value)?),
+            ItemKind::Set => tagged("set", self.pairs(length, |_| Ok(Value::Boolean(true)))?),
+            ItemKind::Map => tagged("map", self.pairs(length, Self::value)?),
         }
     }
 

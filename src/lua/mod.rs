@@ -33,7 +33,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) use self::admission::PoolRefusal;
 pub(crate) use self::pool::ScriptPool;
-pub(crate) use self::reply::{CallReply, ReplyItem};
+pub(crate) use self::reply::{CallReply, ItemKind, ReplyItem};
 pub(crate) use self::run::{Invocation, ScriptEvent, ScriptRun};
 pub(crate) use self::script::{SOURCE_MAX_BYTES, Script, ScriptHash};
 
@@ -47,7 +47,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{
-        CallReply, Invocation, PoolRefusal, ReplyItem, Script, ScriptEvent, ScriptPool, ScriptRun,
+        CallReply, Invocation, ItemKind, PoolRefusal, ReplyItem, Script, ScriptEvent, ScriptPool,
+        ScriptRun,
     };
 
     const MEMORY_BYTES: usize = 16 << 20;
@@ -109,13 +110,13 @@ mod tests {
         let reply = "*4\r\n:1\r\n$-1\r\n+OK\r\n$1\r\na\r\n";
         run.reply(CallReply {
             items: vec![
-                ReplyItem::Array(4),
-                ReplyItem::Integer(1),
-                ReplyItem::NullString,
-                ReplyItem::Status(2),
-                ReplyItem::String(1),
+                ReplyItem::new(ItemKind::Array, 4),
+                ReplyItem::new(ItemKind::Integer, 8),
+                ReplyItem::new(ItemKind::NullString, 0),
+                ReplyItem::new(ItemKind::Status, 2),
+                ReplyItem::new(ItemKind::String, 1),
             ],
-            texts: b"OKa".into(),
+            texts: [&1_i64.to_ne_bytes()[..], b"OKa"].concat(),
         });
         assert_eq!(run.next().await, done(reply));
     }
@@ -128,7 +129,7 @@ mod tests {
         assert!(script.is_read_only());
         let mut run = until_call(&pool, source).await;
         run.reply(CallReply {
-            items: vec![ReplyItem::Error(9)],
+            items: vec![ReplyItem::new(ItemKind::Error, 9)],
             texts: b"NOPERM no".into(),
         });
         let hash = hex::encode(script.hash());

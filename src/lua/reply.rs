@@ -1,25 +1,42 @@
 //! The reply to a script's call, on its way to the script's thread.
 
-/// One value of a reply. A text has its length here, and an aggregate the number of its values,
-/// which follow it.
+/// The type of a value in a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReplyItem {
-    Integer(i64),
+pub(crate) enum ItemKind {
+    /// Its text is an `i64` in the machine's byte order.
+    Integer,
     /// RESP 2 has the next two in its place.
     Null,
     NullString,
     NullArray,
-    String(usize),
-    Status(usize),
-    Error(usize),
+    String,
+    Status,
+    Error,
     /// Its text has the digits that a client would get.
-    Double(usize),
-    Verbatim(usize),
-    Array(usize),
-    Push(usize),
-    Set(usize),
-    /// Counts pairs.
-    Map(usize),
+    Double,
+    Verbatim,
+    Array,
+    Push,
+    Set,
+    /// Its length counts pairs.
+    Map,
+}
+
+/// One value of a reply. It has no padding, because a reply counts towards its script's memory.
+#[derive(Debug, Clone, Copy)]
+#[repr(C, packed)]
+pub(crate) struct ReplyItem {
+    pub(super) kind: ItemKind,
+    /// The bytes of a text, or the number of an aggregate's values, which follow it.
+    pub(super) length: u32,
+}
+
+impl ReplyItem {
+    pub(crate) fn new(kind: ItemKind, length: usize) -> Self {
+        // No script has the memory for a longer reply.
+        let length = length.try_into().unwrap_or(u32::MAX);
+        Self { kind, length }
+    }
 }
 
 /// A flat reply, which takes two allocations whatever its size.

@@ -33,41 +33,49 @@ pub(crate) fn record(context: &Context, command: Option<&Command>, error: &Comma
         .redis_errors
         .with_label_values(&[error.code()])
         .inc();
-    if !command.is_some_and(|it| it.has(Flags::PROBE)) {
-        warn(context, command, error);
-    }
+    let is_probe = command.is_some_and(|it| it.has(Flags::PROBE));
+    let is_news = !is_probe && show_in_status(context, command, error);
     let sender = context.client.address.ip();
-    if is_denial(error) && context.port.denial_log.allows(Some(sender)) {
-        let label = label_of(command);
-        log::warn!(
-            "refused a Redis command ({label}) from {sender}: {}",
-            error.code()
-        );
+    if is_denial(error) && context.port.denial_log.allows(Some(sender)) || is_news {
+        log(context, command, error);
     }
 }
 
 /// Shows a refusal that needs attention in the status and the log, even that of a probe: within a
 /// transaction or a script, it also ends the other commands.
 pub(crate) fn warn(context: &Context, command: Option<&Command>, error: &CommandError) {
-    if !error.needs_attention() {
-        return;
+    if show_in_status(context, command, error) {
+        log(context, command, error);
     }
-    let label = label_of(command);
-    let latest = context
-        .store
-        .handle()
-        .metrics()
-        .redis_refused
-        .with_label_values(&[label]);
-    let now_s = as_gauge(SystemClock.now_ms() / 1_000);
-    if now_s / 60 != latest.get() / 60 && !is_denial(error) {
-        let sender = context.client.address.ip();
-        log::warn!("refused a Redis command ({label}) from {sender}: {error}");
-    }
-    latest.set(now_s);
 }
 
-/// The log has only the code of these errors, because a key may be a session's secret.
+/// Returns true for a command's first refusal in each minute, which the log must explain.
+fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandError) -> bool {
+    if !error.needs_attention() {
+        return false;
+    }
+    let metrics = context.store.handle().metrics();
+    let latest = metrics
+        .redis_refused
+        .with_label_values(&[label_of(command)]);
+    let now_s = as_gauge(SystemClock.now_ms() / 1_000);
+    let is_news = now_s / 60 != latest.get() / 60;
+    latest.set(now_s);
+    is_news
+}
+
+fn log(context: &Context, command: Option<&Command>, error: &CommandError) {
+    let label = label_of(command);
+    let sender = context.client.address.ip();
+    // The text of a denial has a key, which may be a session's secret.
+    let reason = if is_denial(error) {
+        error.code().to_owned()
+    } else {
+        error.to_string()
+    };
+    log::warn!("refused a Redis command ({label}) from {sender}: {reason}");
+}
+
 fn is_denial(error: &CommandError) -> bool {
     matches!(
         error,

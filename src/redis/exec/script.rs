@@ -26,7 +26,6 @@ pub(super) async fn evaluate(
     command: &Command,
     usage: ScriptUse,
 ) -> CommandResult<Outcome> {
-    let port = context.port;
     let site = context.site()?;
     let invocation = scripts::invocation(context, command.call(context), usage)?;
     let script = invocation.script.clone();
@@ -41,13 +40,13 @@ pub(super) async fn evaluate(
     };
     let run = scripts::start(&site.scripting, invocation).await?;
     let database = context.client.database;
-    context.out.unpin();
-    let for_script = Output::for_script(&port.responses, port.limits.bodies_max_bytes);
-    let for_client = std::mem::replace(&mut context.out, for_script);
+    let is_resp3 = context.out.is_resp3;
+    context.out.begin_script();
     context.script = Some(ScriptState::default());
     let result = evaluation.serve(run, context).await;
     context.script = None;
-    context.out = for_client;
+    context.out.end_script();
+    context.out.is_resp3 = is_resp3;
     context.client.database = database;
     let replied = result.and_then(|reply| {
         site.scripting.record(&script, usage);
@@ -96,11 +95,12 @@ impl Evaluation<'_> {
                 turn.check()?;
             }
             let command = Command::parse(request, context.client.database, context).await;
+            let start = context.out.mark();
             if let Err(error) = self.call(context, &command).await {
                 report::warn(context, Some(&command), &error);
                 report::reply(context, Some(&command), catchable(&command, error)?);
             }
-            run.reply(context.out.take_call_reply());
+            run.reply(context.out.take_call_reply(start));
         }
     }
 

@@ -29,6 +29,9 @@ use crate::redis::state::watches::Watches;
 /// The memory of a queued command beyond its own weight, including a short reply.
 const COMMAND_WEIGHT: usize = 128;
 
+/// The weights of a command and its arguments cover so many bytes of its stored keys.
+const COVERED_KEY_BYTES: usize = 128;
+
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
     commands: Vec<Command>,
@@ -45,7 +48,7 @@ pub(crate) struct Transaction<'a> {
 struct TransactionSize {
     weight: usize,
     keys: usize,
-    /// The stored keys repeat bytes of the requests. They take room, but count towards no limit.
+    /// The further bytes of stored keys. They take room, but count towards no limit.
     key_bytes: usize,
 }
 
@@ -99,11 +102,8 @@ impl<'a> Transaction<'a> {
         let size = &mut self.size;
         size.weight += command.request.weight() + COMMAND_WEIGHT;
         size.keys += command.keys.len();
-        size.key_bytes += command
-            .keys
-            .iter()
-            .map(|it| it.as_bytes().len())
-            .sum::<usize>();
+        let key_bytes: usize = command.keys.iter().map(|it| it.as_bytes().len()).sum();
+        size.key_bytes += key_bytes.saturating_sub(COVERED_KEY_BYTES);
         if size.weight <= FREE_WEIGHT {
             return Ok(());
         }

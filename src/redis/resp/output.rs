@@ -32,7 +32,7 @@ pub(crate) struct Mark {
 #[derive(Debug)]
 enum Encoding {
     Resp,
-    /// The buffer has only the texts of these items.
+    /// Behind the client's replies, the buffer has only the texts of these items.
     Lua(Vec<ReplyItem>),
 }
 
@@ -70,22 +70,24 @@ impl Output {
         }
     }
 
-    /// Returns an output for the replies to a script's calls.
-    pub(crate) fn for_script(budget: &ResponseBudget, limit: usize) -> Self {
-        Self {
-            encoding: Encoding::Lua(Vec::new()),
-            ..Self::new(budget, limit)
-        }
+    /// Gives the following replies to a script. They share the client's part of the budget.
+    pub(crate) fn begin_script(&mut self) {
+        self.encoding = Encoding::Lua(Vec::new());
     }
 
-    /// Removes and returns the reply to a script's call.
-    pub(crate) fn take_call_reply(&mut self) -> CallReply {
+    pub(crate) fn end_script(&mut self) {
+        self.encoding = Encoding::Resp;
+        self.unpin();
+    }
+
+    /// Removes and returns the reply to a script's call, which begins at `mark`.
+    pub(crate) fn take_call_reply(&mut self, mark: Mark) -> CallReply {
         let mut reply = CallReply::default();
         if let Encoding::Lua(items) = &mut self.encoding {
             reply.items = std::mem::take(items);
-            reply.texts = std::mem::take(&mut self.bytes);
+            reply.texts = self.bytes[mark.bytes..].to_vec();
         }
-        self.unpin();
+        self.rewind(mark);
         reply
     }
 

@@ -1,12 +1,12 @@
 //! The one interface to which commands write their replies.
 //!
-//! Each method chooses a [`ReplyItem`] by the version of RESP. A script gets the items themselves,
+//! Each method chooses an [`ItemKind`] by the version of RESP. A script gets the items themselves,
 //! and a client their encoding.
 
 use super::{Encoding, Mark, Output};
 use crate::core::write::Value;
 use crate::core::write::score::Score;
-use crate::lua::ReplyItem;
+use crate::lua::{ItemKind, ReplyItem};
 use crate::redis::resp::doubles;
 use crate::redis::resp::error::{CommandError, CommandResult, DAMAGED};
 use crate::redis::resp::request::write_header;
@@ -30,16 +30,20 @@ impl Output {
     }
 
     pub(crate) fn status(&mut self, text: &'static str) {
-        self.push_text(ReplyItem::Status, text.as_bytes());
+        self.push_text(ItemKind::Status, text.as_bytes());
     }
 
     pub(crate) fn error(&mut self, error: &CommandError) {
         let text = format!("{} {error}", error.code()).replace(['\r', '\n'], " ");
-        self.push_text(ReplyItem::Error, text.as_bytes());
+        self.push_text(ItemKind::Error, text.as_bytes());
     }
 
     pub(crate) fn integer(&mut self, number: impl TryInto<i64>) {
-        self.push(ReplyItem::Integer(number.try_into().unwrap_or(i64::MAX)));
+        let number = number.try_into().unwrap_or(i64::MAX);
+        match self.encoding {
+            Encoding::Resp => write_header(&mut self.bytes, b':', number),
+            Encoding::Lua(_) => self.push_text(ItemKind::Integer, &number.to_ne_bytes()),
+        }
     }
 
     /// Writes 1 or 0.
@@ -48,30 +52,22 @@ impl Output {
     }
 
     pub(crate) fn null(&mut self) {
-        self.push(if self.is_resp3 {
-            ReplyItem::Null
-        } else {
-            ReplyItem::NullString
-        });
+        self.push_null(ItemKind::NullString);
     }
 
     pub(crate) fn null_array(&mut self) {
-        self.push(if self.is_resp3 {
-            ReplyItem::Null
-        } else {
-            ReplyItem::NullArray
-        });
+        self.push_null(ItemKind::NullArray);
     }
 
     pub(crate) fn bulk(&mut self, bytes: impl AsRef<[u8]>) -> CommandResult {
-        self.push_data(ReplyItem::String, bytes.as_ref())
+        self.push_data(ItemKind::String, bytes.as_ref())
     }
 
     /// Writes a compressed string, without a copy of its expanded bytes.
     pub(crate) fn expanded(&mut self, string: &Value) -> CommandResult {
         let length = string.expanded_size();
         self.reserve(length)?;
-        self.push(ReplyItem::String(length));
+        self.push(ItemKind::String, length);
         self.bytes.reserve(length + 2);
         let is_whole = string.expand_onto(&mut self.bytes);
         self.end_text();
@@ -91,7 +87,7 @@ impl Output {
         if !self.is_resp3 {
             return self.bulk(text);
         }
-        self.push_data(ReplyItem::Double, text.as_bytes())
+        self.push_data(ItemKind::Double, text.as_bytes())
     }
 
     /// Writes a text for people, which clients show without quotes.
@@ -99,18 +95,18 @@ impl Output {
         if !self.is_resp3 {
             return self.bulk(text);
         }
-        self.push_data(ReplyItem::Verbatim, text.as_bytes())
+        self.push_data(ItemKind::Verbatim, text.as_bytes())
     }
 
     /// Writes the header of an aggregate. Its items must follow.
     pub(crate) fn begin(&mut self, aggregate: Aggregate, length: usize) {
-        self.push(match (aggregate, self.is_resp3) {
-            (Aggregate::Set, true) => ReplyItem::Set(length),
-            (Aggregate::Push, true) => ReplyItem::Push(length),
-            (Aggregate::Map, true) => ReplyItem::Map(length),
-            (Aggregate::Map | Aggregate::Pairs, false) => ReplyItem::Array(2 * length),
-            _ => ReplyItem::Array(length),
-        });
+        match (aggregate, self.is_resp3) {
+            (Aggregate::Set, true) => self.push(ItemKind::Set, length),
+            (Aggregate::Push, true) => self.push(ItemKind::Push, length),
+            (Aggregate::Map, true) => self.push(ItemKind::Map, length),
+            (Aggregate::Map | Aggregate::Pairs, false) => self.push(ItemKind::Array, 2 * length),
+            _ => self.push(ItemKind::Array, length),
+        }
     }
 
     /// Makes an aggregate of the items that follow `mark`.
@@ -124,24 +120,33 @@ impl Output {
         }
     }
 
+    fn push_null(&mut self, in_resp2: ItemKind) {
+        let kind = if self.is_resp3 {
+            ItemKind::Null
+        } else {
+            in_resp2
+        };
+        self.push(kind, 0);
+    }
+
     /// Adds a text that needs room in the budget.
-    fn push_data(&mut self, kind: fn(usize) -> ReplyItem, text: &[u8]) -> CommandResult {
+    fn push_data(&mut self, kind: ItemKind, text: &[u8]) -> CommandResult {
         self.reserve(text.len())?;
         self.push_text(kind, text);
         Ok(())
     }
 
-    fn push_text(&mut self, kind: fn(usize) -> ReplyItem, text: &[u8]) {
-        self.push(kind(text.len()));
+    fn push_text(&mut self, kind: ItemKind, text: &[u8]) {
+        self.push(kind, text.len());
         self.bytes.reserve(text.len() + 2);
         self.bytes.extend_from_slice(text);
         self.end_text();
     }
 
-    fn push(&mut self, item: ReplyItem) {
+    fn push(&mut self, kind: ItemKind, length: usize) {
         match &mut self.encoding {
-            Encoding::Resp => encode(item, &mut self.bytes),
-            Encoding::Lua(items) => items.push(item),
+            Encoding::Resp => encode(kind, length, &mut self.bytes),
+            Encoding::Lua(items) => items.push(ReplyItem::new(kind, length)),
         }
     }
 
@@ -152,24 +157,24 @@ impl Output {
     }
 }
 
-/// Appends `item` in RESP, up to the start of its text.
-fn encode(item: ReplyItem, bytes: &mut Vec<u8>) {
-    match item {
-        ReplyItem::Integer(number) => write_header(bytes, b':', number),
-        ReplyItem::Null => bytes.extend_from_slice(b"_\r\n"),
-        ReplyItem::NullString => bytes.extend_from_slice(b"$-1\r\n"),
-        ReplyItem::NullArray => bytes.extend_from_slice(b"*-1\r\n"),
-        ReplyItem::String(length) => write_header(bytes, b'$', length),
-        ReplyItem::Status(_) => bytes.push(b'+'),
-        ReplyItem::Error(_) => bytes.push(b'-'),
-        ReplyItem::Double(_) => bytes.push(b','),
-        ReplyItem::Verbatim(length) => {
+/// Appends an item in RESP, up to the start of its text.
+fn encode(kind: ItemKind, length: usize, bytes: &mut Vec<u8>) {
+    match kind {
+        ItemKind::Integer => bytes.push(b':'),
+        ItemKind::Null => bytes.extend_from_slice(b"_\r\n"),
+        ItemKind::NullString => bytes.extend_from_slice(b"$-1\r\n"),
+        ItemKind::NullArray => bytes.extend_from_slice(b"*-1\r\n"),
+        ItemKind::String => write_header(bytes, b'$', length),
+        ItemKind::Status => bytes.push(b'+'),
+        ItemKind::Error => bytes.push(b'-'),
+        ItemKind::Double => bytes.push(b','),
+        ItemKind::Verbatim => {
             write_header(bytes, b'=', b"txt:".len() + length);
             bytes.extend_from_slice(b"txt:");
         }
-        ReplyItem::Array(count) => write_header(bytes, b'*', count),
-        ReplyItem::Push(count) => write_header(bytes, b'>', count),
-        ReplyItem::Set(count) => write_header(bytes, b'~', count),
-        ReplyItem::Map(count) => write_header(bytes, b'%', count),
+        ItemKind::Array => write_header(bytes, b'*', length),
+        ItemKind::Push => write_header(bytes, b'>', length),
+        ItemKind::Set => write_header(bytes, b'~', length),
+        ItemKind::Map => write_header(bytes, b'%', length),
     }
 }

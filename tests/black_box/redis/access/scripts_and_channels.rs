@@ -153,8 +153,13 @@ fn the_status_names_a_call_that_lacks_its_grant() {
     let credentials = Credentials::new();
     let tokens = add_tokens(&credentials, &["--script"]);
     let cluster = secured_site(&credentials, &credentials);
-    let reply =
-        holder(&cluster[0], &tokens[0].1).eval("redis.pcall('INCR', 'foreign') return 1", "0");
+    let source = "redis.pcall('INCR', 'foreign') redis.pcall('DEL', 'foreign') return 1";
+    let reply = holder(&cluster[0], &tokens[0].1).eval(source, "0");
     assert_eq!(reply.number(), Some(1));
-    await_refused(&cluster[0], "INCR");
+    await_refused(&cluster[0], "DEL and INCR");
+    let logs = || cluster.iter().map(Replica::log).collect::<String>();
+    until(TIMEOUT, "the log explains the second refusal too", || {
+        logs().contains("(DEL) from")
+    });
+    assert!(!logs().contains("foreign"));
 }

@@ -231,3 +231,26 @@ fn generated_scripts_displace_each_other_but_none_that_is_called_by_its_hash() {
     restart_home(&mut cluster);
     client.expect(&call, "2");
 }
+
+#[test]
+fn a_script_takes_replies_near_the_limits_of_its_memory_and_of_the_budget() {
+    let cluster = redis::site(
+        1,
+        &[
+            ("bodies-max-bytes", "8388608"),
+            ("body-max-bytes", "4194304"),
+        ],
+    );
+    let mut client = Client::of(&cluster[0]);
+    client.expect("SADD one a", "1");
+    let sample = client.eval("return #redis.call('SRANDMEMBER', 'one', -200000)", "0");
+    assert_eq!(sample.number(), Some(200_000), "{sample}");
+
+    client
+        .try_call(&[&b"SET"[..], b"v", &redis::noise(1_000_000)])
+        .unwrap();
+    client.expect("MULTI", "OK");
+    client.run_all(["GET v"; 6]);
+    client.eval("return #redis.call('MGET', 'v', 'v')", "0");
+    assert_eq!(client.call("EXEC").items()[6].to_string(), "2");
+}
