@@ -166,7 +166,7 @@ impl Site {
         let is_peer = |it: &_| *it != topology.own_address && !topology.is_removed();
         let members = all.copied().filter(is_peer).collect();
         self.step(context, |site, now| {
-            site.homes.observe(health, members, now)
+            site.homes.observe(health, members, now);
         });
         if let Some(connections) = self.unopened.take() {
             context.add_stream(stream_of(connections));
@@ -235,24 +235,24 @@ impl StreamHandler<(Arc<RelayChannel>, ConnectionEvent)> for Site {
         match event {
             ConnectionEvent::Reported(report) if is_current => {
                 self.step(context, |site, now| {
-                    site.homes.receive(channel.peer, *report, now)
+                    site.homes.receive(channel.peer, *report, now);
                 });
             }
             ConnectionEvent::Reported(_) => {}
             ConnectionEvent::HandoverRequested(id, scope) => {
                 self.step(context, |site, now| {
-                    site.handovers.add_request(channel, id, scope, now)
+                    site.handovers.add_request(channel, id, scope, now);
                 });
                 // The successor stops waiting at about that time, so the next tick could be late.
                 context.run_later(Duration::from_millis(HANDOVER_MS), |site, context| {
-                    site.step(context, |_, _| {})
+                    site.step(context, |_, _| {});
                 });
             }
             ConnectionEvent::Ended => {
                 if is_current {
                     self.peers.remove(&channel.peer);
                     self.step(context, |site, now| {
-                        site.homes.disconnect(channel.peer, now)
+                        site.homes.disconnect(channel.peer, now);
                     });
                 }
                 // The unanswered commands now find the view without this connection.

@@ -121,7 +121,7 @@ impl SitePort {
 /// `Site` → the Redis port. The events of one connection come in the order of its frames.
 #[derive(Debug)]
 pub enum SiteEvent {
-    /// A new connection has shown that its peer is in this site.
+    /// A new connection has shown that its peer has a site, with this name.
     PeerLinked(Arc<RelayChannel>, Zone),
     /// A peer has ended its connection in a planned stop.
     PeerStopped(Address),

@@ -133,7 +133,7 @@ impl<S: ClientStream> Connection<'_, S> {
                 has_request || is_within_message || self.session.context.out.owes_refusals();
             match (self.is_sending(), has_work, may_receive) {
                 _ if self.session.queue.input.lacks_room() => {
-                    Box::pin(self.session.queue.input.await_room()).await
+                    Box::pin(self.session.queue.input.await_room()).await;
                 }
                 (false, true, _) => self.session.context.pace.spend(0).await,
                 (false, false, false) => return Ok(()),
@@ -266,7 +266,7 @@ impl<S: ClientStream> Connection<'_, S> {
         let socket = RefCell::new(&mut self.socket);
         // An EXEC goes on even if its replies cannot be sent.
         let send = |out: &mut Output, task: &mut task::Context<'_>| {
-            drop(socket.borrow_mut().send(out, task))
+            drop(socket.borrow_mut().send(out, task));
         };
         let mut answer = pin!(self.session.answer(Origin::Client(&send)));
         poll_fn(|task| match answer.as_mut().poll(task) {

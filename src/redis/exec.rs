@@ -171,7 +171,7 @@ impl Executor {
             match (unit, result) {
                 // One by one, the commands of a failed run get their own errors.
                 (Unit::Run(run), Err(_) | Ok(Answered { count: 0, .. })) => {
-                    queue.separate(run.commands.len())
+                    queue.separate(run.commands.len());
                 }
                 (_, result) => return result,
             }

@@ -62,7 +62,7 @@ impl Port {
         let (sender, received) = mpsc::unbounded_channel();
         let port = self.clone();
         spawn_local(async move {
-            events::serve(port.new_executor(router), &port.threads, received).await
+            events::serve(port.new_executor(router), &port.threads, received).await;
         });
         Some(SitePort {
             events: sender,
@@ -137,7 +137,7 @@ impl Worker {
         }
         match self.executor() {
             Some(executor) => {
-                connection::serve(executor, stream, address, login_time, closing).await
+                connection::serve(executor, stream, address, login_time, closing).await;
             }
             None => socket::close(stream, LOADING).await,
         }

@@ -99,7 +99,7 @@ impl Connection {
                 self.tell_actor(ConnectionEvent::Reported(report));
             }
             RelayFrame::Handover(id, scope) => {
-                self.tell_actor(ConnectionEvent::HandoverRequested(id, scope))
+                self.tell_actor(ConnectionEvent::HandoverRequested(id, scope));
             }
             RelayFrame::Request(chunk) => {
                 let id = chunk.id;

@@ -204,7 +204,7 @@ impl Session<'_> {
             (Some(Control::Exec), _) => return Err("EXEC without MULTI"),
             (Some(Control::Discard), false) => return Err("DISCARD without MULTI"),
             (Some(Control::Multi), false) => {
-                self.transaction = Some(Transaction::new(&self.context))
+                self.transaction = Some(Transaction::new(&self.context));
             }
             (Some(Control::Discard | Control::Unwatch), _) => self.end_transaction(),
             (Some(Control::Quit), _) => self.is_closing = true,
@@ -277,11 +277,11 @@ impl Session<'_> {
     fn spoil_transaction(&mut self, refused: Option<&CommandSpec>) {
         match &mut self.transaction {
             Some(_) if refused.and_then(CommandSpec::control) == Some(Control::Exec) => {
-                self.end_transaction()
+                self.end_transaction();
             }
             Some(transaction) => transaction.abort(),
             None => {
-                self.context.watches.is_refused |= refused.is_some_and(|it| it.has(Flags::WATCHES))
+                self.context.watches.is_refused |= refused.is_some_and(|it| it.has(Flags::WATCHES));
             }
         }
     }
@@ -290,7 +290,7 @@ impl Session<'_> {
         self.is_closing |= error.ends_stream();
         match error {
             ParseError::TooLarge(_) if self.needs_login() => {
-                self.refuse(None, CommandError::NoAuth)
+                self.refuse(None, CommandError::NoAuth);
             }
             ParseError::Http => {
                 let sender = self.context.client.address.ip();

@@ -15,7 +15,6 @@ use crate::redis::commands::context::{Context, ScriptState};
 use crate::redis::commands::scripts;
 use crate::redis::commands::spec::Flags;
 use crate::redis::resp::error::{CommandError, CommandResult};
-use crate::redis::resp::output::Output;
 use crate::redis::resp::request::Request;
 use crate::redis::scripts::undeclared::UndeclaredTurn;
 use crate::redis::state::site::SiteState;

@@ -43,7 +43,7 @@ pub(crate) async fn dispatch(
     match (site, answered.outcome) {
         (None, _) | (_, Outcome::Stopped) => {}
         (Some(site), Outcome::AdoptedMetadata) => {
-            Box::pin(relay::share_metadata(site, context)).await
+            Box::pin(relay::share_metadata(site, context)).await;
         }
         (Some(site), _) => admission.succeed(site).await,
     }

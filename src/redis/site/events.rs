@@ -53,7 +53,7 @@ fn handle(
         SiteEvent::ScriptShared(message) => site.scripting.receive(&message.bytes),
         SiteEvent::ScriptsFlushed => site.scripting.cache().flush(false),
         SiteEvent::MessagePublished(channel, id, message) => {
-            arrivals.receive(&channel, id, &message)
+            arrivals.receive(&channel, id, &message);
         }
         SiteEvent::HomeReleased(channel, id, scope) => {
             spawn_local(hand_over(executor.clone(), channel, id, scope));

@@ -42,10 +42,10 @@ pub(super) async fn host(executor: &Executor, relayed: RelayedCommands) {
     match response {
         Some((response, _charge)) => relayed.channel.respond(relayed.id, response.into()).await,
         None => {
-            _ = relayed
+            relayed
                 .channel
                 .send([RelayFrame::Abandoned(relayed.id)])
-                .await
+                .await;
         }
     }
 }
