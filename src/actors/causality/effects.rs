@@ -118,11 +118,7 @@ impl Causality {
             }
             ReplicaEffect::RequestCheckpoint => edges.persist_tick.tell(PersistTick),
             ReplicaEffect::DeferCheckpoint => self.defer_checkpoint(ctx),
-            ReplicaEffect::GatherChanges(delay_ms) => {
-                ctx.run_later(Duration::from_millis(delay_ms), |causality, ctx| {
-                    causality.pass_to_replica(ReplicaEvent::GatheringEnded, ctx);
-                });
-            }
+            ReplicaEffect::GatherChanges(delay_ms) => Self::start_gathering_timer(delay_ms, ctx),
             ReplicaEffect::Persist { checkpoint, sync } => {
                 edges.persist.tell(Persist { checkpoint, sync });
             }

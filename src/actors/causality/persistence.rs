@@ -5,6 +5,7 @@ use std::time::Duration;
 use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 
 use super::Causality;
+use crate::core::Millis;
 use crate::core::replica::ReplicaEvent;
 use crate::core::replica::persistence::{DISK_HUNG_AFTER_MS, SyncPolicy};
 use crate::messages::causality::{AcknowledgementRequested, PersistTick, Persisted};
@@ -34,6 +35,12 @@ impl Causality {
         ctx.spawn(others_served.map(|(), causality, ctx| {
             causality.pass_to_replica(ReplicaEvent::CheckpointTick, ctx);
         }));
+    }
+
+    pub(super) fn start_gathering_timer(delay_ms: Millis, ctx: &mut Context<Self>) {
+        ctx.run_later(Duration::from_millis(delay_ms), |causality, ctx| {
+            causality.pass_to_replica(ReplicaEvent::GatheringEnded, ctx);
+        });
     }
 
     /// Starts a periodic timer if the sync policy is `interval`. The timer ensures that the latest
