@@ -65,7 +65,7 @@ impl Flags {
     /// Its client expects no further replies.
     pub(crate) const SILENCES: Self = Self(1 << 8);
     /// Libraries and monitors explore a server with it, and do without the answer. That includes
-    /// the channels on which Sentinel and StackExchange.Redis announce a new master.
+    /// the channels and the key by which Sentinel and StackExchange.Redis name a master.
     pub(crate) const PROBE: Self = Self(1 << 9);
     /// Operators, monitors and replicas send it, so its refusal does not prevent a move from Redis.
     pub(crate) const OPERATIONAL: Self = Self(1 << 10);
@@ -143,26 +143,31 @@ pub(super) const fn refused(name: &'static str, reason: &'static str) -> Command
 
 /// The optional columns of a row.
 impl CommandSpec {
+    /// Makes a node without a site refuse the command for `reason`.
     pub(super) const fn only_in_site(mut self, reason: &'static str) -> Self {
         self.needs_site = Some(reason);
         self
     }
 
+    /// Lets the command join a run. Queries and edits do so without this column.
     pub(super) const fn sharing(mut self, sharing: Sharing) -> Self {
         self.sharing = Some(sharing);
         self
     }
 
+    /// Derives the usage from the request's options.
     pub(super) const fn with_options(mut self, usage: fn(&Request) -> Usage) -> Self {
         self.usage_with_options = Some(usage);
         self
     }
 
+    /// Adds a flag for all forms of the command.
     pub(super) const fn with(mut self, flag: Flags) -> Self {
         self.flags = self.flags.union(flag);
         self
     }
 
+    /// Adds flags for some subcommands or first arguments.
     pub(super) const fn with_forms(mut self, forms: Forms) -> Self {
         self.forms = forms;
         self
