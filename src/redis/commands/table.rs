@@ -67,7 +67,9 @@ static UNKNOWN: CommandSpec = refused("unknown", reasons::NOT_SERVED).with(Flags
 
 #[rustfmt::skip]
 const STRINGS: &[CommandSpec] = &[
-    command("GET", 2, First, Read, awaited!(strings::get)).sharing(Sharing::Value),
+    command("GET", 2, First, Read, awaited!(strings::get))
+        .sharing(Sharing::Value)
+        .with_forms(&[(Flags::PROBE, &["__Booksleeve_TieBreak"])]),
     command("SET", -3, First, Write, awaited!(set::set))
         .with_options(set::usage)
         .sharing(Sharing::Write(SingleWrite::Set)),

@@ -51,7 +51,9 @@ pub(crate) fn warn(context: &Context, command: Option<&Command>, error: &Command
 
 /// Returns true for a command's first refusal in each minute, which the log must explain.
 fn show_in_status(context: &Context, command: Option<&Command>, error: &CommandError) -> bool {
-    if !error.needs_attention() {
+    // A client that has never had a token must not be able to cause a warning.
+    let has_lost_token = *error == CommandError::NoAuth && context.client.is_restricted();
+    if !error.needs_attention() && !has_lost_token {
         return false;
     }
     let metrics = context.store.handle().metrics();

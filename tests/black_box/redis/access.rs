@@ -3,6 +3,7 @@
 mod scripts_and_channels;
 
 use self::scripts_and_channels::{FOR_CHANNELS, FOR_SCRIPTS};
+use super::refusals::await_refused;
 use super::sites::move_home_to;
 use crate::support::redis::{self, Client};
 use crate::support::{Cluster, Credentials, Replica, TIMEOUT, until};
@@ -220,4 +221,20 @@ fn a_removed_token_fails_on_its_open_connections_and_in_their_transactions() {
     });
     writer.expect("EXEC", "-NOAUTH");
     Client::of(&node).expect("GET k", "nil");
+}
+
+#[test]
+fn the_status_names_the_command_of_a_removed_token_but_no_probe_and_no_anonymous_client() {
+    let credentials = Credentials::new();
+    let token = credentials.add_token("app", &["--read", "redis/0/own"]);
+    let node = secured(&credentials);
+    let mut client = anonymous(&node);
+    client.expect("TTL own", "-NOAUTH");
+    client.expect(&format!("AUTH {token}"), "OK");
+    client.expect("GET __Booksleeve_TieBreak", "-NOPERM");
+    credentials.remove_token("app");
+    until(TIMEOUT, "the node has dropped the token", || {
+        client.call("STRLEN own").code() == Some("NOAUTH")
+    });
+    await_refused(&node, "STRLEN");
 }
