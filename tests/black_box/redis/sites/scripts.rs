@@ -232,8 +232,9 @@ fn generated_scripts_displace_each_other_but_none_that_is_called_by_its_hash() {
     client.expect(&call, "2");
 }
 
+/// The replies to its calls count as part of the transaction's, and are no larger than in RESP.
 #[test]
-fn a_script_takes_replies_near_the_limits_of_its_memory_and_of_the_budget() {
+fn a_script_works_in_the_last_kilobytes_of_the_budget_for_replies() {
     let cluster = redis::site(
         1,
         &[
@@ -243,14 +244,18 @@ fn a_script_takes_replies_near_the_limits_of_its_memory_and_of_the_budget() {
     );
     let mut client = Client::of(&cluster[0]);
     client.expect("SADD one a", "1");
-    let sample = client.eval("return #redis.call('SRANDMEMBER', 'one', -200000)", "0");
-    assert_eq!(sample.number(), Some(200_000), "{sample}");
-
-    client
-        .try_call(&[&b"SET"[..], b"v", &redis::noise(1_000_000)])
-        .unwrap();
+    for (key, bytes) in [(b"large", 1_045_000), (b"small", 30_000)] {
+        client
+            .try_call(&[&b"SET"[..], key, &redis::noise(bytes)])
+            .unwrap();
+    }
     client.expect("MULTI", "OK");
-    client.run_all(["GET v"; 6]);
-    client.eval("return #redis.call('MGET', 'v', 'v')", "0");
-    assert_eq!(client.call("EXEC").items()[6].to_string(), "2");
+    client.run_all(["GET large"; 8]);
+    client.eval("return #redis.call('GET', 'small')", "0");
+    client.eval("return #redis.call('SRANDMEMBER', 'one', -4000)", "0");
+    let results = client.call("EXEC");
+    assert_eq!(
+        [8, 9].map(|it| results.items()[it].to_string()),
+        ["30000", "4000"]
+    );
 }
