@@ -264,6 +264,9 @@ fn all_earlier_commands_reply_like_redis_while_one_shard_has_only_earlier_owners
     // Each of the two forwards half of its commands to the other release.
     for node in [0, 1] {
         differential::compare_at(&cluster[node], 2, &names);
+        // The comparison of RESET leaves a key behind.
+        Client::of(&cluster[node]).expect("FLUSHALL", "OK");
+        cluster.await_convergence(TIMEOUT);
     }
 }
 
